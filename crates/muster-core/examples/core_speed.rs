@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use muster_core::*;
 
-/// That of the server: a backlog is many small pieces of memory.
+/// The same allocator as the server. The choice matters because a backlog consists of many small allocations.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -28,7 +28,7 @@ struct Load {
     now: u64,
     next: u128,
     tenants: Vec<Name>,
-    /// Limit keys; none when jobs have none. All have a limit, which is too high to hold anything back.
+    /// The limit keys, or empty if jobs have none. Each key has a limit that is too high to block any job.
     keys: Vec<Name>,
     named: bool,
     running: Vec<(JobId, LeaseId)>,
@@ -72,7 +72,7 @@ impl Load {
         load
     }
 
-    /// Workers of different sizes are of different classes.
+    /// Returns a command that opens a session. Workers with different slot counts belong to different classes.
     fn open(&self, session: u128, slots: u32) -> Command {
         let kind = KindVersions {
             kind: "mail".into(),
@@ -96,7 +96,8 @@ impl Load {
         }))
     }
 
-    /// As decoded from a log entry: every job has its own copies of everything.
+    /// Builds a batch of enqueue commands. Each job has its own allocations, as it would if it were decoded from a log
+    /// entry.
     fn jobs(&mut self) -> Vec<Command> {
         (0..BATCH)
             .map(|_| {
@@ -198,7 +199,7 @@ impl Load {
     }
 }
 
-/// Resident memory of this process in bytes.
+/// Returns the resident memory of this process in bytes.
 fn resident() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status
@@ -212,7 +213,7 @@ fn resident() -> u64 {
         * 1024
 }
 
-/// Processor time this thread has used, so that other load on the machine is left out.
+/// Returns the CPU time that this thread has used, which excludes other load on the machine.
 fn thread_time() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     Duration::from_nanos(
@@ -223,7 +224,7 @@ fn thread_time() -> Duration {
     )
 }
 
-/// The longer of two entries: the first worker of a class comes, and goes.
+/// Times the entries that add and remove the first worker of a class, and returns the longer duration.
 #[expect(clippy::disallowed_methods, reason = "the core has no clock, its stopwatch has")]
 fn new_class(load: &mut Load) -> Duration {
     let session = SessionId(8);
@@ -256,7 +257,7 @@ fn measure(backlog: usize, tenants: usize, keys: usize, named: usize) {
     let rounds = 500;
     let (mut accepting, mut running) = (Duration::ZERO, Duration::ZERO);
     for round in 0..rounds + 50 {
-        // Building the commands stands for decoding them, which is not the core's work.
+        // Building the commands stands in for decoding them, which is not part of the core and is not timed.
         let jobs = load.jobs();
         let reports = load.reports();
         let from = thread_time();
@@ -316,7 +317,8 @@ fn main() {
         ["1000000", "100000", "0", "0"],
         ["2000000", "1", "0", "1"],
     ] {
-        // In a process of its own: memory that another row gave back would be counted as free.
+        // Measure each row in its own process, because reusing memory that an earlier row freed would understate memory
+        // use.
         let status = std::env::current_exe().and_then(|this| std::process::Command::new(this).args(row).status());
         assert!(
             status.as_ref().is_ok_and(ExitStatus::success),

@@ -1,10 +1,11 @@
 //! Checks that the cost of a log entry does not depend on how much is stored.
 //!
-//! For each kind of stored row, an entry that enqueues, starts and finishes one plain job is timed on a state with many such rows and
-//! on an empty state, in alternating turns. The process fails if a ratio is above 1.5. Kinds with a fixed maximum are filled to it;
-//! the single rows and the rows of cluster members are left out.
+//! For each kind of stored row, an entry that enqueues, starts and finishes one plain job is timed alternately on a
+//! state with many such rows and on an empty state. The process fails if a ratio is above 1.5. Kinds with a fixed
+//! maximum are filled to that maximum. Singleton rows and the rows of cluster members are not covered.
 //!
-//! `cargo run --release -p muster-core --example entry_cost [-- <rows, default 100000> <entries per turn, default 20000>]`
+//! `cargo run --release -p muster-core --example entry_cost
+//! [-- <rows, default 100000> <entries per turn, default 20000>]`
 
 use std::hint::black_box;
 use std::process::ExitCode;
@@ -21,11 +22,11 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const RATIO_MAX: f64 = 1.5;
 const TURNS: usize = 5;
 const DAY: Millis = 24 * 3_600_000;
-/// The sessions that run plain jobs, and the jobs that create rows.
+/// The session that runs the plain jobs, and the session that runs the jobs that create rows.
 const PLAIN: SessionId = SessionId(1);
 const SETUP: SessionId = SessionId(2);
 
-/// A name, a test for its rows, and how to store the row with a given number.
+/// A kind of row: its name, a predicate that matches its rows, and a function that stores the n-th row.
 type Kind = (&'static str, fn(&Row) -> bool, fn(&mut Log, u64));
 
 macro_rules! is {
@@ -75,7 +76,7 @@ struct Log {
     core: Core,
     index: LogIndex,
     ids: u128,
-    /// The plain job that is running.
+    /// The success report for the plain job that is currently running.
     running: Option<AttemptReport>,
 }
 
@@ -87,9 +88,9 @@ fn success() -> AttemptOutcome {
     AttemptOutcome::Succeeded { result: Bytes::new() }
 }
 
-/// Processor time of this thread, which leaves out other load on the machine.
+/// Returns the CPU time that this thread has used, which excludes other load on the machine.
 fn thread_time() -> Duration {
-    // The kernel updates the figure when the thread is scheduled.
+    // The kernel updates this counter when the thread is scheduled.
     std::thread::yield_now();
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     Duration::from_nanos(text.split(' ').next().and_then(|ns| ns.parse().ok()).unwrap_or(0))
@@ -104,11 +105,12 @@ impl Log {
         log
     }
 
-    /// Applies an entry with the calls that a leader makes around it. Returns a report of success for the job that it started.
+    /// Applies an entry, including the calls that a leader makes before and after it. Returns a success report for the
+    /// job that the entry started, if any.
     fn apply(&mut self, commands: Vec<Command>) -> Option<AttemptReport> {
         self.index += 1;
         let batch = CommandBatch {
-            // Time stands still, so that no row expires.
+            // The timestamp is constant, so that no row expires.
             stamped_at: 20_000 * DAY,
             commands,
             memory: self.core.memory_budget_for_entry(1 << 40),
@@ -152,7 +154,7 @@ impl Log {
         self.apply(vec![Command::OpenSession(spec.into()), report(session, None)]);
     }
 
-    /// A new tenant for one row, which avoids the limits per tenant.
+    /// Creates a new tenant for one row, so that per-tenant limits do not apply.
     fn tenant(&mut self, n: u64) -> Name {
         self.one(Command::SetTenant {
             name: name(n),
@@ -162,7 +164,8 @@ impl Log {
         name(n)
     }
 
-    /// A job that no worker accepts. It belongs to the tenant of the plain jobs if `n` is even, and to a new tenant otherwise.
+    /// Builds a job that no worker accepts. It belongs to the tenant of the plain jobs if `n` is even, and to a new
+    /// tenant otherwise.
     fn job(&mut self, n: u64) -> JobSpec {
         self.ids += 1;
         JobSpec {
@@ -215,7 +218,7 @@ impl Log {
         self.one(report(SETUP, started));
     }
 
-    /// The processor time of one entry with a plain job.
+    /// Applies `entries` entries that each handle one plain job, and returns the mean CPU time per entry.
     fn turn(&mut self, entries: u32) -> Duration {
         self.core.take_changes();
         let begun = thread_time();
@@ -404,7 +407,7 @@ fn calendar(log: &mut Log, n: u64) {
     });
 }
 
-/// Two steps, of which the first has finished.
+/// Stores a workflow of two jobs, of which the first has finished.
 fn workflow(log: &mut Log, n: u64) {
     let template = log.job(n);
     let step = |position: u32| {

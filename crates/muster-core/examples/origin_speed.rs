@@ -10,27 +10,27 @@ use std::time::Duration;
 use bytes::Bytes;
 use muster_core::*;
 
-/// That of the server.
+/// The same allocator as the server.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Jobs of one log entry.
+/// Number of jobs per log entry.
 const ENTRY: usize = 1_000;
-/// Jobs between two checkpoints.
+/// Number of jobs between two checkpoints.
 const CHECKPOINT: u64 = 50_000;
 const PERIOD: Millis = 60_000;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Source {
     Plain,
-    /// Plain, with an idempotency key, as the id of an event is one.
+    /// Plain jobs with an idempotency key, for comparison with events, whose IDs act as idempotency keys.
     Keyed,
     Schedules,
     Workflow,
     Batch,
-    /// With so many rules.
+    /// Events that match this many rules.
     Event(usize),
-    /// Each job of a chain of ten enqueues the next.
+    /// Chains of ten jobs, in which each job enqueues the next.
     Parent,
 }
 
@@ -47,9 +47,9 @@ struct Log {
     spent: Duration,
 }
 
-/// Processor time this thread has used, so that other load on the machine is left out.
+/// Returns the CPU time that this thread has used, which excludes other load on the machine.
 fn thread_time() -> Duration {
-    // The kernel brings the figure up to date when the thread is scheduled.
+    // The kernel updates this counter when the thread is scheduled.
     std::thread::yield_now();
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     Duration::from_nanos(text.split(' ').next().and_then(|ns| ns.parse().ok()).unwrap_or(0))
@@ -128,7 +128,7 @@ impl Log {
         }
     }
 
-    /// As decoded from a log entry: with its own copies of everything.
+    /// Builds a job with its own allocations, as it would have if it were decoded from a log entry.
     fn job(&mut self) -> JobSpec {
         self.ids += 1 << 64;
         JobSpec {
@@ -156,7 +156,7 @@ impl Log {
         }
     }
 
-    /// Makes the schedules or rules, which is done once and does not count.
+    /// Creates the schedules or event rules. This one-time setup is excluded from the measurement.
     fn prepare(&mut self, source: Source, backlog: usize) {
         if let Source::Event(rules) = source {
             self.apply_each(rules, |log| {
@@ -229,7 +229,7 @@ impl Log {
         }
     }
 
-    /// In layers of 1,000, each job after one of the layer before.
+    /// Submits a workflow with layers of 1,000 jobs, in which each job depends on one job in the previous layer.
     fn workflow(&mut self, jobs: u32) {
         let id = self.job().id;
         let member = |position: u32| {
@@ -282,7 +282,7 @@ impl Log {
         self.apply(vec![BatchCommand::Seal { tenant, id }.into()]);
     }
 
-    /// Runs all jobs. So many of them leave a child.
+    /// Runs all jobs to completion. The first `children` jobs each enqueue one child.
     fn work(&mut self, mut children: usize) {
         self.credits = self.credits.max(ENTRY as u64);
         while self.core.live().total() > 0 {
@@ -314,7 +314,7 @@ impl Log {
     }
 }
 
-/// Nanoseconds for the life of one job.
+/// Returns the mean CPU time per job, from enqueue to completion, in nanoseconds.
 fn measure(source: Source, backlog: usize, jobs: usize) -> f64 {
     let mut log = Log::new();
     log.prepare(source, backlog);
@@ -326,7 +326,7 @@ fn measure(source: Source, backlog: usize, jobs: usize) -> f64 {
     log.spent.as_nanos() as f64 / log.ended as f64
 }
 
-/// The least, the median, the most.
+/// Returns the minimum, median and maximum.
 fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);

@@ -48,9 +48,9 @@ use crate::tenants::tenant::{Queue, Tenant};
 use crate::unique::UniqueKeys;
 use crate::workflow::{MemberEnd, Workflows};
 
-/// Name of the tenant that exists from the start and is meant when none is named.
+/// The name of the tenant that is used when none is specified. It exists from the start.
 pub const DEFAULT_TENANT: &str = "default";
-/// Name of the tenant of Muster's own jobs; it exists from the start.
+/// The name of the tenant that owns Muster's own jobs. It exists from the start.
 pub const SYSTEM_TENANT: &str = "_system";
 
 /// The replicated state.
@@ -60,18 +60,18 @@ pub const SYSTEM_TENANT: &str = "_system";
 #[derive(Debug)]
 pub struct Core {
     pub(crate) meta: MetaRow,
-    /// By number: the tenant's id less 1.
+    /// All tenants, indexed by tenant number, which is the tenant id minus 1.
     pub(crate) tenants: List<TenantRef, Tenant>,
     pub(crate) tenant_of: Table<Name, TenantRef>,
     pub(crate) queues: Slab<QueueRef, Queue>,
     pub(crate) dispatch: Dispatch,
     pub(crate) orders: Slab<OrderRef, Order>,
-    /// By queue and key.
+    /// Maps a queue number and an ordering key to an index in `orders`.
     pub(crate) order_of: Table<(QueueRef, Name), OrderRef>,
     pub(crate) jobs: Slab<JobRef, Job>,
     /// The positions of live and recently finished jobs, by id.
     pub(crate) known: JobIndex,
-    /// Holder of each idempotency key, live or lately ended.
+    /// Maps a tenant number and an idempotency key to the live or recently finished job that holds the key.
     pub(crate) keys: Table<(TenantRef, Name), JobId>,
     pub(crate) sessions: Slab<SessionRef, Session>,
     pub(crate) session_of: BTreeMap<SessionId, SessionRef>,
@@ -102,59 +102,60 @@ pub struct Core {
     pub(crate) pauses: Rows<PauseRow>,
     pub(crate) history_quotas: Rows<HistoryQuotaRow>,
     pub(crate) live: LiveCounts,
-    /// Bytes of all live jobs, their last failures among them.
+    /// The total bytes of all live jobs, including their last errors.
     pub(crate) job_bytes: u64,
-    /// Those of them that the shell keeps in files.
+    /// The part of `job_bytes` that the node has moved to mapped files.
     pub(crate) paged: u64,
-    /// Memory of all lanes.
+    /// The memory used by all lanes.
     pub(crate) lane_memory: TenantTotals,
     pub(crate) dirty: Dirty,
     pub(crate) effects: Effects,
     pub(crate) entry: Entry,
-    /// The media type last seen, to share one copy.
+    /// The most recently seen media type, so that jobs can share one allocation.
     pub(crate) content_type: Name,
     /// Set only on a test server, to the same value on all of its nodes. It is not stored.
     pub(crate) jitter_seed: Option<u64>,
 }
 
-/// The entry being applied.
+/// Transient state of the log entry that is being applied.
 #[derive(Debug, Default)]
 pub(crate) struct Entry {
     pub(crate) index: LogIndex,
-    /// The memory that its commands may use; `None`: unlimited.
+    /// The memory that the entry's commands may use; `None` means unlimited.
     pub(crate) memory: Option<MemoryBudget>,
-    /// The jobs that are being created have already passed the memory check.
+    /// Whether the jobs that are being created have already passed the memory check.
     pub(crate) admitted: bool,
-    /// Jobs accepted in it.
+    /// The number of jobs accepted in this entry.
     pub(crate) accepted: u64,
-    /// Leases granted in it.
+    /// The number of leases granted in this entry.
     pub(crate) granted: u32,
-    /// Leases until whose number memory is fetched already.
+    /// The value of `granted` up to which memory has been prefetched.
     pub(crate) prefetched: u32,
-    /// Jobs ended in it.
+    /// The number of jobs that finished in this entry.
     pub(crate) ended: usize,
-    /// Administrative requests done in it.
+    /// The number of administrative requests applied in this entry.
     pub(crate) requests: u32,
-    /// Schedules made in it, and runs that somebody asked for.
+    /// The number of schedules created and manual runs requested in this entry, from which their ids are derived.
     pub(crate) schedules: u64,
-    /// Schedules with runs that ended.
+    /// The schedules that had a run finish in this entry.
     pub(crate) freed_schedules: Vec<ScheduleId>,
-    /// Jobs for which gates are shut may not be able to start any more.
+    /// Whether a job for which a gate is shut may have become unable to start, so that the shut gates must be checked
+    /// again.
     pub(crate) may_stick: bool,
-    /// The command being applied is a repeat of one done before.
+    /// Whether the current command is a duplicate of an earlier command.
     pub(crate) repeat: bool,
-    /// Positions of such commands.
+    /// The positions of the duplicate commands in this entry.
     pub(crate) repeated: Vec<u32>,
-    /// Ended jobs whose place others took in it.
+    /// The finished jobs that were redriven in this entry.
     pub(crate) revived: Vec<Revived>,
     pub(crate) events: Vec<Event>,
-    /// Jobs to enqueue at its end, since others ended as cancelled.
+    /// The `on_cancel` jobs of the jobs that were cancelled in this entry. They are enqueued at the end of the entry.
     pub(crate) followers: Vec<JobSpec>,
-    /// Sessions that left leases behind, and may have none any more.
+    /// Detached sessions that may have no leases left.
     pub(crate) detached: Vec<SessionRef>,
-    /// Jobs of workflows that ended in it, and for whose children nothing was done yet.
+    /// Workflow jobs that finished in this entry and whose dependents have not been updated yet.
     pub(crate) member_ends: VecDeque<MemberEnd>,
-    /// Batches that may have to end or to call back.
+    /// Batches that may be ready to finish or to run a callback.
     pub(crate) batches: BTreeSet<(TenantId, JobId)>,
     /// Jobs that became available in a lane with a rollout, and are not yet marked as canary or stable.
     pub(crate) unmarked: Vec<JobRef>,
@@ -169,7 +170,7 @@ impl Default for Core {
 }
 
 impl Core {
-    /// The state before the first log entry: the tenants `default` and `_system`, nothing else.
+    /// Returns the state before the first log entry, which contains only the tenants `default` and `_system`.
     pub fn new() -> Self {
         let mut core = Self::empty();
         core.meta.next_tenant = 1;
@@ -235,7 +236,7 @@ impl Core {
         core
     }
 
-    /// Makes a tenant; returns its number.
+    /// Creates a tenant and returns its number.
     pub(crate) fn add_tenant(&mut self, name: Name, settings: TenantSettings) -> TenantRef {
         let id = TenantId(self.meta.next_tenant);
         self.meta.next_tenant += 1;
@@ -251,13 +252,13 @@ impl Core {
         self.jitter_seed = Some(seed);
     }
 
-    /// Notes that the entry at `index` held no commands.
+    /// Advances the applied index past an entry that contains no commands.
     pub fn skip(&mut self, index: LogIndex) {
         self.meta.applied = index;
         self.dirty.meta = true;
     }
 
-    /// The earliest replicated time at which a `Tick` would do something.
+    /// Returns the earliest replicated time at which a `Tick` would have an effect.
     pub fn next_due(&self) -> Option<Timestamp> {
         if self.dispatch.has_work() || self.batches.are_swept() {
             return Some(self.meta.now);
@@ -270,18 +271,21 @@ impl Core {
         self.timers.first().into_iter().chain(others).min()
     }
 
-    /// The earliest replicated time at which the leader has something to do: a `Tick`, or a schedule to look at.
+    /// Returns the earliest replicated time at which the leader must propose a `Tick` or evaluate a schedule.
     pub fn next_wake(&self) -> Option<Timestamp> {
         self.next_due().into_iter().chain(self.next_schedule()).min()
     }
 
-    /// Whether a job of this id may have ended and be remembered by the history alone. No clock decides this, but the ids that were
-    /// forgotten: one with a later time in it than all of them is not among them.
+    /// Returns whether a job with this id could have finished and now be known only to the history.
+    ///
+    /// This does not depend on a clock. If the id's timestamp is later than that of every id evicted from memory, the
+    /// job cannot be one of the evicted jobs.
     pub fn may_have_forgotten(&self, id: JobId) -> bool {
         id.minted_at().is_none_or(|at| at <= self.meta.forgotten_until)
     }
 
-    /// Counters: cluster id, applied index, replicated time, state hash, floor of remembered ended jobs.
+    /// Returns the global counters, such as the cluster id, applied index, replicated time, state hash and the index
+    /// from which finished jobs are remembered.
     pub fn meta(&self) -> &MetaRow {
         &self.meta
     }

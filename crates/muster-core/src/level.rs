@@ -9,12 +9,15 @@ pub const LEVEL_MIN: u32 = 1;
 /// The highest level that this binary supports.
 pub const LEVEL_MAX: u32 = FOURTH_RELEASE;
 
-/// From this level on the state hash covers what callers are told, too: replicas that answer differently differ.
+/// The level from which the state hash also covers replies, so that replicas that reply differently have different
+/// hashes.
 const ANSWERS_IN_HASH: u32 = 2;
 
-/// The rules of the second release. A cluster of the first release gets this level once it runs the new program; what it logged
-/// before is applied by the rules of its time: leases are named by their place in the log, so under other rules a replay would
-/// take reports for those of other attempts. State hashes are compared from here on: before, each program had its own.
+/// The rules of release 0.2. A cluster created with release 0.1 gets this level once it runs the newer binary.
+///
+/// Earlier entries are still applied under the old rules. Leases are identified by their position in the log, so a
+/// replay under different rules would match reports to the wrong attempts. State hashes are compared only from this
+/// level on, because earlier binaries computed them differently.
 pub const SECOND_RELEASE: u32 = 3;
 
 /// The rules of release 0.3. Entries that were logged at a lower level replay under the rules of that level, and nothing that
@@ -34,7 +37,7 @@ macro_rules! features {
         }
 
         impl Feature {
-            /// The lowest level at which the feature is active.
+            /// Returns the lowest level at which the feature is active.
             pub const fn level(self) -> u32 {
                 match self {
                     $($(Self::$feature)|+ => $level,)+

@@ -15,101 +15,101 @@ use crate::schedule::{CatchUp, ScheduleSpec, Timing};
 use crate::tenants::limit::{LIMIT_KEYS_MAX, LimitLevel, LimitRule, RateLimit};
 use crate::unique::{Unique, Until};
 
-/// Longest span of most settings: 31 days.
+/// The maximum duration for most settings: 31 days.
 pub const SPAN_MAX: Millis = 31 * 24 * 3_600_000;
-/// Weight of a tenant, or of a queue that has one.
+/// The weight of a tenant or of a weighted queue.
 pub const WEIGHT: RangeInclusive<u32> = 1..=10_000;
-/// Largest payload that a tenant may allow, in bytes.
+/// A tenant's maximum payload size, in bytes.
 pub const PAYLOAD_BYTES: RangeInclusive<u32> = 1..=8 << 20;
 /// Slots that a tenant is guaranteed.
 pub const GUARANTEED_SLOTS: RangeInclusive<u32> = 0..=1_000_000;
-/// Tokens of a rate: per period, and at once.
+/// The count and the burst of a rate, in tokens.
 pub const RATE_COUNT: RangeInclusive<u32> = 1..=1_000_000_000;
 /// Period of a rate.
 pub const RATE_PERIOD: RangeInclusive<Millis> = 1..=SPAN_MAX;
-/// Jobs that a limit lets run at once, if it limits them: more than any cluster has slots.
+/// A concurrency limit. The maximum exceeds the number of slots in any cluster.
 pub const CONCURRENCY: RangeInclusive<u32> = 1..=1_000_000;
-/// Failures allowed to a job.
+/// A job's `max_attempts`.
 pub const ATTEMPTS: RangeInclusive<u32> = 1..=1_000;
-/// Vanished workers allowed to a job.
+/// A job's `max_crashes`.
 pub const CRASHES: RangeInclusive<u32> = 1..=100;
-/// By how much a wait between attempts may differ from its middle.
+/// The percentage by which jitter can change the delay between attempts.
 pub const JITTER_PERCENT: RangeInclusive<u8> = 0..=100;
 /// Number of delays in a list backoff.
 pub const BACKOFF_DELAYS: RangeInclusive<usize> = 1..=100;
-/// How long a job may hold its unique key, if that is a length of time.
+/// The duration for which a job holds its unique key, if it holds the key for a fixed time.
 pub const UNIQUE_FOR: RangeInclusive<Millis> = 1..=SPAN_MAX;
-/// Bytes of a unique key.
+/// The length of a unique key in bytes.
 pub const UNIQUE_KEY_BYTES: RangeInclusive<usize> = 1..=256;
-/// Slots that a job takes.
+/// The number of slots that a job uses.
 pub const SLOTS: RangeInclusive<u32> = 1..=256;
-/// Tokens that a start takes of a rate.
+/// The number of rate tokens that a start consumes.
 pub const COST: RangeInclusive<u32> = 1..=1_000_000;
-/// How long ended jobs are kept, if not for ever: up to 3,650 days.
+/// A finite retention period for finished jobs: up to 3,650 days.
 pub const KEPT: RangeInclusive<Millis> = 1..=3_650 * 24 * 3_600_000;
-/// Rules of retention in one place.
+/// The maximum number of retention rules of a tenant or of the cluster.
 pub const KEEP_RULES_MAX: usize = 64;
-/// Jobs of one command that cancels them.
+/// The maximum number of jobs in one cancel command.
 pub const CANCELS_MAX: usize = 1_000;
-/// How long a running job may have after a cancel.
+/// The grace period of a running job after cancellation is requested.
 pub const CANCEL_GRACE: RangeInclusive<Millis> = 0..=SPAN_MAX;
-/// After how long without a sign of life a lease may end, if it may: a second to 31 days.
+/// The time after which a lease expires without a heartbeat: 1 second to 31 days.
 pub const LEASE_FOR: RangeInclusive<Millis> = 1_000..=SPAN_MAX;
-/// Longest life of a whole job, if it has a deadline: a second to 3,650 days.
+/// The deadline for a whole job: 1 second to 3,650 days.
 pub const DEADLINE: RangeInclusive<Millis> = 1_000..=3_650 * 24 * 3_600_000;
-/// Leases that one session leaves behind.
+/// The maximum number of leases that a detached session retains.
 pub const DETACHED_MAX: usize = 1_000;
-/// Queues and kinds of a tenant that set one.
+/// The maximum number of queues and kinds per tenant that have a cancellation grace period.
 pub const GRACES_MAX: usize = 1_000;
-/// Queues of a tenant that have defaults, and kinds.
+/// The maximum number of queues per tenant that have defaults. The same limit applies separately to kinds.
 pub const DEFAULTS_MAX: usize = 1_000;
-/// How long records of the audit log are kept: a day to 3,650 days.
+/// The retention period of audit records: 1 to 3,650 days.
 pub const AUDIT_KEPT: RangeInclusive<Millis> = 24 * 3_600_000..=3_650 * 24 * 3_600_000;
-/// How many bytes of them: 1 MiB to 1 TiB.
+/// The size limit of the audit log: 1 MiB to 1 TiB.
 pub const AUDIT_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 40;
-/// Part of a file system that the history may take.
+/// The percentage of the file system that the history may use.
 pub const DISK_PERCENT: RangeInclusive<u32> = 1..=90;
 
-/// Schedules that a tenant may have unless its quota says otherwise.
+/// The maximum number of schedules of a tenant that has no schedule quota.
 pub const SCHEDULES_DEFAULT: u32 = 10_000;
-/// Schedules that a quota may allow.
+/// A tenant's schedule quota.
 pub const SCHEDULES: RangeInclusive<u32> = 1..=1_000_000;
-/// Time between two ticks: a second to 366 days.
+/// The interval between the ticks of a schedule: 1 second to 366 days.
 pub const EVERY: RangeInclusive<Millis> = 1_000..=366 * 24 * 3_600_000;
-/// Jitter of a schedule: up to a day.
+/// The jitter of a schedule: up to 1 day.
 pub const JITTER: RangeInclusive<Millis> = 0..=24 * 3_600_000;
-/// How late the last of the missed ticks may run.
+/// How late the most recent missed tick may still run.
 pub const CATCH_UP_WITHIN: RangeInclusive<Millis> = 1..=SPAN_MAX;
-/// Missed ticks that run late.
+/// The number of missed ticks that are run to catch up.
 pub const CATCH_UP_MAX: RangeInclusive<u32> = 1..=1_000;
-/// Calendars that one schedule leaves out.
+/// The maximum number of calendars that one schedule excludes.
 pub const EXCEPT_MAX: usize = 8;
-/// Runs of one schedule that wait, or that run and may not overlap.
+/// The maximum number of a schedule's runs that are pending, or that are live and tracked to prevent overlaps.
 pub const BACKFILL_MAX: usize = 1_000;
-/// Calendars of one tenant.
+/// The maximum number of calendars per tenant.
 pub const CALENDARS_MAX: usize = 100;
-/// Days of one calendar.
+/// The maximum number of days in a calendar.
 pub const CALENDAR_DAYS_MAX: usize = 10_000;
 
-/// Jobs of a workflow.
+/// The maximum number of jobs in a workflow.
 pub const WORKFLOW_JOBS_MAX: usize = 10_000;
-/// Edges between them.
+/// The maximum number of dependencies in a workflow.
 pub const WORKFLOW_EDGES_MAX: usize = 100_000;
 
-/// Batches of a tenant, with the ended ones that are kept.
+/// The maximum number of batches per tenant, including finished batches that are still retained.
 pub const BATCHES_MAX: usize = 10_000;
-/// Batches that one job is counted in.
+/// The maximum nesting depth of batches, which is the number of batches that one job is counted in.
 pub const BATCH_DEPTH_MAX: usize = 8;
 
-/// Event rules of a tenant.
+/// The maximum number of event rules per tenant.
 pub const EVENT_RULES_MAX: usize = 1_000;
-/// Those for events of one name.
+/// The maximum number of event rules for one event name.
 pub const RULES_OF_EVENT_MAX: usize = 100;
-/// Jobs that wait for one name and key.
+/// The maximum number of jobs that wait for one event name and key.
 pub const WAITERS_MAX: usize = 10_000;
-/// Bytes of an event's payload, times the jobs that get it.
+/// The maximum size of an event's payload multiplied by the number of jobs that receive it.
 pub const EVENT_BYTES_MAX: usize = 64 << 20;
-/// How long an event is kept for jobs that come after it.
+/// The maximum time for which an event is retained for jobs that are enqueued later.
 pub const EVENT_KEPT_MAX: Millis = 24 * 3_600_000;
 
 /// The smallest quota on a tenant's history, in bytes.
@@ -117,37 +117,37 @@ pub const HISTORY_QUOTA_MIN: u64 = 64 << 10;
 
 /// A percentage.
 pub const PERCENT: RangeInclusive<u32> = 0..=100;
-/// Rollouts of one tenant, and rollouts that span all tenants.
+/// The maximum number of rollouts per tenant, and of rollouts that span all tenants.
 pub const ROLLOUTS_MAX: usize = 100;
-/// Tenants that one rollout names.
+/// The maximum number of tenants that one rollout specifies.
 pub const ROLLOUT_TENANTS_MAX: usize = 1_000;
 /// How long jobs wait for the workers of a new build.
 pub const ROLLOUT_FALLBACK: RangeInclusive<Millis> = 1..=SPAN_MAX;
-/// Attempts before a rollout's failure rate is checked.
+/// The number of attempts after which a rollout's failure rate is checked.
 pub const ROLLOUT_ATTEMPTS: RangeInclusive<u32> = 1..=1_000_000;
 
-/// Alert rules of a tenant.
+/// The maximum number of alert rules per tenant.
 pub const ALERT_RULES_MAX: usize = 100;
-/// Destinations of one rule.
+/// The maximum number of destinations of an alert rule.
 pub const ALERT_DESTINATIONS_MAX: usize = 5;
-/// Alerts of one rule that fire at the same time.
+/// The maximum number of alerts of one rule that fire at the same time.
 pub const ALERTS_FIRING_MAX: usize = 50;
-/// The period over which a rule counts: 1 minute to 6 hours.
+/// The window over which an alert rule is evaluated: 1 minute to 6 hours.
 pub const ALERT_WINDOW: RangeInclusive<Millis> = 60_000..=6 * 3_600_000;
 
 /// The longest time for which a kind is in debug mode.
 pub const DEBUG_FOR_MAX: Millis = 24 * 3_600_000;
-/// Kinds of a tenant that are in debug mode.
+/// The maximum number of kinds per tenant that are in debug mode.
 pub const DEBUG_KINDS_MAX: usize = 100;
 
-/// A value out of its range.
+/// The error for a value that is out of range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutOfRange {
-    /// The field, as the proto names it, from where it was checked.
+    /// The field's Protobuf path, relative to the value that was checked.
     pub field: String,
-    /// What was given.
+    /// The supplied value.
     pub value: String,
-    /// What is allowed.
+    /// A description of the allowed values.
     pub allowed: String,
 }
 
@@ -160,7 +160,7 @@ impl OutOfRange {
         }
     }
 
-    /// The same, with the field below `path`.
+    /// Prefixes the field with `path`.
     #[must_use]
     pub(crate) fn within(mut self, path: &str) -> Self {
         self.field = format!("{path}.{}", self.field);
@@ -190,7 +190,7 @@ pub(crate) fn check<T: PartialOrd + Display>(
     Err(OutOfRange::new(field, value, &allowed))
 }
 
-/// Checks a number of which 0 means that there is none.
+/// Checks an optional number, for which 0 means unset.
 fn check_if_any(field: &str, value: u32, range: &RangeInclusive<u32>) -> Result<(), OutOfRange> {
     if value == 0 {
         return Ok(());
@@ -201,12 +201,12 @@ fn check_if_any(field: &str, value: u32, range: &RangeInclusive<u32>) -> Result<
     })
 }
 
-/// Checks the weight of a queue; 0: none.
+/// Checks the weight of a queue; 0 means unweighted.
 pub fn check_queue_weight(weight: u32) -> Result<(), OutOfRange> {
     check_if_any("weight", weight, &WEIGHT)
 }
 
-/// Checks the grace of a cancel; `None`: none is set.
+/// Checks a cancellation grace period; `None` means unset.
 pub fn check_cancel_grace(grace: Option<Millis>) -> Result<(), OutOfRange> {
     let Some(grace) = grace.filter(|grace| !CANCEL_GRACE.contains(grace)) else {
         return Ok(());
@@ -215,7 +215,7 @@ pub fn check_cancel_grace(grace: Option<Millis>) -> Result<(), OutOfRange> {
 }
 
 impl TenantSettings {
-    /// Whether each setting is in its range.
+    /// Checks that each setting is in range.
     pub fn check(&self) -> Result<(), OutOfRange> {
         check("weight", self.weight, &WEIGHT)?;
         if self.aging > SPAN_MAX && self.aging != AGING_STRICT {
@@ -232,7 +232,7 @@ impl TenantSettings {
 }
 
 impl SetHistory {
-    /// Whether the rules can be followed, and each number is in its range.
+    /// Checks that the retention rules are valid and that each number is in range.
     pub fn check(&self) -> Result<(), OutOfRange> {
         check_retention(self.retention.as_deref().unwrap_or_default())?;
         check_if_any("disk_percent", self.disk_percent.unwrap_or_default(), &DISK_PERCENT)
@@ -268,7 +268,7 @@ fn check_retention(rules: &[Keep]) -> Result<(), OutOfRange> {
 }
 
 impl RateLimit {
-    /// Whether each number is in its range.
+    /// Checks that each number is in range.
     pub fn check(&self) -> Result<(), OutOfRange> {
         check("count", self.count, &RATE_COUNT)?;
         if !RATE_PERIOD.contains(&self.period) {
@@ -279,7 +279,7 @@ impl RateLimit {
 }
 
 impl LimitRule {
-    /// Whether its patterns can match something at its level, and each number is in its range.
+    /// Checks that the patterns are valid for the rule's level and that each number is in range.
     pub fn check(&self) -> Result<(), OutOfRange> {
         let selector = &self.selector;
         for (field, given) in [("tenants", &selector.tenants), ("names", &selector.names)] {
@@ -303,7 +303,7 @@ impl LimitRule {
 }
 
 impl Unique {
-    /// Whether the key and its time are in their ranges.
+    /// Checks that the key's length and the durations are in range.
     pub fn check(&self) -> Result<(), OutOfRange> {
         check("unique.key", self.key.len(), &UNIQUE_KEY_BYTES)?;
         if self.max_wait != 0 {
@@ -320,7 +320,8 @@ impl Unique {
 }
 
 impl ScheduleSpec {
-    /// Whether each number is in its range. Who knows patterns and zones has looked at them.
+    /// Checks that each number is in range. The caller must already have validated the cron pattern and time zone,
+    /// which the core cannot parse.
     pub fn check(&self) -> Result<(), OutOfRange> {
         if let Timing::Every { period } = self.timing {
             check_span("every", period, &EVERY, "1 s to 366 days")?;
@@ -342,7 +343,7 @@ impl ScheduleSpec {
         if self.ends_at != 0 && self.ends_at <= self.starts_at {
             return Err(OutOfRange::new("ends_at", self.ends_at, "a time after starts_at"));
         }
-        // Each tick has an id and a time of its own, and is known by them.
+        // Each tick's job is identified by its own id and time, so the template must not fix a key or a start time.
         if self.job.idempotency_key.is_some() {
             return Err(OutOfRange::new(
                 "job.idempotency_key",
@@ -369,7 +370,7 @@ fn check_span(field: &str, value: Millis, range: &RangeInclusive<Millis>, allowe
 }
 
 impl JobDefaults {
-    /// Whether a job may have each of them.
+    /// Checks that each default is a valid job option.
     pub fn check(&self) -> Result<(), OutOfRange> {
         let built_in = JobOptions::default();
         let options = JobOptions {
@@ -401,7 +402,7 @@ impl JobDefaults {
 }
 
 impl JobExtras {
-    /// Whether the times of a long job are in their ranges.
+    /// Checks that the heartbeat timeout and the deadline are in range.
     pub fn check(&self) -> Result<(), OutOfRange> {
         if self.heartbeat_timeout != 0 {
             check_span(
@@ -419,7 +420,7 @@ impl JobExtras {
 }
 
 impl JobOptions {
-    /// Whether each option is in its range, and the limit keys are in order.
+    /// Checks that each option is in range and that the limit keys are sorted.
     pub fn check(&self) -> Result<(), OutOfRange> {
         check("max_attempts", self.max_attempts, &ATTEMPTS)?;
         check("max_crashes", self.max_crashes, &CRASHES)?;

@@ -10,21 +10,22 @@ use crate::storage::row::SessionRow;
 pub(crate) struct Session {
     pub(crate) row: SessionRow,
     pub(crate) class: ClassRef,
-    /// Jobs it runs, in no order.
+    /// The numbers of the jobs that the session is running, in no particular order.
     pub(crate) leases: Vec<JobRef>,
-    /// Slots that they take.
+    /// The number of slots that those jobs use.
     pub(crate) held: u64,
     pub(crate) dirty: bool,
     pub(crate) written: bool,
 }
 
 impl Session {
-    /// Whether its worker is draining or shutting down. The sessions of a polling worker take no jobs either, but its next call does.
+    /// Returns whether the worker is draining or shutting down. A polling worker's detached sessions take no jobs
+    /// either, but do not count as draining, because its next call does take jobs.
     pub(crate) fn is_draining(&self) -> bool {
         self.row.quiet && !self.row.detached
     }
 
-    /// Slots that may yet be granted.
+    /// Returns the number of slots that can still be granted.
     pub(crate) fn free(&self) -> u64 {
         if self.row.quiet {
             0
@@ -33,12 +34,13 @@ impl Session {
         }
     }
 
-    /// Slots that it has free once all that it runs has ended and been made room for again.
+    /// Returns the number of slots that will be free once all running jobs have finished and their credits have been
+    /// returned.
     pub(crate) fn reach(&self) -> u64 {
         if self.row.quiet { 0 } else { self.free() + self.held }
     }
 
-    /// Its place among the ready ones, if it has room and does not gather it.
+    /// Returns the session's sort key among the ready sessions, or `None` if it has no free slots or is reserving them.
     pub(crate) fn ready(&self, number: SessionRef) -> Option<Ready> {
         let free = self.free();
         (free > 0 && self.row.gathers.is_none()).then_some((

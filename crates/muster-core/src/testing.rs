@@ -12,12 +12,12 @@ pub(crate) struct Harness {
     pub(crate) index: u64,
     pub(crate) now: u64,
     pub(crate) events: Vec<Event>,
-    /// Memory for live jobs; 0: unlimited.
+    /// The memory limit for live jobs; 0 means unlimited.
     pub(crate) memory_limit: u64,
 }
 
 impl Harness {
-    /// With the rules of today.
+    /// Creates a harness at the highest feature level.
     pub(crate) fn new() -> Self {
         Self::at_level(LEVEL_MAX)
     }
@@ -34,10 +34,10 @@ impl Harness {
         }
     }
 
-    /// Applies one entry to the core and to a twin restored from its rows; both must do the same.
+    /// Applies one entry to the core and to a copy restored from its rows, and asserts that both behave identically.
     pub(crate) fn all(&mut self, commands: Vec<Command>) -> Vec<Reply> {
         let before = self.core.rows();
-        // In whatever order rows come.
+        // Reverse the rows, because a restore must not depend on their order.
         let mut twin = Core::restore(before.iter().rev().cloned()).unwrap();
         self.index += 1;
         let batch = CommandBatch {
@@ -65,7 +65,7 @@ impl Harness {
         self.all(vec![command]).remove(0)
     }
 
-    /// Enqueues and expects acceptance.
+    /// Enqueues a job and asserts that it is accepted.
     pub(crate) fn enqueue(&mut self, spec: JobSpec) {
         let id = spec.id;
         let Reply::Enqueued(enqueued) = self.one(Command::Enqueue(Box::new(spec))) else {
@@ -91,7 +91,7 @@ impl Harness {
         }
     }
 
-    /// Reports the end of a running job's attempt.
+    /// Reports the outcome of a running job's attempt.
     pub(crate) fn end(&mut self, job: u128, outcome: AttemptOutcome) -> ReportReply {
         let lease = self.row(job).lease.expect("it runs").id;
         self.report(
@@ -113,7 +113,7 @@ impl Harness {
         self.core.job(JobId(job)).map(|row| row.state)
     }
 
-    /// The row of a job that ended in the last entry.
+    /// Returns the row of a job that finished in the last entry.
     pub(crate) fn ended(&self, job: u128) -> JobRow {
         let found = self.events.iter().find_map(|event| match event {
             Event::JobEnded(row) if row.spec.id == JobId(job) => Some((**row).clone()),
@@ -122,7 +122,7 @@ impl Harness {
         found.expect("it ended")
     }
 
-    /// Jobs started in the last entry, in order.
+    /// Returns the jobs that started in the last entry, in order.
     pub(crate) fn started(&self) -> Vec<u128> {
         let started = self.events.iter().filter_map(|event| match event {
             Event::Assigned(assignment) => Some(assignment.spec.id.0),
@@ -131,7 +131,7 @@ impl Harness {
         started.collect()
     }
 
-    /// Goes to the next due time and ticks; returns how far it was.
+    /// Advances to the next due time, applies a tick, and returns the elapsed time.
     pub(crate) fn tick(&mut self) -> u64 {
         let due = self.core.next_due().expect("something is due");
         let wait = due.saturating_sub(self.now);
@@ -144,19 +144,19 @@ impl Harness {
         wait
     }
 
-    /// Sets a rule of tenant `default` and expects success.
+    /// Sets a limit rule for the `default` tenant and asserts that it is accepted.
     pub(crate) fn limit(&mut self, level: LimitLevel, names: &str, rate: Option<(u32, Millis, u32)>, concurrency: u32) {
         let rule = rule(level, "default", names, rate, concurrency);
         assert_eq!(self.one(Command::SetLimit(Box::new(rule))), Reply::Done);
     }
 
-    /// The limiter of a name of tenant `default`.
+    /// Returns the limiter for a name in the `default` tenant.
     pub(crate) fn limiter(&self, level: LimitLevel, name: &str) -> LimiterView {
         let view = self.core.limiter(level, TenantId(1), &name.into(), 10);
         view.expect("the tenant is there")
     }
 
-    /// Bounds the live jobs of tenant `default`.
+    /// Sets the `default` tenant's quota on live jobs.
     pub(crate) fn jobs_max(&mut self, jobs_max: u64) {
         let quota = Quota {
             jobs_max,
@@ -171,7 +171,7 @@ impl Harness {
         );
     }
 
-    /// Jobs that the core made in the last entry, in order.
+    /// Returns the jobs that the core created in the last entry, in order.
     pub(crate) fn made(&self) -> Vec<JobSpec> {
         let made = self.events.iter().filter_map(|event| match event {
             Event::JobMade { spec, .. } => Some((**spec).clone()),
@@ -185,7 +185,7 @@ impl Harness {
         assert_eq!(self.one(TenancyCommand::Suspend { name, note }.into()), Reply::Done);
     }
 
-    /// Purges a suspended tenant that has little.
+    /// Purges a suspended tenant that is small enough to be emptied in three steps.
     pub(crate) fn purge(&mut self, tenant: &str) {
         let empty = || TenancyCommand::Empty { name: tenant.into() }.into();
         assert!((0..3).any(|_| self.one(empty()) == Reply::Left { count: 0 }));
@@ -205,7 +205,8 @@ impl Harness {
     }
 }
 
-/// A restored core has written all it has; what it writes after an entry makes the rows before it those after it.
+/// Asserts that applying the changes of `core` to the rows `before` produces its current rows. `core` must have been
+/// restored from `before`, so that it started without pending changes.
 pub(crate) fn assert_written(before: Vec<Row>, core: &mut Core) {
     let by_key = |rows: Vec<Row>| -> BTreeMap<RowKey, Row> { rows.into_iter().map(|row| (row.key(), row)).collect() };
     let mut written = by_key(before);
@@ -242,7 +243,7 @@ pub(crate) fn hello(session: u128, proposed_after: u64) -> SessionSpec {
     }
 }
 
-/// A rule; `rate` is tokens, period, burst.
+/// Builds a limit rule. `rate` contains the count, period and burst.
 pub(crate) fn rule(
     level: LimitLevel,
     tenants: &str,
@@ -263,7 +264,7 @@ pub(crate) fn rule(
     }
 }
 
-/// A job with limit keys, each of cost 1.
+/// Adds limit keys to a job, each with a cost of 1.
 pub(crate) fn with_keys(mut spec: JobSpec, keys: &[&str]) -> JobSpec {
     spec.options.limits.keys = keys
         .iter()
@@ -275,7 +276,7 @@ pub(crate) fn with_keys(mut spec: JobSpec, keys: &[&str]) -> JobSpec {
     spec
 }
 
-/// A job of tenant `default` whose failures wait 100 ms.
+/// Builds a job of the `default` tenant with a fixed backoff of 100 ms.
 pub(crate) fn job(id: u128) -> JobSpec {
     JobSpec {
         id: JobId(id),
@@ -305,7 +306,7 @@ pub(crate) fn job(id: u128) -> JobSpec {
     }
 }
 
-/// A job that is to be the only one of its kind with this key.
+/// Builds a job with a unique key.
 pub(crate) fn unique(id: u128, key: &str, until: Until, on_conflict: OnConflict) -> JobSpec {
     JobSpec {
         extras: Some(Box::new(JobExtras::from(Unique {
@@ -361,7 +362,7 @@ pub(crate) fn failed(retryable: bool, retry_after: Millis) -> AttemptOutcome {
     }
 }
 
-/// Runs a scenario at the previous feature level and at the current one, and returns both results in that order.
+/// Runs a scenario at `SECOND_RELEASE` and at the highest feature level, and returns both results in that order.
 pub(crate) fn before_and_after<T>(scenario: impl Fn(&mut Harness) -> T) -> (T, T) {
     let run = |level| scenario(&mut Harness::at_level(level));
     (run(SECOND_RELEASE), run(LEVEL_MAX))

@@ -78,7 +78,7 @@ impl From<AlertCommand> for Command {
 }
 
 impl AlertCommand {
-    /// The jobs and events that it carries.
+    /// Returns the specifications of the jobs and events in the command.
     pub(crate) fn specs(&self) -> Vec<&JobSpec> {
         match &self.action {
             AlertAction::Test(jobs) => jobs.iter().collect(),
@@ -116,13 +116,13 @@ impl AlertRule {
 }
 
 impl Core {
-    /// The alert rules of a tenant, by name.
+    /// Returns a tenant's alert rules, ordered by name.
     pub fn alert_rules(&self, tenant: TenantId) -> impl Iterator<Item = &AlertRow> {
         self.alerts
             .between((tenant, Name::default()), (TenantId(tenant.0 + 1), Name::default()))
     }
 
-    /// The alert rules of all tenants that follow the given tenant and rule.
+    /// Returns the alert rules of all tenants, starting after the given tenant and rule.
     pub fn alert_rules_after(&self, after: Option<(TenantId, Name)>) -> impl Iterator<Item = &AlertRow> {
         self.alerts.after(after)
     }

@@ -32,7 +32,7 @@ fn row(bed: &Harness) -> AlertRow {
     bed.core.alert_rules(TenantId(1)).next().unwrap().clone()
 }
 
-/// A transition from the current revision, whose notification is the job `id`.
+/// Builds a transition from the current revision, whose notification is the job `id`.
 fn transition(bed: &Harness, firing: bool, id: u128) -> AlertAction {
     let change = AlertChange {
         subject: "mail".into(),
@@ -46,7 +46,7 @@ fn transition(bed: &Harness, firing: bool, id: u128) -> AlertAction {
     }
 }
 
-/// The numbers of events and notifications that the action causes.
+/// Applies the action and returns the number of events and notifications that it causes.
 fn effects(bed: &mut Harness, action: AlertAction) -> (usize, usize) {
     assert_eq!(send(bed, action), Reply::Done);
     let events = bed.events.iter().filter(|event| matches!(event, Event::Published(_)));

@@ -10,11 +10,11 @@ use crate::jobs::job::{JobError, JobSpec, JobState, Origin};
 use crate::protocol::ids::LeaseId;
 use crate::protocol::reply::Refusal;
 
-/// Class of the error of a job that could not succeed, since a child of it was refused.
+/// The error class of an attempt that failed because one of its child jobs was rejected.
 pub const CHILD_REFUSED: &str = "ChildRefused";
 
 impl Core {
-    /// Ends the attempt in progress, whose holder reports success. Returns the job's state after it.
+    /// Ends the current attempt, whose worker reported success with child jobs. Returns the job's resulting state.
     pub(super) fn succeed_with(
         &mut self,
         number: JobRef,
@@ -30,7 +30,7 @@ impl Core {
                 Some(reported),
             );
         }
-        // First, since the children may need its place in the quota, or its unique key.
+        // Finish the parent first, because the children may need its quota or its unique key.
         let state = self.end_attempt(number, Ending::Succeeded(result), Some(reported));
         for child in children {
             self.enqueue_admitted(child);
@@ -38,12 +38,13 @@ impl Core {
         state
     }
 
-    /// Makes a job the child of a running one. False: it is left out, since it would come into the parent's batch, which is cancelled.
+    /// Prepares `child` as the child of a running job. Returns false if the child must be dropped because it would join
+    /// the parent's batch, which is cancelled.
     fn adopt(&self, number: JobRef, child: &mut JobSpec) -> bool {
         let parent = &self.jobs[number].spec;
         child.tenant.clone_from(&parent.tenant);
         child.origin = Origin::Parent;
-        // Its id was minted for this report, and the lease lets that count once.
+        // The child's id was generated for this report, and the lease ensures that the report is applied only once.
         child.history_searched = self.entry.index;
         child.extras.get_or_insert_default().parent = Some(parent.id);
         self.inherit_replay_mark(parent, child);

@@ -1,4 +1,4 @@
-//! The time of day, which determines when jobs with an absolute start time become available.
+//! Wall-clock time (the *time of day*), which determines when jobs with an absolute start time become available.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use crate::protocol::ids::Timestamp;
 use crate::protocol::reply::Reply;
 
 impl Core {
-    /// What is added to replicated time for the time of day, in milliseconds.
+    /// Returns the offset in milliseconds to add to replicated time to get wall-clock time.
     pub fn clock_offset(&self) -> i64 {
         self.meta.clock_offset
     }
 
-    /// When a job that is accepted now may start, in replicated time.
+    /// Returns the earliest start, in replicated time, of a job that is accepted now.
     pub(crate) fn start_of(&self, spec: &JobSpec) -> Timestamp {
         let now = self.meta.now;
         let at = match spec.start {
@@ -28,14 +28,14 @@ impl Core {
         at.max(now)
     }
 
-    /// When a job that waits for its time may start, in replicated time.
+    /// Returns the replicated time at which a scheduled or retrying job is due.
     pub(crate) fn due_at(&self, job: &Job) -> Timestamp {
         let time_of_day = job.waits_for();
         time_of_day.map_or(job.available_at, |at| replicated(at, self.meta.clock_offset))
     }
 
-    /// A job waits no longer for its time of day. If the clock was set meanwhile, that came at another time than was thought when
-    /// the job was accepted.
+    /// Updates `available_at` when a job stops waiting for a wall-clock time. If the clock offset has changed since the
+    /// job was accepted, the value computed then is out of date.
     pub(super) fn note_start(&mut self, number: JobRef) {
         let due = self.due_at(&self.jobs[number]);
         let job = &mut self.jobs[number];
@@ -45,7 +45,8 @@ impl Core {
         }
     }
 
-    /// Jobs that wait for a time of day are left alone: their timers go by the new offset.
+    /// Sets the clock offset. Jobs that are waiting for a wall-clock time are not modified, because their timers use
+    /// the new offset.
     pub(super) fn set_clock(&mut self, offset: i64) -> Reply {
         self.meta.clock_offset = offset;
         self.timers.set_offset(offset);

@@ -8,12 +8,12 @@ use crate::cluster::{
 use crate::protocol::ids::{LogIndex, Millis, Name, NodeId};
 use crate::storage::stored_text::worded;
 
-/// Tokens outstanding at most.
+/// The maximum number of outstanding join tokens.
 const TOKENS_MAX: usize = 64;
 const TTL_MIN: Millis = 60_000;
 const TTL_MAX: Millis = 24 * 3_600_000;
 
-/// A node that shows its token.
+/// A node's request to join, with the hash of its token.
 struct Joining {
     node: NodeId,
     hash: TokenHash,
@@ -101,7 +101,7 @@ impl Core {
         Ok(())
     }
 
-    /// A member.
+    /// Returns the row of a node, or an error if the node is not a member.
     fn member(&self, node: NodeId) -> Result<&NodeRow, Refusal> {
         match self.cluster.nodes.get(&node) {
             Some(row) if row.state == NodeState::Member => Ok(row),
@@ -114,7 +114,7 @@ impl Core {
         }
     }
 
-    /// A member that votes.
+    /// Returns the row of a node, or an error if the node is not a voter.
     fn voter(&self, node: NodeId) -> Result<&NodeRow, Refusal> {
         let row = self.member(node)?;
         if row.voter {
@@ -148,7 +148,8 @@ impl Core {
         .into())
     }
 
-    /// Nobody is at these addresses but the node itself and the one whose place it takes: that may have been its machine.
+    /// Checks that no other node uses these addresses. The node that is being replaced is exempt, because its
+    /// replacement may run on the same machine.
     fn free_addresses(&self, node: NodeId, replaces: NodeId, peer: &Name, api: &Name) -> Result<(), Refusal> {
         let nodes = self.cluster.nodes.iter();
         let others = nodes.filter(|other| other.state != NodeState::Removed);
@@ -175,7 +176,7 @@ impl Core {
                     index: row.since_index,
                 }
                 .into()),
-                // The same data directory: the first answer was lost.
+                // A retry from the same data directory, after the first response was lost.
                 _ if row.instance == joining.instance && row.instance != 0 => Ok(Reply::ChangeBegun {
                     id: self.cluster.changes.current.as_ref().map_or(0, |change| change.id),
                 }),
@@ -202,7 +203,7 @@ impl Core {
             }
         }
         self.free_addresses(node, token.replaces, &joining.peer, &joining.api)?;
-        // The voter to be replaced may have gone since the token was made.
+        // The voter to be replaced may have been removed or demoted since the token was created.
         let change = if token.replaces == 0 {
             MembershipChange::Add {
                 node,
@@ -275,7 +276,8 @@ impl Core {
         Ok(self.begin_change(change))
     }
 
-    /// A node that leaves hands over its worker sessions and the lead first.
+    /// Starts a membership change. A departing node is drained, so that it first hands over its worker sessions and
+    /// leadership.
     fn begin_change(&mut self, change: MembershipChange) -> Reply {
         let id = self.entry.index;
         let leaves = change.leaves();
@@ -288,7 +290,8 @@ impl Core {
             reason: "".into(),
             was_drained,
         };
-        // Of a replacement the old one serves until the new one has caught up; then the leader drains it.
+        // In a replacement, the old node keeps serving until the new node has caught up, and the leader drains it only
+        // then.
         if let MembershipChange::Remove { node } = row.change {
             self.change_node(node, |row| row.drained = true);
         }
@@ -310,7 +313,8 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// A change that is not under way any more was ended before.
+    /// Completes a membership change. Does nothing if the change is no longer in progress, because it has then already
+    /// been completed.
     fn end_change(&mut self, id: LogIndex, outcome: ChangeOutcome) -> Reply {
         let Some(change) = self.cluster.changes.current.take_if(|current| current.id == id) else {
             return Reply::Done;

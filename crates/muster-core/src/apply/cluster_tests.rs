@@ -14,7 +14,7 @@ fn member(node: NodeId, voter: bool) -> Member {
     }
 }
 
-/// A cluster of these voters.
+/// Creates a cluster with these voters.
 fn cluster(voters: &[NodeId]) -> Harness {
     let mut bed = Harness::new();
     bed.members(voters, &[]);
@@ -22,7 +22,7 @@ fn cluster(voters: &[NodeId]) -> Harness {
 }
 
 impl Harness {
-    /// A membership entry, applied as `all` does.
+    /// Applies a membership entry, with the same checks as `all`.
     fn members(&mut self, voters: &[NodeId], learners: &[NodeId]) {
         let voters = voters.iter().map(|node| member(*node, true));
         let members: Vec<_> = voters.chain(learners.iter().map(|node| member(*node, false))).collect();
@@ -108,7 +108,7 @@ fn a_node_joins_once_with_its_token() {
     assert_eq!(bed.join(4, 7), Ok(Reply::ChangeBegun { id }));
     assert_eq!(bed.under_way().as_deref(), Some("add node 4"));
     assert_eq!(bed.node_state(4), Some((NodeState::Joining, false, false)));
-    // The first answer was lost; a copy of the token elsewhere is worth nothing.
+    // A retry after a lost response succeeds, but another instance cannot use a copy of the token.
     assert_eq!(bed.join(4, 7), Ok(Reply::ChangeBegun { id }));
     assert_eq!(bed.join(4, 8), Err(ClusterRefusal::TokenUsed { node: 4 }));
     assert_eq!(
@@ -213,7 +213,7 @@ fn changes_come_one_at_a_time_and_can_be_given_up() {
         Err(ClusterRefusal::NodeIdUsed { node: 4, .. })
     ));
     assert!(bed.join(5, 8).is_ok());
-    // The end of one that is over ends no other.
+    // A late `EndChange` for a finished change does not end the current one.
     let late = ClusterCommand::EndChange {
         change: id,
         outcome: ChangeOutcome::Done,
@@ -272,7 +272,7 @@ fn a_replacement_needs_a_voter_to_replace() {
     bed.members(&[1, 2, 5], &[4]);
     bed.end_change(ChangeOutcome::Done);
     assert_eq!(bed.node_state(3), Some((NodeState::Removed, false, false)));
-    // A new node on the machine of the one it replaces has its addresses.
+    // A new node can reuse the addresses of the node that it replaces, but not those of another node.
     let join = |node, at: NodeId| ClusterCommand::Join {
         node,
         hash: [node as u8; 32],
@@ -396,7 +396,7 @@ fn somebody_is_left_to_lead() {
     assert_eq!(bed.node_state(1), Some((NodeState::Member, true, false)));
 }
 
-/// The membership is Raft's, so the last undrained voter may be gone all the same.
+/// Raft controls the membership, so the last undrained voter can be demoted despite the core's checks.
 #[test]
 fn a_drain_can_be_ended_when_nobody_else_could_lead() {
     let mut bed = cluster(&[1, 2]);
@@ -435,12 +435,12 @@ fn an_administrative_request_is_done_once() {
     let paused = |bed: &Harness| bed.core.queues(default).iter().any(|queue| queue.paused);
     assert_eq!(bed.one(once(1, pause(true))), Reply::Done);
     assert_eq!(bed.one(once(2, pause(false))), Reply::Done);
-    // The first one comes again, after somebody else resumed the queue.
+    // The first request is retried after another caller has resumed the queue.
     assert_eq!(bed.one(once(1, pause(true))), Reply::Done);
     assert!(!paused(&bed), "an acknowledged resume stands");
     let reused = bed.one(once(1, pause(false)));
     assert_eq!(reused, Reply::Refused(Refusal::RequestReused { request: RequestId(1) }));
-    // What was refused stays refused.
+    // A retry of a rejected request is rejected again.
     let of_nobody = Command::PauseQueue {
         tenant: "nobody".into(),
         queue: "mail".into(),

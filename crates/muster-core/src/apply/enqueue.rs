@@ -21,25 +21,25 @@ use crate::tenants::limit::LimitLevel;
 use crate::unique::{OnConflict, Unique, UniqueDecision};
 use crate::workflow;
 
-/// What is to become of a job that is enqueued.
+/// The result of checking an enqueue.
 pub(crate) enum Decision {
-    /// It is new: owner and fingerprint.
+    /// The job is new. Contains its tenant number and fingerprint.
     Accept(TenantRef, u64),
-    /// It was accepted before.
+    /// The job was already accepted.
     Existed(Enqueued),
 }
 
-/// Ids and keys of earlier items of the same call, with their fingerprints.
+/// The state accumulated from the earlier items of the same call, such as their ids and keys with their fingerprints.
 #[derive(Default)]
 struct Earlier {
     ids: HashMap<JobId, (Name, u64), FixedState>,
     keys: HashMap<(Name, Name), (JobId, u64), FixedState>,
-    /// Who has taken which unique key, by tenant and kind.
+    /// The job that has claimed each unique key, by tenant, kind and key.
     unique: HashMap<(TenantRef, Name, Name), JobId, FixedState>,
     planned: Planned,
-    /// How many wait for each name and key of an event.
+    /// The number of jobs that wait for each event name and key.
     waits: HashMap<(Name, Name), usize, FixedState>,
-    /// The job whose unique key is free by the time they come.
+    /// A job that releases its unique key before the items are accepted.
     leaving: Option<JobId>,
 }
 
@@ -48,13 +48,13 @@ impl Core {
         self.enqueue_from(spec, None)
     }
 
-    /// `from`: the dead job that it revives.
+    /// Enqueues a job. For a redrive, `from` is the original job.
     pub(super) fn enqueue_from(&mut self, mut spec: JobSpec, from: Option<JobId>) -> Result<Enqueued, Refusal> {
-        // A revived job runs as the dead one did.
+        // A redrive keeps the options of the original job, so defaults do not apply.
         if from.is_none() {
             self.fill_in(&mut spec);
         }
-        // Jobs come into a workflow with it, not alone.
+        // A job can join a workflow only when the workflow is submitted, not through its own enqueue.
         if let Some(extras) = &mut spec.extras {
             extras.member = None;
         }
@@ -106,7 +106,7 @@ impl Core {
         Reply::EnqueuedMany(replies)
     }
 
-    /// `None` if every item can be accepted, else a refusal for each.
+    /// Returns `None` if every item can be accepted, and otherwise an error for each item.
     pub(crate) fn refuse_all(&self, jobs: &[JobSpec]) -> Option<Vec<Refusal>> {
         let mut earlier = Earlier::default();
         let refusals: Vec<Option<Refusal>> = jobs.iter().map(|spec| self.refusal_among(spec, &mut earlier)).collect();
@@ -119,7 +119,8 @@ impl Core {
         )
     }
 
-    /// The first item that stands against accepting all. `leaving`: a running job that succeeds just before they come.
+    /// Returns the position and error of the first item that would be rejected. `leaving` is a running job that
+    /// succeeds just before the items are accepted.
     pub(crate) fn first_refusal(&self, jobs: &[JobSpec], leaving: Option<JobRef>) -> Option<(usize, Refusal)> {
         let mut earlier = Earlier::default();
         if let Some(number) = leaving {
@@ -131,7 +132,7 @@ impl Core {
             .find_map(|(at, spec)| Some((at, self.refusal_among(spec, &mut earlier)?)))
     }
 
-    /// Why an item would be refused if all earlier ones had been accepted.
+    /// Returns the reason why an item would be rejected if all earlier items had been accepted.
     fn refusal_among(&self, spec: &JobSpec, earlier: &mut Earlier) -> Option<Refusal> {
         let (owner, fingerprint) = match self.decide(spec, None) {
             Err(refusal) => return Some(refusal),
@@ -184,7 +185,8 @@ impl Core {
         self.plan_quota(owner, spec, takes_place, &mut earlier.planned).err()
     }
 
-    /// Decides without changing anything. `redriven`: a job whose idempotency key may be taken over.
+    /// Checks whether a job is new, a duplicate or invalid, without changing any state. `redriven` is the original job
+    /// of a redrive, whose idempotency key may be taken over.
     pub(crate) fn decide(&self, spec: &JobSpec, redriven: Option<JobId>) -> Result<Decision, Refusal> {
         let tenant = self.tenant_number(&spec.tenant)?;
         spec.options.check()?;
@@ -215,7 +217,7 @@ impl Core {
         self.check_not_suspended(tenant)?;
         spec.check_blob()?;
         if spec.may_lose_blob(self.meta.now) {
-            // What was looked at before is too old here as well.
+            // As with a stale history search, the caller's preparation is out of date and must be repeated.
             return Err(Refusal::SearchHistoryAgain {
                 searched: spec.history_searched,
                 needed: self.meta.applied,
@@ -238,7 +240,8 @@ impl Core {
         Ok(Decision::Accept(tenant, fingerprint))
     }
 
-    /// The answer to a repeat of the call that brought this job, or for which another one stands.
+    /// Returns the reply to a duplicate of the enqueue with this id. If that enqueue was merged into another job, the
+    /// reply refers to that job.
     fn first_of_call(&self, id: JobId, state: JobState) -> Enqueued {
         let itself = Enqueued {
             job: id,
@@ -248,8 +251,8 @@ impl Core {
         self.merged_into(id).map_or(itself, |job| self.existing(job))
     }
 
-    /// Refuses a job that costs more than may be taken at once, since it could never start. The rule may change later;
-    /// a job that was accepted then waits.
+    /// Rejects a job whose cost exceeds the burst of a rate limit, because it could never start. If a rule changes
+    /// later, jobs that were already accepted wait instead.
     fn check_costs(&self, tenant: TenantRef, spec: &JobSpec) -> Result<(), Refusal> {
         let limits = &spec.options.limits;
         if self.dispatch.book().len() == 0 || (limits.cost == 1 && limits.keys.iter().all(|key| key.cost == 1)) {
@@ -282,7 +285,7 @@ impl Core {
         Ok(())
     }
 
-    /// Owner, state and fingerprint of a live or lately ended job.
+    /// Returns the tenant number, state and fingerprint of a live or recently finished job.
     pub(crate) fn known(&self, id: JobId) -> Option<(TenantRef, JobState, u64)> {
         if let Some(number) = self.live_number(id) {
             let job = &self.jobs[number];
@@ -319,7 +322,8 @@ impl Core {
         self.share_names(tenant, lane, &mut spec);
         let id = spec.id;
         let available_at = spec.available_at;
-        // The index stays below 2^40 (see `LeaseId::fence`); beyond, order among equals would suffer, nothing else.
+        // The index stays below 2^40 (see `LeaseId::fence`). An overflow would affect only the order of otherwise equal
+        // jobs.
         let mut sequence = (self.entry.index << 24).wrapping_add(self.entry.accepted);
         self.entry.accepted += 1;
         let order = self.join_order(lane, &mut spec);
@@ -395,7 +399,7 @@ impl Core {
         }
     }
 
-    /// Settles what few jobs have, of one that is being accepted. Returns the steps that it has done already.
+    /// Processes the extras of a job that is being accepted, and returns the steps that it has already completed.
     fn take_extras(&mut self, tenant: TenantRef, spec: &mut JobSpec) -> Vec<Step> {
         let Some(extras) = &mut spec.extras else {
             return Vec::new();
@@ -409,7 +413,8 @@ impl Core {
         steps
     }
 
-    /// Number of the job's ordering key, or `NO_ORDER`; the key's name is shared from then on.
+    /// Returns the number of the job's ordering key, or `NO_ORDER`. The job's copy of the key's name is replaced by a
+    /// shared one.
     pub(crate) fn join_order(&mut self, lane: LaneRef, spec: &mut JobSpec) -> OrderRef {
         let outside = spec.extras.as_ref().is_some_and(|extras| extras.outside_order);
         let Some(ordering) = spec.ordering.as_mut().filter(|_| !outside) else {

@@ -11,15 +11,17 @@ use crate::level::Feature;
 use crate::protocol::ids::{Millis, Name, Timestamp};
 use crate::storage::stored_text::worded;
 
-/// Shortest wait of a job that its handler puts off.
+/// The minimum delay of a job that its handler postpones.
 const WAIT_MIN: Millis = 1_000;
-/// So often in a row a job that was handed back starts again at once: workers that are replaced one after the other may all have had it.
+/// The number of consecutive preemptions after which a job still restarts immediately. During a rolling restart,
+/// several workers may each return the same job.
 const AT_ONCE: u32 = 3;
-/// So often the time between its starts doubles from then on: to about a minute.
+/// The number of times that the delay between starts doubles after that, which takes it to about one minute.
 const DOUBLINGS: u32 = 6;
 
 impl Core {
-    /// Its worker goes, in order. The job keeps its old place.
+    /// Handles an attempt whose worker is shutting down cleanly. The job keeps its position unless it is preempted
+    /// repeatedly.
     pub(super) fn preempted(&mut self, number: JobRef) -> JobState {
         if !self.has(Feature::HandBackBackoff) {
             return self.handed_back(number, 0);
@@ -49,7 +51,7 @@ impl Core {
         self.wait_again(number, available_at)
     }
 
-    /// Its handler wants it later.
+    /// Handles an attempt whose handler postponed the job.
     pub(super) fn snoozed(&mut self, number: JobRef, delay: Millis, why: JobError) -> JobState {
         if !self.has(Feature::HandBackBackoff) {
             return self.handed_back(number, delay);
@@ -58,7 +60,8 @@ impl Core {
         self.wait_again(number, self.meta.now.saturating_add(wait))
     }
 
-    /// Closes the limit key for a while and hands the job back. Without that key on it, the job alone waits.
+    /// Closes the limit key temporarily and requeues the job. If the job does not have the key, only the job is
+    /// delayed.
     pub(super) fn throttled(&mut self, number: JobRef, key: &Name, retry_after: Millis, why: JobError) -> JobState {
         let first = !self.has(Feature::HandBackBackoff);
         let wait = if first {
@@ -82,7 +85,8 @@ impl Core {
         self.wait_again(number, now.saturating_add(wait))
     }
 
-    /// The wait of a job whose handler asks for this one, if it asks for any.
+    /// Records a postponed attempt and returns the job's delay, which is `requested`, or the backoff if `requested` is
+    /// 0, and at least `WAIT_MIN`.
     fn put_off(&mut self, number: JobRef, asked: Millis, why: JobError, otherwise: impl FnOnce() -> Name) -> Millis {
         let why = if why == JobError::default() {
             error("put_off", otherwise())
@@ -94,7 +98,7 @@ impl Core {
         wait.max(WAIT_MIN)
     }
 
-    /// Notes that an attempt came back without a result; returns how many did in a row.
+    /// Records that an attempt ended without a result, and returns the number of consecutive such attempts.
     pub(crate) fn came_back(&mut self, number: JobRef, why: JobError) -> u32 {
         let mut times = 1;
         self.change_rare(number, |rare| {
@@ -106,7 +110,7 @@ impl Core {
         times
     }
 
-    /// An attempt had a result.
+    /// Resets the count of returned attempts after an attempt that had a result.
     pub(super) fn forget_returns(&mut self, number: JobRef) {
         let rare = self.jobs[number].rare.as_ref();
         if rare.is_some_and(|rare| rare.returned.is_some()) {
@@ -128,7 +132,8 @@ impl Core {
         self.unless_expired(number, state)
     }
 
-    /// A job that may start again expires instead if its time to start is over: attempts without a result were no starts.
+    /// Expires a job that could start again but whose `expires_in` has elapsed, because attempts without a result do
+    /// not count as starts. Returns the job's resulting state.
     pub(crate) fn unless_expired(&mut self, number: JobRef, state: JobState) -> JobState {
         let may_start = matches!(state, JobState::Available | JobState::Blocked);
         let over = may_start
@@ -142,7 +147,8 @@ impl Core {
         JobState::Expired
     }
 
-    /// By the rules of the first release: back to waiting, without a delay in its old place, however often.
+    /// Requeues a returned job under the rules of release 0.1. If `delay` is 0, the job keeps its position however
+    /// often it is returned.
     fn handed_back(&mut self, number: JobRef, delay: Millis) -> JobState {
         if self.jobs[number].cancel_asked {
             self.end_job(number, JobState::Cancelled, Bytes::new(), None);

@@ -8,7 +8,7 @@ use crate::protocol::reply::{Refusal, Reply, ReportReply};
 use crate::storage::stored_text::worded;
 
 impl Command {
-    /// The level that this command brings into force, if it does.
+    /// Returns the feature level that this command activates, if any.
     pub fn sets_level(&self) -> Option<u32> {
         match self {
             Self::SetLevel { level } => Some(*level),
@@ -19,17 +19,17 @@ impl Command {
 }
 
 impl Core {
-    /// The feature level in force.
+    /// Returns the active feature level.
     pub fn level(&self) -> u32 {
         self.meta.level.max(LEVEL_MIN)
     }
 
-    /// Whether the feature is active at the current level.
+    /// Returns whether the feature is active at the current level.
     pub fn has(&self, feature: Feature) -> bool {
         feature.is_active_at(self.level())
     }
 
-    /// Refuses what older replicas do not know.
+    /// Rejects a command unless `level` is active, because older replicas could not apply it.
     pub(crate) fn needs(&self, feature: Feature) -> Result<(), Refusal> {
         if !self.has(feature) {
             let level = feature.level();
@@ -52,7 +52,7 @@ impl Core {
             return Err(Refusal::LevelFalls { current, asked: level });
         }
         if level > LEVEL_MAX {
-            // The shell ends a program that does not understand a level before it gets here.
+            // Not reached in practice, because a node exits before it applies a level that it does not support.
             return Err(super::out_of_range(
                 "level",
                 level,
@@ -61,7 +61,7 @@ impl Core {
         }
         let activates = |feature: Feature| !feature.is_active_at(current) && feature.is_active_at(level);
         if activates(Feature::ComparableStateHash) {
-            // Replicas may have come here with hashes of two programs.
+            // Reset the hash, because replicas may have computed it with different binaries up to this point.
             self.meta.hash = 0;
         }
         self.meta.level = level;
@@ -72,7 +72,7 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// Adds the answers of an entry to its effects.
+    /// Adds the replies of an entry to its effects.
     pub(super) fn note_answers(&mut self, replies: &[Reply]) {
         if !self.has(Feature::RepliesInStateHash) {
             return;
@@ -85,7 +85,7 @@ impl Core {
     }
 }
 
-/// What a reply says, as a number. Not all of it: enough to tell one outcome from another.
+/// Summarises a reply as a number that is just detailed enough to distinguish outcomes.
 fn code(reply: &Reply) -> u64 {
     match reply {
         Reply::Done => 1,

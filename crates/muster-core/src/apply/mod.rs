@@ -39,17 +39,18 @@ use crate::protocol::reply::{Applied, Refusal, Reply};
 use crate::ranges::OutOfRange;
 use crate::storage::row::EndedJob;
 
-/// Ended jobs forgotten per entry, beyond as many as it added: bounds the pause after a quiet time.
+/// The number of finished jobs that an entry can evict, in addition to twice the number that finished in it. This
+/// bounds the pause after an idle period.
 const FORGET_MAX: usize = 2_000;
 
 impl Core {
-    /// Applies the log entry at `index`. Total: every command gets a reply. After the commands of the entry, waiting
-    /// sessions are given jobs as far as credits, shares and limits go.
+    /// Applies the log entry at `index`. This cannot fail, and every command gets a reply. After the commands,
+    /// available jobs are assigned to sessions as far as credits, shares and limits allow.
     pub fn apply(&mut self, index: LogIndex, batch: CommandBatch) -> Applied {
         self.begin_entry(index);
         self.entry.memory = batch.memory;
         self.entry.events.reserve(batch.commands.len());
-        // Replicated time never goes back.
+        // Replicated time never decreases.
         let before = self.meta.now;
         self.meta.now = before.max(batch.stamped_at);
         self.turn_charts();
@@ -92,7 +93,7 @@ impl Core {
         self.dirty.meta = true;
     }
 
-    /// Brings the rolling hash up to date with the effects of the entry.
+    /// Updates the rolling hash with the effects of the entry.
     pub(crate) fn end_entry(&mut self) {
         let before = self.meta.hash ^ self.meta.applied.rotate_left(32) ^ self.meta.now;
         self.meta.hash = self.effects.fold(before);
@@ -121,7 +122,7 @@ impl Core {
                 credit_total,
             } => self.report(session, results, credit_total),
             Command::QuietSession { session } => Ok(self.quiet_session(session)),
-            // What it left behind is nobody's to end.
+            // The leases of a detached session outlive its stream, so these commands must not revoke them.
             Command::CloseSession { session } | Command::LoseSession { session } if self.is_detached(session) => {
                 Ok(Reply::Done)
             }
@@ -202,7 +203,7 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// Forgets ended jobs that are too old or too many.
+    /// Evicts recently finished jobs that exceed the age or count limit.
     fn forget_ended(&mut self) {
         let mut budget = FORGET_MAX + 2 * self.entry.ended;
         while budget > 0 && self.ended.overdue(self.meta.now) {
@@ -235,7 +236,7 @@ impl Core {
     }
 }
 
-/// A value out of its range.
+/// Builds the error for a value that is out of range.
 pub(crate) fn out_of_range(field: &str, value: impl ToString, allowed: &str) -> Refusal {
     OutOfRange::new(field, value, allowed).into()
 }

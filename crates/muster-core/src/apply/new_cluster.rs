@@ -10,17 +10,17 @@ use crate::protocol::reply::Applied;
 use super::session::End;
 
 impl Core {
-    /// Makes this the state of the new cluster `cluster` of these members as of `index`.
+    /// Turns this state into that of the new cluster `cluster`, with the given members, as of `index`.
     ///
-    /// Its worker sessions exist no more, so all are closed: the jobs they ran wait again, and the interrupted attempts
-    /// do not count. Replicated time stands still.
+    /// The old worker sessions no longer exist, so all of them are closed. Their jobs are requeued, and the interrupted
+    /// attempts do not count. Replicated time does not advance.
     ///
-    /// Not a command, since no log holds it: it is done once, on a node that is stopped, and gives the same state on every
-    /// machine that does it with the same arguments. `index` must lie above every index that the old cluster may have
-    /// reached, also unknown to this state, so that no fencing token is ever given out twice.
+    /// This is not a command, because it is not in any log. It runs once on a stopped node, and produces the same state
+    /// on every machine that passes the same arguments. `index` must exceed every index that the old cluster may have
+    /// reached, including those unknown to this state, so that no fencing token is issued twice.
     ///
     /// # Panics
-    /// If `index` is not above the applied index: the caller chooses it.
+    /// Panics if `index` is not greater than the applied index.
     pub fn refound(&mut self, index: LogIndex, cluster: u128, members: &[Member]) -> Applied {
         assert!(
             index > self.meta.applied,
@@ -95,7 +95,7 @@ mod tests {
         bed.index = 1_000_000;
         bed.open(2, 1);
         assert!(bed.row(1).lease.expect("it runs again").id > old);
-        // The worker of the old cluster is too late.
+        // A report from the old cluster's worker is rejected.
         let late = AttemptReport {
             job: JobId(1),
             lease: old,

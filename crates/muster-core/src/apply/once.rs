@@ -25,7 +25,7 @@ impl Core {
         if proposed_after < self.requests.floor() {
             return Err(Refusal::RequestForgotten { request });
         }
-        // What is idempotent by itself has its own memory, and a request in a request would have two.
+        // Other commands detect their own duplicates, and a nested `Once` would be deduplicated under two ids.
         if !command.is_administrative() {
             return Err(Refusal::OutOfRange {
                 field: "command".into(),
@@ -34,7 +34,8 @@ impl Core {
             });
         }
         let reply = self.command(command);
-        // A refusal is remembered as well: a late copy must not do what its caller was told is not done.
+        // Rejections are remembered too, because a delayed duplicate must not succeed after the caller was told that
+        // the request failed.
         self.effects.note(
             Effect::Requested,
             (request.0 >> 64) as u64 ^ request.0 as u64,

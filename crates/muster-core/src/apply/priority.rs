@@ -10,7 +10,7 @@ use crate::protocol::hash::Effect;
 use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::{Event, Refusal, Reply};
 
-/// Most jobs of one command.
+/// The maximum number of jobs in one command.
 const JOBS_MAX: usize = 10_000;
 
 impl Core {

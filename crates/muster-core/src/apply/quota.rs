@@ -12,7 +12,8 @@ use crate::protocol::reply::Refusal;
 use crate::tenants::gcra;
 use crate::tenants::quota::{Quota, QuotaUse};
 
-/// What the earlier items of an all-or-nothing call would use, by tenant: all in all, and of their own.
+/// The resources that the earlier items of an all-or-nothing call would use. For each tenant, `quotas` holds the total
+/// usage and the jobs and bytes of the items themselves.
 #[derive(Default)]
 pub(super) struct Planned {
     quotas: HashMap<TenantRef, (QuotaUse, (u64, u64)), FixedState>,
@@ -22,7 +23,8 @@ pub(super) struct Planned {
 }
 
 impl Core {
-    /// Rejects a job that exceeds its tenant's share of memory or its quota. Changes nothing. `instead_of`: a live job that it replaces.
+    /// Rejects a job that exceeds its tenant's share of memory or its quota, without changing any state. `instead_of`
+    /// is a live job that the new job replaces.
     pub(super) fn check_quota(
         &self,
         tenant: TenantRef,
@@ -48,7 +50,8 @@ impl Core {
         })
     }
 
-    /// The same for an item of a call of which all or none are accepted. `takes_place`: of a live job, whose bytes go on counting here.
+    /// Like `check_quota`, for one item of an all-or-nothing call. If `replaces_job` is set, the item replaces a live
+    /// job, whose bytes still count in this check.
     pub(super) fn plan_quota(
         &self,
         tenant: TenantRef,
@@ -77,13 +80,14 @@ impl Core {
         })
     }
 
-    /// What a job counts for once it is accepted: it may get an event at once.
+    /// Returns the bytes that a job counts for once it is accepted, including a retained event that it receives
+    /// immediately.
     fn bytes_of_new(&self, tenant: TenantRef, spec: &JobSpec) -> u64 {
         let event = self.waits.kept_for(self.tenants[tenant].row.id, spec, self.meta.now);
         spec.bytes() + event.map_or(0, |event| event.bytes() as u64)
     }
 
-    /// A plan that begins when this live job has ended.
+    /// Returns a plan that starts from the usage after this live job has finished.
     pub(super) fn planned_without(&self, number: JobRef) -> Planned {
         let job = &self.jobs[number];
         let tenant = self.dispatch.lanes()[job.lane].tenant;
@@ -97,7 +101,8 @@ impl Core {
         }
     }
 
-    /// Counts an accepted job for the enqueue rate. Jobs and bytes follow from the jobs that are there.
+    /// Consumes an enqueue rate token for an accepted job. The usage of the job and byte quotas is derived from the
+    /// live jobs instead.
     pub(crate) fn take_enqueue_token(&mut self, tenant: TenantRef) {
         let now = self.meta.now;
         let row = &mut self.tenants[tenant].row;
@@ -107,7 +112,7 @@ impl Core {
     }
 }
 
-/// The state of the enqueue rate under a new quota.
+/// Converts the state of the enqueue rate to a new quota.
 pub(super) fn converted(old: &Quota, new: &Quota, arrival: u128, now: Timestamp) -> u128 {
     gcra::convert(old.enqueue_rate.as_ref(), new.enqueue_rate.as_ref(), arrival, now)
 }

@@ -10,7 +10,8 @@ use crate::protocol::ids::JobId;
 use crate::protocol::reply::{Enqueued, Refusal};
 
 impl Core {
-    /// The core can judge the old job only as long as it remembers it; the API has read it from history.
+    /// Redrives or replays `from`. The core can validate the old job only while it still remembers it; the API has read
+    /// it from the history.
     pub(super) fn redrive(&mut self, from: JobId, mut spec: JobSpec, by: RedriveId) -> Result<Enqueued, Refusal> {
         let tenant = self.tenant_number(&spec.tenant)?;
         self.check_redrive(by, self.tenants[tenant].row.id, &spec)?;
@@ -35,7 +36,7 @@ impl Core {
         Ok(enqueued)
     }
 
-    /// A replay is an independent job, so the original stays as it is.
+    /// Enqueues a replay. It is an independent job, so the original is not modified.
     fn replay(&mut self, spec: JobSpec, by: RedriveId) -> Result<Enqueued, Refusal> {
         self.needs(Feature::Replays)?;
         let enqueued = self.enqueue(spec)?;
@@ -65,7 +66,7 @@ impl Core {
         }
     }
 
-    /// The first release revived dead jobs alone.
+    /// Returns whether a job in this state can be redriven at the current level. Release 0.1 allowed only dead jobs.
     fn may_revive(&self, state: JobState) -> bool {
         state == JobState::Dead || (state.is_revivable() && self.has(Feature::RedriveOfCancelledJobs))
     }

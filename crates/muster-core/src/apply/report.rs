@@ -17,7 +17,7 @@ use crate::protocol::hash;
 use crate::protocol::ids::{LeaseId, Millis, Name, NodeId, SessionId};
 use crate::protocol::reply::{Refusal, Reply, ReportReply};
 
-/// How an attempt ended, whoever says so.
+/// The way in which an attempt ended, whether the worker reported it or the core determined it.
 pub(super) enum Ending {
     Succeeded(Bytes),
     Failed {
@@ -28,10 +28,10 @@ pub(super) enum Ending {
     Preempted,
     Snoozed(Millis, JobError),
     Throttled(Name, Millis, JobError),
-    /// Its handler stopped, or so it says.
+    /// The worker reported that the handler stopped because of a cancellation.
     Cancelled,
     Crashed(Crash),
-    /// The grace of a cancel is over.
+    /// The cancellation grace period expired.
     GraceOver,
 }
 
@@ -66,7 +66,8 @@ impl Ending {
         }
     }
 
-    /// As it is kept: how the attempt ended, and what went wrong or why the job comes back. `reported`: its holder says so.
+    /// Returns the outcome and the error or reason to store for the attempt. `reported` is true if the lease holder
+    /// reported the outcome.
     fn told(&self, reported: bool, cancel_asked: bool) -> (AttemptEnd, JobError) {
         match self {
             Self::Succeeded(_) => (AttemptEnd::Succeeded, JobError::default()),
@@ -88,7 +89,7 @@ impl Ending {
     }
 }
 
-/// What went wrong when a handler stopped for a cancel that nobody asked for.
+/// Returns the error for a handler that reported a cancellation that was never requested.
 fn unasked() -> JobError {
     JobError {
         class: "cancelled".into(),
@@ -151,7 +152,7 @@ impl Core {
         } else {
             hash::report(&report.outcome)
         };
-        // The first release did not note what was said.
+        // Release 0.1 did not record the report's digest, so a digest of 0 matches any report.
         let repeats = |(lease, said): (LeaseId, u64)| lease == report.lease && (said == 0 || said == digest);
         let Some(number) = self.live_number(report.job) else {
             let ended = self.lately_ended(report.job);
@@ -177,8 +178,8 @@ impl Core {
         })
     }
 
-    /// Ends the attempt in progress; returns the job's state after it. `reported`: by its holder, under this lease, in a report with
-    /// this digest.
+    /// Ends the current attempt and returns the job's resulting state. If the lease holder reported the outcome,
+    /// `reported` contains the lease and the report's digest.
     pub(super) fn end_attempt(
         &mut self,
         number: JobRef,
@@ -220,7 +221,8 @@ impl Core {
                 retryable,
                 retry_after,
             } => self.failed(number, error, retryable, retry_after),
-            // Of a job whose cancel was asked for, every end but success is the end by cancel.
+            // A reported cancellation counts as a failure unless it was requested. Once it has been requested, every
+            // outcome except success stops the job.
             Ending::Cancelled if !self.has(Feature::CancelledOutcome) || !self.jobs[number].cancel_asked => {
                 self.failed(number, unasked(), true, 0)
             }
@@ -289,7 +291,7 @@ impl Core {
         self.unless_expired(number, state)
     }
 
-    /// The wait of a job after it went wrong so often.
+    /// Returns the job's backoff delay after `times` unsuccessful attempts.
     pub(super) fn backoff(&self, number: JobRef, times: u32) -> Millis {
         let spec = &self.jobs[number].spec;
         let within_cap = self.has(Feature::JitterWithinCap);

@@ -12,19 +12,19 @@ use crate::storage::stored_text::worded;
 
 use super::report::{Crash, Ending};
 
-/// Closed sessions remembered.
+/// The number of closed sessions that are remembered.
 const CLOSED_MAX: usize = 1024;
 
 /// How a session ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
-    /// In order.
+    /// The worker disconnected cleanly.
     Closed,
-    /// The worker vanished.
+    /// The worker disappeared.
     Lost,
-    /// Its node failed, and had received the log up to this entry.
+    /// The session's node failed after it had received the log up to this index.
     NodeLost { received: LogIndex },
-    /// The worker was lost, and had been sent the leases up to this entry.
+    /// The worker was lost after the leases up to this log index had been delivered to it.
     WorkerLost { delivered: LogIndex },
 }
 
@@ -43,7 +43,8 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// Session ids are never reused, so a late or repeated open must not reopen one.
+    /// Rejects a session that was or may have been closed. Session ids are never reused, so a late or duplicate open
+    /// must not reopen one.
     pub(crate) fn check_not_closed(&self, spec: &SessionSpec) -> Result<(), Refusal> {
         let closed = self.meta.closed.iter().any(|closed| closed.session == spec.session);
         if closed || spec.proposed_after < self.meta.closed_floor {
@@ -82,7 +83,7 @@ impl Core {
         Reply::Done
     }
 
-    /// No new leases for it, and none that it gathers slots for.
+    /// Stops granting leases to a session, and cancels its slot reservation.
     pub(crate) fn make_quiet(&mut self, number: SessionRef) {
         if self.sessions[number].row.gathers.is_some() {
             self.end_gather(self.sessions[number].class);
@@ -102,14 +103,14 @@ impl Core {
         Reply::Done
     }
 
-    /// Closes a session and takes its leases back, oldest first. One that is not open is remembered as closed all the
-    /// same, so that an open still on its way does not bring it to life.
+    /// Closes a session and revokes its leases, oldest first. A session that is not open is still recorded as closed,
+    /// so that an open that is still in flight cannot create it.
     pub(crate) fn end_session(&mut self, id: SessionId, end: End) -> Reply {
         let Some(number) = self.session_of.get(&id).copied() else {
             self.remember_as_closed(id);
             return Reply::Done;
         };
-        // No new leases for it while its own are taken back.
+        // Prevent new leases while the existing ones are revoked.
         self.make_quiet(number);
         for (lease, job) in self.leases_of(number) {
             let spec_id = self.jobs[job].spec.id;
@@ -136,7 +137,7 @@ impl Core {
         Reply::Done
     }
 
-    /// The leases of a session, oldest first, and their jobs.
+    /// Returns a session's leases and their job numbers, oldest first.
     pub(crate) fn leases_of(&self, number: SessionRef) -> Vec<(LeaseId, JobRef)> {
         let jobs = self.sessions[number].leases.iter();
         let mut leases: Vec<_> = jobs
@@ -146,7 +147,7 @@ impl Core {
         leases
     }
 
-    /// Forgets a session that has no leases. Returns the node that held it.
+    /// Removes a session that has no leases, and returns the node that held it.
     pub(crate) fn drop_session(&mut self, number: SessionRef) -> Option<NodeId> {
         let session = self.sessions.remove(number)?;
         let id = session.row.spec.session;
@@ -173,7 +174,7 @@ impl Core {
     }
 }
 
-/// The error of a job whose worker was lost. `alone` is true if the worker ran no other job at the time.
+/// Returns the error for a job whose worker was lost. `alone` is true if the worker ran no other job at the time.
 pub(super) fn worker_lost(core: &Core, crashes: u32, alone: bool) -> JobError {
     let mut message = worded!(
         core,
@@ -190,7 +191,7 @@ pub(super) fn worker_lost(core: &Core, crashes: u32, alone: bool) -> JobError {
     }
 }
 
-/// The error of an attempt whose worker was connected to a node that failed.
+/// Returns the error for an attempt whose worker was connected to a node that failed.
 pub(super) fn node_lost(node: NodeId) -> JobError {
     JobError {
         class: "crashed".into(),
@@ -199,7 +200,7 @@ pub(super) fn node_lost(node: NodeId) -> JobError {
     }
 }
 
-/// State that a job waits in until `available_at`.
+/// Returns `Available` if `available_at` has been reached, and `otherwise` if it has not.
 pub(super) fn waiting(available_at: u64, now: u64, otherwise: JobState) -> JobState {
     if available_at > now {
         otherwise

@@ -39,7 +39,7 @@ impl Core {
 
     fn replace_settings(&mut self, number: TenantRef, settings: &TenantSettings) {
         let row = &mut self.tenants[number].row;
-        // What was used of the old rate counts for the new one.
+        // Tokens consumed under the old rate carry over to the new one.
         let old = &row.settings.quota;
         row.enqueue_arrival = converted(old, &settings.quota, row.enqueue_arrival, self.meta.now);
         self.set_tenant_settings(number, settings.clone());

@@ -10,7 +10,7 @@ use crate::jobs::timer::{Timer, What};
 use crate::protocol::reply::{Event, Reply};
 use crate::storage::stored_text::worded;
 
-/// Most timers fired by one `Tick`. More that are due make the next one due at once.
+/// The maximum number of timers that one `Tick` fires. If more are due, the next `Tick` is due immediately.
 pub(crate) const TIMERS_MAX: usize = 1_000;
 
 impl Core {

@@ -15,8 +15,11 @@ pub(crate) struct SoleWorker {
 }
 
 impl Core {
-    /// Keeps the attempt in progress, which ends like this. Call before it is taken off the job.
-    /// Of a first one that succeeds it only returns worker and node: the job's row says the rest.
+    /// Adds the current attempt, with this outcome, to the job's history. Must be called before the attempt is removed
+    /// from the job.
+    ///
+    /// A successful first attempt is not stored. Only its worker is returned, because the job's row contains the other
+    /// details.
     pub(crate) fn keep_attempt(&mut self, number: JobRef, end: AttemptEnd, error: JobError) -> Option<SoleWorker> {
         let job = &self.jobs[number];
         let run = job.run.as_ref().filter(|_| self.has(Feature::AttemptHistory))?;

@@ -5,54 +5,55 @@ use serde::{Deserialize, Serialize};
 use crate::jobs::job::JobError;
 use crate::protocol::ids::{LeaseId, Name, NodeId, Timestamp};
 
-/// Attempts kept of one job: the first, which mostly says what is wrong, and the latest.
+/// The maximum number of attempts stored per job. These are the first attempt, which usually shows the original
+/// problem, and the most recent ones.
 const KEPT_MAX: usize = 21;
-/// Bytes of what went wrong in them.
+/// The maximum total size of the error classes and messages in a job's attempts.
 const TEXT_MAX: usize = 16 << 10;
-/// The total size of the stack traces in them. The most recent ones are retained.
+/// The maximum total size of the stack traces in a job's attempts. The most recent ones are retained.
 const DETAILS_MAX: usize = 16 << 10;
-/// Memory of an attempt besides its texts.
+/// The memory that an attempt uses, excluding its strings.
 const ATTEMPT_MEMORY: usize = 96;
 
 /// How an attempt ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum AttemptEnd {
-    /// Done.
+    /// The handler succeeded.
     #[default]
     Succeeded,
     /// The handler reported a failure.
     Failed,
-    /// It took longer than the job's attempts may.
+    /// The attempt exceeded its timeout.
     TimedOut,
-    /// The worker vanished.
+    /// The worker or the handler's process was lost.
     Crashed,
-    /// The worker handed the job back unfinished.
+    /// The worker returned the job without finishing it.
     HandedBack,
-    /// The handler put the job off.
+    /// The handler postponed the job.
     Snoozed,
-    /// The handler said that a service throttles.
+    /// The handler reported that a service is throttling.
     Throttled,
-    /// The handler stopped, since a cancel was asked for.
+    /// The handler stopped because cancellation was requested.
     Cancelled,
-    /// It went on after a cancel for longer than its grace, and lost its lease.
+    /// The handler did not stop within the cancellation grace period, so the attempt lost its lease.
     GraceOver,
-    /// The worker went away in order and said nothing of it.
+    /// The worker disconnected cleanly without reporting an outcome.
     WorkerLeft,
 }
 
 impl AttemptEnd {
-    /// Whether the attempt counts as failed in statistics.
+    /// Returns whether the attempt counts as failed in statistics.
     pub fn is_failure(self) -> bool {
         matches!(self, Self::Failed | Self::TimedOut | Self::Crashed)
     }
 
-    /// Whether the attempt's duration indicates how long its kind runs.
+    /// Returns whether the attempt's duration indicates how long its kind runs.
     pub(crate) fn has_run_time(self) -> bool {
         matches!(self, Self::Succeeded | Self::Failed | Self::TimedOut)
     }
 
-    /// Nobody said how far it came; what it did outside may have happened or not.
+    /// Returns whether the attempt ended without a report, so that its side effects may or may not have occurred.
     pub fn is_unknown(self) -> bool {
         matches!(
             self,
@@ -61,42 +62,42 @@ impl AttemptEnd {
     }
 }
 
-/// An attempt that ended.
+/// A finished attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
-    /// Its number; one that did not count has that of the next.
+    /// The attempt number. An attempt that did not count has the same number as the next attempt.
     pub number: u32,
-    /// Its lease.
+    /// The attempt's lease.
     pub lease: LeaseId,
-    /// Name of its worker.
+    /// The name of the worker.
     pub worker: Name,
     /// The node that held the worker's session.
     pub node: NodeId,
-    /// When it began.
+    /// When the attempt started.
     pub started_at: Timestamp,
-    /// When it ended.
+    /// When the attempt ended.
     pub ended_at: Timestamp,
-    /// How.
+    /// The outcome.
     pub end: AttemptEnd,
-    /// What went wrong, or why the job came back; empty if `again`.
+    /// The error, or the reason why the job was returned. Empty if `again` is set.
     pub error: JobError,
-    /// What went wrong is what went wrong in the attempt before it in the list.
+    /// Whether the error is the same as that of the previous attempt in the list.
     pub again: bool,
-    /// The build id of its worker.
+    /// The build id of the worker.
     pub build: Option<Name>,
 }
 
-/// The attempts of a job, oldest first; of very many, some in the middle are left out.
+/// The attempts of a job, oldest first. If there are many, some in the middle are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempts {
-    /// Those that are kept.
+    /// The stored attempts.
     pub kept: Vec<Attempt>,
-    /// So many between the first two of `kept` are left out.
+    /// The number of attempts omitted between the first two elements of `kept`.
     pub left_out: u32,
 }
 
 impl Attempts {
-    /// Each with what went wrong.
+    /// Returns each attempt with its error, resolving errors that repeat the previous one.
     pub fn iter(&self) -> impl Iterator<Item = (&Attempt, &JobError)> {
         self.kept.iter().scan(None, |before: &mut Option<&JobError>, attempt| {
             let error = before.filter(|_| attempt.again).unwrap_or(&attempt.error);
@@ -105,12 +106,12 @@ impl Attempts {
         })
     }
 
-    /// The latest.
+    /// Returns the most recent attempt.
     pub fn last(&self) -> Option<&Attempt> {
         self.kept.last()
     }
 
-    /// True if there is none.
+    /// Returns whether there are no attempts.
     pub fn is_empty(&self) -> bool {
         self.kept.is_empty()
     }
@@ -134,7 +135,7 @@ impl Attempts {
         }
     }
 
-    /// Takes out the second.
+    /// Removes the second attempt, which is the oldest apart from the first.
     fn leave_out(&mut self) {
         let gone = self.kept.remove(1);
         self.left_out = self.left_out.saturating_add(1);
@@ -152,7 +153,7 @@ impl Attempts {
         texts.map(|error| error.class.len() + error.message.len()).sum()
     }
 
-    /// Bytes of memory, about.
+    /// Returns the approximate memory usage in bytes.
     pub(crate) fn memory(&self) -> usize {
         let workers: usize = self.kept.iter().map(|attempt| attempt.worker.len()).sum();
         let errors: usize = self.kept.iter().map(|attempt| attempt.error.bytes()).sum();

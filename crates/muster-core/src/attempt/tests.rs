@@ -3,7 +3,7 @@
 use crate::testing::*;
 use crate::*;
 
-/// How they ended, with the class of what went wrong.
+/// Returns the number, outcome and error class of each attempt.
 fn told(row: &JobRow) -> Vec<(u32, AttemptEnd, String)> {
     let attempts = row.past.iter();
     attempts
@@ -90,7 +90,7 @@ fn the_first_and_the_latest_are_kept_and_an_error_that_repeats_itself_once() {
     let messages: Vec<&str> = attempts.iter().map(|(_, error)| &*error.message).collect();
     assert!(messages[0] == "early" && messages[1..].iter().all(|message| *message == "late"));
     assert_eq!(attempts.iter().filter(|(attempt, _)| !attempt.again).count(), 2);
-    // Long ones that differ make room for each other.
+    // Long, distinct errors evict older attempts.
     for number in 0..9 {
         bed.end(1, failed_with(&format!("{number}").repeat(4_000)));
         bed.tick();

@@ -13,20 +13,20 @@ use crate::protocol::ids::TenantId;
 use crate::protocol::reply::{Event, Refusal, Reply};
 
 impl Core {
-    /// Applies a command and records who asked for it, with its outcome. A repeat is recorded once.
+    /// Applies a command and records its caller and outcome. A duplicate is recorded only once.
     pub(crate) fn audited(&mut self, call: AuditedCall, command: Command) -> Reply {
         if matches!(command, Command::Audited { .. }) {
             return Reply::Refused(out_of_range("command", "one that is audited", "any other"));
         }
         let print = digest(&(&call, &command));
-        // After a purge nobody knows whose tenant it was.
+        // Look up the tenant first, because its name no longer resolves after a purge.
         let tenant = self.tenant_id(&call.tenant);
         let mut call = call;
         self.entry.caller = Some(call.caller.clone());
         let reply = self.command(command);
         self.entry.caller = None;
         let outcome = match &reply {
-            // The caller searches and comes again.
+            // The caller will search the history and retry, so there is nothing to record yet.
             Reply::Refused(Refusal::SearchHistoryAgain { .. }) => return reply,
             Reply::Refused(refusal) => AuditOutcome::Refused(refusal.clone()),
             Reply::Purged(receipt) => {
@@ -103,7 +103,8 @@ impl Core {
         Ok(())
     }
 
-    /// `tenant`: before the command; `print`: tells it from others.
+    /// Appends a record. `tenant` is the tenant's id as it was before the command, and `fingerprint` identifies the
+    /// command for duplicate detection.
     fn record(&mut self, call: AuditedCall, tenant: Option<TenantId>, outcome: AuditOutcome, count: u32, print: u64) {
         let is_exportable = self.has(Feature::ExportableAudit);
         let mut record = AuditRecord {
@@ -125,7 +126,8 @@ impl Core {
         self.forget_audit();
     }
 
-    /// Lets the oldest records go, a part at a time. What is left stands on the hash of the last one that went.
+    /// Expires the oldest records, one part at a time. The remaining chain starts from the hash of the last expired
+    /// record.
     pub(crate) fn forget_audit(&mut self) {
         while self.audit.row.is_overdue(self.meta.now) {
             let part = self.audit.change(|row| row.parts.remove(0));
@@ -215,7 +217,7 @@ mod tests {
         assert_eq!(refused.outcome, AuditOutcome::Refused(refusal));
         assert_eq!(refused.hash, refused.hash_after(&done.hash));
         assert_eq!(bed.core.audit().hash, refused.hash);
-        // A request that is done once is recorded once, also when its repeat looks another way.
+        // A `Once` request is recorded once, even if the retry differs in other fields.
         for proposed_after in [0, 1] {
             let pause = Command::PauseKind {
                 tenant: "default".into(),
@@ -256,7 +258,7 @@ mod tests {
         }
         let row = bed.core.audit().clone();
         let kept = row.last + 1 - row.first();
-        // Parts span a day and a half, so two days' records.
+        // A part spans about a day and a half, so it contains the records of two days.
         assert!((2 * 90..=2 * 92).contains(&kept), "{kept}");
         let gone = &all[row.first() as usize - 2];
         assert_eq!(row.before(), gone.hash);
@@ -295,7 +297,7 @@ mod tests {
             "{}",
             row.bytes()
         );
-        // Time goes on without any call.
+        // Records also expire when there are no calls.
         bed.now += 20 * DAY;
         bed.one(Command::Tick);
         let row = bed.core.audit();

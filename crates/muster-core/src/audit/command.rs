@@ -7,45 +7,46 @@ use crate::protocol::command::Command;
 use crate::protocol::ids::{Millis, Name, RequestId, TenantId};
 use crate::ranges::{AUDIT_BYTES, AUDIT_KEPT, OutOfRange};
 
-/// What is done to the audit log.
+/// A command for the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AuditCommand {
-    /// Calls that changed something without a command, that showed payloads, or that were denied. By the node that served them, some at a
-    /// time. A repeat under the same id adds nothing.
+    /// Records calls that changed something without a command, returned payloads or were denied. The node that served
+    /// the calls proposes them in batches. A duplicate with the same id adds nothing.
     Note {
-        /// Random, by which a repeat is known.
+        /// A random id by which duplicates are detected.
         request: RequestId,
         /// The calls.
         notes: Vec<AuditNote>,
     },
-    /// Says how long records are kept. By the API for an operator. Refused when a number is out of its range.
+    /// Sets the retention of records. Proposed by the API for an operator. Rejected if a value is out of range.
     Set(SetAudit),
 }
 
-/// Calls of one caller that have one outcome.
+/// One or more calls from the same caller with the same outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditNote {
-    /// The first of them.
+    /// The first of the calls.
     pub call: AuditedCall,
-    /// Why nothing was done, as programs are told (`NOT_PERMITTED`); empty: it was.
+    /// The API's error reason, such as `NOT_PERMITTED`; empty if the calls succeeded.
     pub failed: Name,
-    /// How many there were.
+    /// The number of calls.
     pub count: u32,
-    /// Who had the name of the call's tenant then; `None`: who has it now.
+    /// The id of the call's tenant at the time of the call. If it is `None`, the tenant's name is resolved when the
+    /// note is applied.
     pub tenant: Option<TenantId>,
 }
 
-/// Changes of what is kept; `None`: it stays as it is.
+/// A partial update of the audit log's retention. Fields that are `None` are left unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetAudit {
-    /// How long.
+    /// The retention period.
     pub keep: Option<Millis>,
-    /// How many bytes, about.
+    /// The approximate size limit in bytes.
     pub bytes_max: Option<u64>,
 }
 
 impl SetAudit {
-    /// Whether each number is in its range.
+    /// Checks that each value is in range.
     pub fn check(&self) -> Result<(), OutOfRange> {
         if let Some(keep) = self.keep.filter(|keep| !AUDIT_KEPT.contains(keep)) {
             return Err(OutOfRange::new("keep", format!("{keep} ms"), "1 to 3650 days"));

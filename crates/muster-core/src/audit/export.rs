@@ -9,7 +9,7 @@ use crate::identity::KeyId;
 use crate::{ClusterRefusal, Refusal};
 
 impl AuditRecord {
-    /// The id of the caller's key as it appears in the key, or an empty string.
+    /// Returns the id of the caller's key as it appears in the key, or an empty string.
     pub fn key_id(&self) -> String {
         if self.call.key == 0 {
             String::new()
@@ -18,7 +18,7 @@ impl AuditRecord {
         }
     }
 
-    /// The error reason of the call, or an empty string if it succeeded.
+    /// Returns the error reason of the call, or an empty string if it succeeded.
     pub fn refused(&self) -> &str {
         match &self.outcome {
             AuditOutcome::Done => "",
@@ -67,7 +67,7 @@ fn base62(id: KeyId) -> String {
         .collect()
 }
 
-/// The reason that the API reports for a refusal.
+/// Returns the error reason that the API reports for a rejected command.
 fn reason(refusal: &Refusal) -> &'static str {
     match refusal {
         Refusal::UnknownTenant(_) => "TENANT_NOT_FOUND",

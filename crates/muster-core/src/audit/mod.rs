@@ -15,13 +15,13 @@ pub use row::{AuditOutcome, AuditPart, AuditRecord, AuditRow, AuditedCall};
 use crate::core::Core;
 use crate::storage::row::{Changes, Row};
 
-/// The end of the chain.
+/// The in-memory state of the audit log's hash chain.
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
     row: AuditRow,
-    /// There is something to remember, so there is a row of it.
+    /// Whether the row exists, which is the case once it has been changed or restored.
     there: bool,
-    /// It is to be written.
+    /// Whether the row must be written.
     changed: bool,
 }
 
@@ -55,7 +55,7 @@ impl Audit {
 }
 
 impl Core {
-    /// Which records of calls there are, and how long they are kept.
+    /// Returns the audit log's row, which describes the retained records and the retention settings.
     pub fn audit(&self) -> &AuditRow {
         &self.audit.row
     }

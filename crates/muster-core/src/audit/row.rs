@@ -6,71 +6,72 @@ use crate::identity::KeyId;
 use crate::protocol::ids::{LogIndex, Millis, Name, TenantId, Timestamp};
 use crate::protocol::reply::Refusal;
 
-/// How long records are kept unless an operator says otherwise: 90 days.
+/// The default retention of records: 90 days.
 const KEEP_DEFAULT: Millis = 90 * 24 * 3_600_000;
-/// How many bytes of them, likewise: 1 GiB.
+/// The default size limit of the audit log: 1 GiB.
 const BYTES_DEFAULT: u64 = 1 << 30;
-/// Records leave in parts, each about so much of what is kept.
+/// Records expire in parts. Each part covers about `1 / PARTS` of the retention period or the size limit.
 const PARTS: u64 = 64;
-/// Commands that are recognised when they are repeated.
+/// The number of recent commands whose duplicates are recognised.
 const RECENT: usize = 1_024;
 
-/// Who asked for what.
+/// The caller and the request of an audited call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditedCall {
-    /// The call, as in the proto: `PauseQueue`.
+    /// The name of the RPC, such as `PauseQueue`.
     pub action: Name,
-    /// The caller's key; 0: it showed none.
+    /// The id of the caller's API key; 0 if it presented none.
     pub key: KeyId,
-    /// The key's name at that time; `local` without a key.
+    /// The key's name at the time of the call; `local` if there was no key.
     pub caller: Name,
-    /// Where the call came from: an address, or the node's own socket.
+    /// The source of the call: a network address, or the node's local socket.
     pub from: Name,
-    /// The tenant that it concerns; `*`: the cluster.
+    /// The tenant that the call applies to; `*` for the cluster.
     pub tenant: Name,
-    /// What it is about: a queue, a job, a node.
+    /// The object of the call, such as a queue, job or node.
     pub object: Name,
     /// The request as text, without payloads.
     pub detail: Name,
-    /// By which a repeat of the call is known, as text.
+    /// The request id as text, by which a retry of the call is recognised.
     pub request: Name,
     /// The issuer and subject of the caller's token. Recorded from [`crate::THIRD_RELEASE`] on.
     pub account: Option<(Name, Name)>,
 }
 
-/// What came of a call.
+/// The outcome of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AuditOutcome {
-    /// It was done.
+    /// The call succeeded.
     Done,
-    /// A rule of the core said no.
+    /// The core rejected the command.
     Refused(Refusal),
-    /// The node that served it said no, or does not know; the reason as programs are told.
+    /// The node that served the call rejected it or does not know the outcome. Contains the API's error reason.
     Failed(Name),
 }
 
 /// A record of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditRecord {
-    /// From 1, without gaps.
+    /// The record's number. Numbers start at 1 and have no gaps.
     pub number: u64,
-    /// Log index of the entry that made it.
+    /// The log index of the entry that created the record.
     pub index: LogIndex,
-    /// Replicated time of that entry.
+    /// The replicated time of that entry.
     pub at: Timestamp,
-    /// The tenant named in the call, which may have got another owner since; 0: there was none.
+    /// The id of the tenant named in the call, because the name may be reused later; 0 if there was no such tenant.
     pub tenant: TenantId,
-    /// Who asked for what.
+    /// The caller and the request.
     pub call: AuditedCall,
-    /// What came of it.
+    /// The outcome of the call.
     pub outcome: AuditOutcome,
-    /// Calls that it stands for.
+    /// The number of calls that the record represents.
     pub count: u32,
-    /// See [`Self::hash_after`].
+    /// The record's hash; see [`Self::hash_after`].
     pub hash: [u8; 32],
     /// The hash of the previous record, so that a filtered export can be verified. `None` if this record has a version 1 hash.
     pub previous: Option<[u8; 32]>,
-    /// The time of day that a version 2 hash covers. It is stored because a clock reset changes the time of day of `at`.
+    /// The wall-clock time that a version 2 hash covers. It is stored because a clock reset changes the wall-clock time
+    /// that corresponds to `at`.
     pub time_of_day: Timestamp,
 }
 
@@ -91,13 +92,13 @@ impl AuditRecord {
             &self.outcome,
             self.count,
         );
-        // What cannot be encoded cannot be in the log either.
+        // A value that cannot be encoded could not have been in the log.
         let encoded = muster_encoding::encode_into(&said, &mut bytes);
         debug_assert_eq!(encoded, Ok(()));
         blake3::hash(&bytes).into()
     }
 
-    /// About how much room it takes.
+    /// Returns the record's approximate size in bytes.
     pub(super) fn bytes(&self) -> u64 {
         let call = &self.call;
         let texts = [
@@ -118,45 +119,46 @@ impl AuditRecord {
     }
 }
 
-/// Records that leave together.
+/// Consecutive records that expire together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditPart {
-    /// Number of the first one.
+    /// The number of the first record.
     pub first: u64,
-    /// Hash of the record before it.
+    /// The hash of the record that precedes the first record.
     pub before: [u8; 32],
-    /// Time of the first one.
+    /// The time of the first record.
     pub since: Timestamp,
-    /// Time of the last one.
+    /// The time of the last record.
     pub until: Timestamp,
-    /// About how much room they take.
+    /// The approximate size of the records in bytes.
     pub bytes: u64,
 }
 
-/// The single row of the audit log: where its chain ends, and where what is kept of it begins.
+/// The single row of the audit log, which stores the end of the hash chain and the range of retained records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditRow {
-    /// Number of the last record; 0: there was none yet.
+    /// The number of the last record; 0 if there has been none.
     pub last: u64,
-    /// Its hash.
+    /// The hash of the last record.
     pub hash: [u8; 32],
-    /// What is kept, oldest first.
+    /// The retained parts, oldest first.
     pub parts: Vec<AuditPart>,
-    /// How long records are kept; 0: 90 days.
+    /// The retention period; 0 means 90 days.
     pub keep: Millis,
-    /// How many bytes of them; 0: 1 GiB.
+    /// The size limit in bytes; 0 means 1 GiB.
     pub bytes_max: u64,
-    /// Hashes of the commands recorded last, each at its number modulo the length.
+    /// A ring buffer with the hashes of the most recently recorded commands, indexed by record number modulo its
+    /// capacity.
     pub recent: Vec<u64>,
 }
 
 impl AuditRow {
-    /// How long records are kept.
+    /// Returns the retention period.
     pub fn keep(&self) -> Millis {
         if self.keep == 0 { KEEP_DEFAULT } else { self.keep }
     }
 
-    /// About how many bytes of them are kept.
+    /// Returns the approximate size limit in bytes.
     pub fn bytes_max(&self) -> u64 {
         if self.bytes_max == 0 {
             BYTES_DEFAULT
@@ -165,17 +167,17 @@ impl AuditRow {
         }
     }
 
-    /// Number of the oldest record; one more than the last if there is none.
+    /// Returns the number of the oldest retained record, or `last + 1` if there is none.
     pub fn first(&self) -> u64 {
         self.parts.first().map_or(self.last + 1, |part| part.first)
     }
 
-    /// Hash of the record before the oldest one, on which the chain stands.
+    /// Returns the hash that precedes the oldest retained record, from which the chain is verified.
     pub fn before(&self) -> [u8; 32] {
         self.parts.first().map_or(self.hash, |part| part.before)
     }
 
-    /// About how much room the records take.
+    /// Returns the approximate size of the retained records in bytes.
     pub fn bytes(&self) -> u64 {
         self.parts.iter().map(|part| part.bytes).sum()
     }
@@ -208,7 +210,7 @@ impl AuditRow {
         self.recent[place] = command;
     }
 
-    /// Whether the oldest part is to leave: it is too old, or there is too much.
+    /// Returns whether the oldest part must expire, because it is too old or the log is too large.
     pub(super) fn is_overdue(&self, now: Timestamp) -> bool {
         let is_old = |part: &AuditPart| part.until.saturating_add(self.keep()) <= now;
         self.parts.first().is_some_and(is_old) || (self.parts.len() > 1 && self.bytes() > self.bytes_max())

@@ -16,9 +16,9 @@ use crate::protocol::reply::{Event, Refusal, Reply};
 use crate::ranges::{BATCH_DEPTH_MAX, BATCHES_MAX, CANCELS_MAX, check_cancel_grace};
 use crate::storage::stored_text::worded;
 
-/// Live jobs that one step of a cancel looks at.
+/// The maximum number of live jobs that one step of a batch cancellation scans.
 const LOOKS_MAX: usize = 10_000;
-/// Ended batches that are forgotten in one entry.
+/// The maximum number of finished batches that are removed in one entry.
 const FORGET_MAX: usize = 100;
 
 impl Core {
@@ -103,7 +103,8 @@ impl Core {
         Ok([&[parent], &row.within[..]].concat())
     }
 
-    /// A tenant that has as many as it may loses the one that ended first.
+    /// If the tenant has the maximum number of batches, removes the batch that finished first. Fails if none has
+    /// finished.
     fn make_room_for_batch(&mut self, tenant: TenantId) -> Result<(), Refusal> {
         let owned = self.batches.index.tenants.get(&tenant);
         let Some(owned) = owned.filter(|owned| owned.tree.len() >= BATCHES_MAX) else {
@@ -164,7 +165,7 @@ impl Core {
             self.entry.batches.insert((tenant, id));
             self.tell_of_batch((tenant, id), BatchChange::Cancelled);
         }
-        // Also when it was cancelled before: this time there may be a grace.
+        // Sweep again even if the batch was already cancelled, because this call may specify a grace period.
         if count > 0 {
             self.batches
                 .change((tenant, id), |row| row.sweep = Some(Sweep { from, grace }));
@@ -173,7 +174,7 @@ impl Core {
         Ok(Reply::Left { count })
     }
 
-    /// Goes on with one of the cancels that are under way. They take turns.
+    /// Advances one of the batch cancellations that are in progress, in round-robin order.
     pub(crate) fn sweep_next_batch(&mut self) {
         let sweeping = &self.batches.index.sweeping;
         let turn = self.entry.index.checked_rem(sweeping.len() as u64);
@@ -182,7 +183,7 @@ impl Core {
         }
     }
 
-    /// Cancels the next jobs of a batch, the oldest first: those would start next.
+    /// Cancels the next jobs of a batch. It takes the oldest first, because they would start next.
     fn sweep(&mut self, key: Key) {
         let Some(row) = self.batches.rows.get(&key) else { return };
         let Some(Sweep { from, grace }) = row.sweep else { return };
@@ -209,7 +210,8 @@ impl Core {
         }
     }
 
-    /// Ends the batches that this entry has finished, and those around them, and enqueues the callbacks that are due.
+    /// Finishes the batches that were completed in this entry and any enclosing batches that are then complete. Also
+    /// enqueues due callbacks and removes expired batches.
     pub(crate) fn settle_batches(&mut self) {
         let now = self.meta.now;
         while let Some(key) = self.entry.batches.pop_first() {
@@ -235,7 +237,7 @@ impl Core {
         }
     }
 
-    /// Whatever quotas say: it was promised when the batch was opened.
+    /// Enqueues a batch's callback job. Quotas do not apply, because the job was admitted when the batch was opened.
     fn call_back(&mut self, key: Key, due: usize) {
         let Some(row) = self.batches.rows.get(&key) else { return };
         let Callback { on, job, .. } = &row.callbacks[due];

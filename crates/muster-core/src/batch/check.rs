@@ -7,7 +7,8 @@ use crate::check::{holds, same};
 use crate::core::Core;
 
 impl Core {
-    /// A batch waits for the jobs and batches that live within it, and none is left with something due.
+    /// Checks that each batch's pending counts match its live jobs and unfinished inner batches, and that no callback
+    /// is overdue.
     pub(crate) fn check_batches(&self) -> Result<(), String> {
         let mut pending: BTreeMap<Key, (u64, u32)> = BTreeMap::new();
         for (_, job) in self.jobs.iter() {

@@ -7,49 +7,53 @@ use crate::jobs::job::JobSpec;
 use crate::protocol::command::Command;
 use crate::protocol::ids::{JobId, Millis, Name, TenantId};
 
-/// What is done with a batch. Jobs come in by the commands that enqueue them ([`JobSpec::put_in_batch`]).
+/// A command for a batch. Jobs are added by the commands that enqueue them (see [`JobSpec::put_in_batch`]).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BatchCommand {
-    /// Makes an empty one. By the API. A known id is a success if the rest is the same, and refused ([`crate::Refusal::BatchConflict`]) if not.
+    /// Creates an empty batch. Proposed by the API. If the id already exists, the command succeeds if the batch is
+    /// identical, and is otherwise rejected with [`crate::Refusal::BatchConflict`].
     Open(NewBatch),
-    /// Nothing more comes in from outside. By the API. A success also when it is sealed.
+    /// Seals a batch, so that only its own jobs can add jobs to it. Proposed by the API. Succeeds even if the batch is
+    /// already sealed.
     Seal {
-        /// Owner.
+        /// The tenant.
         tenant: Name,
         /// The batch.
         id: JobId,
     },
-    /// Closes it and those within it, and cancels the first of their jobs; ticks cancel the rest. By the API. Answered with
-    /// [`crate::Reply::Left`]: the jobs that had not ended. One that has ended stays as it is.
+    /// Closes a batch and its inner batches and cancels their oldest jobs; later ticks cancel the rest. A finished
+    /// batch is not changed. Proposed by the API. The reply is [`crate::Reply::Left`], with the number of jobs that had
+    /// not finished.
     Cancel {
-        /// Owner.
+        /// The tenant.
         tenant: Name,
         /// The batch.
         id: JobId,
-        /// After so long running ones lose their leases. `None`: as their kind or queue says, else never.
+        /// The grace period after which running jobs lose their leases. `None` uses the grace period of each job's kind
+        /// or queue, if there is one.
         grace: Option<Millis>,
     },
 }
 
-/// A batch as its caller describes it.
+/// A batch as specified by the caller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewBatch {
-    /// Owner, as the caller's credential has it.
+    /// The tenant that owns the batch, according to the caller's credential.
     pub tenant: Name,
-    /// Identity.
+    /// The batch's id.
     pub id: JobId,
-    /// What people call it.
+    /// The batch's display name.
     pub name: Name,
-    /// The open batch that it lies within.
+    /// The enclosing batch, which must be open.
     pub parent: Option<JobId>,
-    /// When it calls back, in ascending order.
+    /// The occasions for which the batch has callbacks, in ascending order.
     pub occasions: Vec<Occasion>,
-    /// The job for each of those. Their ids do not count.
+    /// The callback job for each occasion. The jobs' ids are ignored.
     pub callbacks: Vec<JobSpec>,
 }
 
 impl BatchCommand {
-    /// The jobs that it describes.
+    /// Returns the callback jobs in the command.
     pub(crate) fn jobs(&self) -> &[JobSpec] {
         match self {
             Self::Open(batch) => &batch.callbacks,
@@ -64,35 +68,35 @@ impl From<BatchCommand> for Command {
     }
 }
 
-/// Something became of a batch.
+/// The event that a batch has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchChanged {
-    /// Owner.
+    /// The tenant.
     pub tenant: TenantId,
     /// The batch.
     pub batch: JobId,
-    /// What.
+    /// The change.
     pub change: BatchChange,
 }
 
-/// What becomes of batches.
+/// A change to a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BatchChange {
-    /// It is there.
+    /// The batch was opened.
     Opened {
-        /// The one that it lies within.
+        /// The enclosing batch.
         parent: Option<JobId>,
-        /// When it is to call back.
+        /// The occasions for which the batch has callbacks.
         occasions: Vec<Occasion>,
     },
-    /// Nothing more comes in from outside.
+    /// The batch was sealed.
     Sealed,
-    /// It was cancelled, or one around it; that seals it too.
+    /// The batch or an enclosing batch was cancelled, which also seals it.
     Cancelled,
-    /// It is sealed, and all within it has ended.
+    /// The batch finished, because it is sealed and all of its jobs and inner batches have finished.
     Ended(BatchCounts),
-    /// It had ended, and a job of it was revived.
+    /// The batch had finished, and resumed because one of its jobs was redriven.
     Resumed,
-    /// It enqueued this job, as the event before this one tells.
+    /// The batch enqueued this callback job, which the preceding event describes.
     CalledBack(Occasion, JobId),
 }

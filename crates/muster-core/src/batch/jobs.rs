@@ -10,14 +10,14 @@ use crate::protocol::ids::{JobId, TenantId};
 use crate::protocol::reply::Refusal;
 
 impl JobSpec {
-    /// Whether it is of this batch, or of one within it.
+    /// Returns whether the job belongs to this batch or to a batch nested in it.
     pub fn is_in_batch(&self, id: JobId) -> bool {
         self.batch().is_some_and(|place| place.batches().any(|own| own == id))
     }
 }
 
 impl BatchRow {
-    /// Whether something may come in from outside.
+    /// Checks that the batch accepts jobs and inner batches from outside.
     pub(super) fn check_open(&self) -> Result<(), Refusal> {
         match (self.cancelled, self.sealed) {
             (true, _) => Err(Refusal::BatchCancelled(self.id)),
@@ -28,11 +28,11 @@ impl BatchRow {
 }
 
 impl Core {
-    /// Whether a new job may come into the batch that it names.
+    /// Checks that a new job may join the batch that it specifies.
     pub(crate) fn check_entrance(&self, tenant: TenantId, spec: &JobSpec) -> Result<(), Refusal> {
         let Some(place) = spec.batch() else { return Ok(()) };
         if matches!(place.entrance, Entrance::Revives(_)) {
-            // If its place is gone, it runs without one.
+            // If the batch no longer counts the original job, the redrive runs outside the batch.
             return Ok(());
         }
         let row = self
@@ -55,7 +55,7 @@ impl Core {
         Ok(())
     }
 
-    /// Counts a job that is being accepted.
+    /// Adds a job that is being accepted to the counts of its batch and the enclosing batches.
     pub(crate) fn join_batch(&mut self, tenant: TenantId, spec: &mut JobSpec) {
         let Some(extras) = &mut spec.extras else { return };
         let Some(place) = &mut extras.batch else { return };
@@ -80,7 +80,8 @@ impl Core {
         }
     }
 
-    /// An inner batch may be forgotten while those around it go on. They still count its jobs.
+    /// Moves `membership` to the innermost batch that still exists. An inner batch can be removed while the enclosing
+    /// batches continue, and those still count its jobs.
     fn skip_forgotten(&self, tenant: TenantId, place: &mut BatchJob) {
         let chain: Vec<JobId> = place.batches().collect();
         let is_gone = |depth: &usize| {
@@ -94,7 +95,8 @@ impl Core {
         }
     }
 
-    /// Whether all batches of an ended job still count it. One may be forgotten, and its id be another one's by now.
+    /// Returns whether all batches of a finished job still count it. A batch may have been removed, and its id reused
+    /// by another batch.
     fn has_place(&self, tenant: TenantId, place: &BatchJob, state: JobState) -> bool {
         place.batches().enumerate().all(|(depth, id)| {
             self.batch(tenant, id).is_some_and(|row| {
@@ -126,7 +128,7 @@ impl Core {
         self.mark_job(number);
     }
 
-    /// Counts a job that has ended. What comes of that is done at the end of the entry.
+    /// Counts a finished job in its batches. Batch completion and callbacks are processed at the end of the entry.
     pub(crate) fn leave_batch(&mut self, tenant: TenantId, spec: &JobSpec, state: JobState) {
         let Some(place) = spec.batch() else { return };
         for id in place.batches() {

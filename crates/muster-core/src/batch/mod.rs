@@ -22,10 +22,10 @@ use crate::core::Core;
 use crate::protocol::ids::{JobId, Millis, TenantId, Timestamp};
 use crate::storage::rows::Rows;
 
-/// How long a batch is kept that succeeded, and one that ended otherwise: as long as their jobs are by default.
+/// The retention periods of successful and of other finished batches, which match the default retention of their jobs.
 const KEPT_SUCCEEDED: Millis = 24 * 3_600_000;
 const KEPT_OTHERS: Millis = 14 * KEPT_SUCCEEDED;
-/// Memory of a batch without its callbacks.
+/// The memory that a batch uses, excluding its callbacks.
 const BATCH_MEMORY: u64 = 640;
 
 type Key = (TenantId, JobId);
@@ -37,13 +37,13 @@ pub(crate) struct Batches {
     index: Index,
 }
 
-/// What follows from the rows.
+/// Indexes derived from the batch rows.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
     tenants: BTreeMap<TenantId, Owned>,
-    /// Ended ones, by when they are forgotten.
+    /// Finished batches, ordered by the time at which they expire.
     leaving: BTreeSet<(Timestamp, Key)>,
-    /// Those whose cancel has not reached all jobs.
+    /// Batches whose cancellation has not reached all of their jobs yet.
     sweeping: BTreeSet<Key>,
     memory: u64,
 }
@@ -51,9 +51,9 @@ struct Index {
 /// The batches of one tenant.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Owned {
-    /// All, by the one that they lie within.
+    /// All batches, as pairs of the enclosing batch and the batch's id.
     tree: BTreeSet<(Option<JobId>, JobId)>,
-    /// Oldest end first.
+    /// Finished batches, ordered by finish time.
     ended: BTreeSet<(Timestamp, JobId)>,
     memory: u64,
 }
@@ -114,19 +114,19 @@ impl Batches {
         self.index.tenants.get(&tenant).map_or(0, |owned| owned.memory)
     }
 
-    /// Whether a cancel waits for the next tick.
+    /// Returns whether a cancellation is in progress and needs another tick.
     pub(crate) fn are_swept(&self) -> bool {
         !self.index.sweeping.is_empty()
     }
 
-    /// A tenant is removed, and has no jobs any more.
+    /// Removes all batches of a tenant that is being removed and has no jobs left.
     pub(crate) fn forget_of(&mut self, tenant: TenantId) {
         while let Some((_, id)) = self.index.tenants.get(&tenant).and_then(|owned| owned.tree.first()) {
             self.remove((tenant, *id));
         }
     }
 
-    /// Changes a row in what the index may follow from.
+    /// Modifies a row and updates the index. Use this for any change to an indexed field.
     fn change(&mut self, key: Key, change: impl FnOnce(&mut BatchRow)) {
         self.rows.change(&key, |row| {
             self.index.remove(row);
@@ -143,12 +143,13 @@ impl Batches {
 }
 
 impl Core {
-    /// A batch that goes on, or ended lately.
+    /// Returns a batch that is in progress or finished recently.
     pub fn batch(&self, tenant: TenantId, id: JobId) -> Option<&BatchRow> {
         self.batches.rows.get(&(tenant, id))
     }
 
-    /// The batches directly within one, or the outermost ones: the last ones first, from the one before `before`.
+    /// Returns the batches directly inside `parent`, or the top-level batches if it is `None`. They are in descending
+    /// order of id, starting below `before`.
     pub fn batches(
         &self,
         tenant: TenantId,

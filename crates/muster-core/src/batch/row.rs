@@ -8,56 +8,57 @@ use crate::jobs::job::{JobSpec, JobState};
 use crate::protocol::ids::{JobId, LeaseId, Millis, Name, TenantId, Timestamp};
 use crate::protocol::query::Acceptance;
 
-/// The pace of a batch is taken over one to two times this.
+/// A batch's completion rate is measured over a window of one to two times this duration.
 const PACE_STEP: Millis = 30_000;
-/// An end that is further away than a year is no estimate: the batch stands still.
+/// An estimate of more than a year is discarded, because it means that the batch has stalled.
 const ESTIMATE_MAX: Millis = 365 * 24 * 3_600_000;
 
-/// The place of a job in a batch.
+/// A job's membership of a batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchJob {
     /// The innermost batch.
     pub batch: JobId,
-    /// Those around it, from the inside. Set when the job is accepted, so that the history finds it by each of them.
+    /// The enclosing batches, innermost first. They are set when the job is accepted, so that the history can find the
+    /// job by any of them.
     pub within: Vec<JobId>,
-    /// How it asks to come in. Taken out when it is accepted.
+    /// How the job requests to join the batch. It is reset when the job is accepted.
     pub entrance: Entrance,
 }
 
 impl BatchJob {
-    /// All batches that count the job, from the inside.
+    /// Returns all batches that count the job, innermost first.
     pub fn batches(&self) -> impl Iterator<Item = JobId> {
         std::iter::once(self.batch).chain(self.within.iter().copied())
     }
 }
 
-/// How a job comes into a batch.
+/// The way in which a job joins a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Entrance {
-    /// From anybody, as long as the batch is not sealed.
+    /// Added by any caller, which is allowed until the batch is sealed.
     #[default]
     Outside,
-    /// From its parent, a job of the batch, as long as that holds this lease.
+    /// Added by its parent, a job of the batch, which is allowed while the parent holds this lease.
     Attempt(LeaseId),
-    /// From the end of a job or batch within it. The core alone says so.
+    /// Added by the completion of a job or an inner batch. Only the core sets this.
     Inside,
-    /// In the place of a job that ended so.
+    /// Added as the redrive of a job that finished in this state, which it replaces in the counts.
     Revives(JobState),
 }
 
-/// When a batch calls back.
+/// The condition on which a batch enqueues a callback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Occasion {
-    /// The first job died or expired.
+    /// A job became dead or expired for the first time.
     Failure,
-    /// It ended for the first time, however it did.
+    /// The batch finished for the first time, with any outcome.
     Complete,
-    /// It ended without a cancel, and all its jobs have succeeded.
+    /// The batch finished without being cancelled, and all of its jobs succeeded.
     Success,
 }
 
 impl Occasion {
-    /// The name of the callback, as in the proto.
+    /// Returns the callback's name in the Protobuf API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Failure => "on_failure",
@@ -70,38 +71,38 @@ impl Occasion {
 /// A job that a batch enqueues once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Callback {
-    /// When.
+    /// The condition that triggers the callback.
     pub on: Occasion,
-    /// Its description, without an id. The payload is dropped once the job is made.
+    /// The job's template, without an id. The payload is dropped once the job has been created.
     pub job: Arc<JobSpec>,
-    /// The job that was made of it.
+    /// The id of the job, once it has been created.
     pub made: Option<JobId>,
 }
 
-/// Jobs of a batch and of those within it. One that revives another counts in its place.
+/// The job counts of a batch, including its inner batches. A redrive replaces the original job in the counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchCounts {
-    /// Have not ended.
+    /// Jobs that have not finished.
     pub pending: u64,
-    /// Ended well.
+    /// Jobs that succeeded.
     pub succeeded: u64,
-    /// Died.
+    /// Dead jobs.
     pub dead: u64,
-    /// Were cancelled.
+    /// Cancelled jobs.
     pub cancelled: u64,
-    /// Expired.
+    /// Expired jobs.
     pub expired: u64,
-    /// How often one was revived.
+    /// The number of redrives.
     pub retried: u64,
 }
 
 impl BatchCounts {
-    /// All of them.
+    /// Returns the total number of jobs.
     pub fn jobs(&self) -> u64 {
         self.pending + self.succeeded + self.cancelled + self.failed()
     }
 
-    /// Those that died or expired.
+    /// Returns the number of dead or expired jobs.
     pub fn failed(&self) -> u64 {
         self.dead + self.expired
     }
@@ -116,72 +117,74 @@ impl BatchCounts {
         }
     }
 
-    /// Ends so far. It never falls.
+    /// Returns the number of times that a job has finished, which never decreases.
     fn ends(&self) -> u64 {
         self.jobs() - self.pending + self.retried
     }
 }
 
-/// How far the cancel of a batch has come in its tenant's list of live jobs.
+/// The progress of a batch cancellation through the tenant's list of live jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sweep {
-    /// Where it goes on.
+    /// The position at which the scan continues.
     pub from: Acceptance,
-    /// What running jobs get.
+    /// The grace period for running jobs.
     pub grace: Option<Millis>,
 }
 
-/// A batch. Which jobs it has, they tell themselves.
+/// A batch. It does not list its jobs; each job refers to its batch instead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchRow {
-    /// Owner.
+    /// The tenant.
     pub tenant: TenantId,
-    /// Identity within its tenant.
+    /// The batch's id, which is unique within its tenant.
     pub id: JobId,
-    /// What people call it; need not be unique, may be empty.
+    /// The batch's display name. It can be empty and does not need to be unique.
     pub name: Name,
-    /// The batches around it, from the inside.
+    /// The enclosing batches, innermost first.
     pub within: Vec<JobId>,
-    /// In the order of their occasions.
+    /// The callbacks, ordered by occasion.
     pub callbacks: Vec<Callback>,
-    /// Tells a repeated call from another one.
+    /// A hash that distinguishes a retry of the open from a different batch with the same id.
     pub fingerprint: u64,
-    /// Its jobs.
+    /// The job counts.
     pub counts: BatchCounts,
-    /// Batches directly within it that have not ended.
+    /// The number of unfinished batches directly inside this one.
     pub pending_batches: u32,
-    /// Nothing comes in from outside any more.
+    /// Whether the batch is sealed, so that nothing can be added from outside.
     pub sealed: bool,
-    /// Nothing comes in at all, and it does not succeed.
+    /// Whether the batch was cancelled. If so, it accepts no jobs and cannot succeed.
     pub cancelled: bool,
-    /// A job of it died or expired, whatever became of that since.
+    /// Whether any job has ever become dead or expired, even if it has since been redriven.
     pub has_failed: bool,
-    /// Its cancel has not reached all jobs yet.
+    /// Set while the cancellation has not reached all jobs.
     pub sweep: Option<Sweep>,
-    /// When it was opened.
+    /// When the batch was opened.
     pub created_at: Timestamp,
-    /// When the last job came in.
+    /// When the most recent job was added.
     pub added_at: Timestamp,
-    /// When it ended last; 0: it goes on.
+    /// When the batch last finished; 0 while it is in progress.
     pub ended_at: Timestamp,
-    /// Two past times, the older one first, with how many jobs had ended by then.
+    /// Two samples of a time and the number of completions by that time, older first. They are used to estimate the
+    /// completion rate.
     pub pace: [(Timestamp, u64); 2],
-    /// A batch within it was cancelled, so it does not succeed: work was dropped, even if none of its jobs was.
+    /// Whether an inner batch was cancelled. If so, this batch cannot succeed, because work was abandoned even if no
+    /// job was cancelled.
     pub inner_cancelled: bool,
 }
 
 impl BatchRow {
-    /// The batch that it lies directly within.
+    /// Returns the batch that directly encloses this one.
     pub fn parent(&self) -> Option<JobId> {
         self.within.first().copied()
     }
 
-    /// It has ended, and nothing of it went wrong.
+    /// Returns whether the batch has finished without a cancellation and all of its jobs succeeded.
     pub fn has_succeeded(&self) -> bool {
         self.ended_at != 0 && !self.cancelled && !self.inner_cancelled && self.counts.succeeded == self.counts.jobs()
     }
 
-    /// When the jobs that it has may have ended, if they go on as they did lately.
+    /// Estimates when the current jobs will have finished, based on the recent completion rate.
     pub fn expected_end(&self, now: Timestamp) -> Option<Timestamp> {
         let (since, before) = self.pace[0];
         let time = u128::from(now.saturating_sub(since)) * u128::from(self.counts.pending);
@@ -190,10 +193,10 @@ impl BatchRow {
         (self.counts.pending > 0).then(|| now.saturating_add(left))
     }
 
-    /// A job comes in.
+    /// Counts a job that joins the batch.
     pub(super) fn count_in(&mut self, entrance: Entrance, now: Timestamp) {
         if self.counts.pending == 0 && now >= self.pace[1].0.saturating_add(PACE_STEP) {
-            // A time without jobs says nothing of their pace.
+            // A period without pending jobs must not lower the completion rate.
             self.pace = [(now, self.counts.ends()); 2];
         }
         if let Entrance::Revives(state) = entrance {
@@ -204,7 +207,7 @@ impl BatchRow {
         self.added_at = now;
     }
 
-    /// A job has ended.
+    /// Counts a job that has finished.
     pub(super) fn count_out(&mut self, state: JobState, now: Timestamp) {
         self.counts.pending -= 1;
         *self.counts.of(state) += 1;
@@ -214,12 +217,12 @@ impl BatchRow {
         }
     }
 
-    /// Nothing is left that it waits for.
+    /// Returns whether the batch is sealed, has nothing pending, and is not yet marked as finished.
     pub(super) fn is_to_end(&self) -> bool {
         self.ended_at == 0 && self.sealed && self.counts.pending == 0 && self.pending_batches == 0
     }
 
-    /// The place of the first callback whose job is to be made.
+    /// Returns the index of the first callback that is due.
     pub(super) fn due_callback(&self) -> Option<usize> {
         self.callbacks.iter().position(|callback| {
             callback.made.is_none()
@@ -233,12 +236,12 @@ impl BatchRow {
 }
 
 impl JobSpec {
-    /// Its place in a batch, if it is of one.
+    /// Returns the job's batch membership, if any.
     pub fn batch(&self) -> Option<&BatchJob> {
         self.extras.as_ref()?.batch.as_deref()
     }
 
-    /// Has it ask for a place in a batch.
+    /// Requests that the job be added to a batch when it is accepted.
     pub fn put_in_batch(&mut self, batch: JobId, entrance: Entrance) {
         self.extras.get_or_insert_default().batch = Some(Box::new(BatchJob {
             batch,

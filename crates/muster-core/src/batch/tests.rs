@@ -52,7 +52,7 @@ fn revive(dead: &JobRow, id: JobId) -> Command {
     }
 }
 
-/// With the jobs 1 to `jobs` running in a sealed batch that has all callbacks.
+/// Sets up a sealed batch that has all callbacks and the running jobs 1 to `jobs`.
 fn running(jobs: u128) -> Harness {
     let mut bed = Harness::new();
     bed.open(1, 99);
@@ -65,7 +65,7 @@ fn row(bed: &Harness, id: JobId) -> &BatchRow {
     bed.core.batch(TenantId(1), id).expect("it is known")
 }
 
-/// The callbacks of the last entry.
+/// Returns the occasions of the callbacks that were enqueued in the last entry.
 fn called(bed: &Harness) -> Vec<Occasion> {
     let called = bed.events.iter().filter_map(|event| match event {
         Event::BatchChanged(changed) => match changed.change {
@@ -347,7 +347,7 @@ fn its_end_is_estimated_by_its_recent_pace() {
 
 #[test]
 fn a_retry_revives_no_job_of_a_cancelled_batch_and_a_cancel_stops_those_within() {
-    // An ended batch around another one, of whose two jobs the first has died.
+    // Sets up a finished outer batch whose inner batch has two jobs, the first of which is dead.
     let begun = |cancelled: bool, retried: JobId| {
         let mut bed = Harness::new();
         bed.open(1, 9);

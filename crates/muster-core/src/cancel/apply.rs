@@ -30,7 +30,7 @@ impl Core {
         })
     }
 
-    /// Ends a job that waits, or asks the worker of one that runs to stop. Returns its state after that.
+    /// Cancels a waiting job, or asks the worker of a running job to stop. Returns the job's resulting state.
     pub(crate) fn cancel_live(&mut self, tenant: TenantRef, number: JobRef, grace: Option<Millis>) -> JobState {
         let job = &self.jobs[number];
         if job.state != JobState::Running {
@@ -61,7 +61,7 @@ impl Core {
         JobState::Running
     }
 
-    /// What the job's kind says, or else its queue.
+    /// Returns the cancellation grace period of the job's kind, or else that of its queue.
     pub(crate) fn grace_of(&self, tenant: TenantRef, number: JobRef) -> Option<Millis> {
         if self.graces.len() == 0 {
             return None;
@@ -71,7 +71,8 @@ impl Core {
             .or_else(|| self.cancel_grace(owner, LimitLevel::Queue, &spec.queue))
     }
 
-    /// The running job loses its lease then, unless it does so earlier: a repeat gives no more time.
+    /// Makes a running job lose its lease at `until`, unless an earlier time is already set. A repeated cancel
+    /// therefore cannot extend the grace period.
     fn bound_cancel(&mut self, number: JobRef, until: Timestamp) {
         let job = &self.jobs[number];
         if job.cancel_until().is_some_and(|earlier| earlier <= until) {
@@ -175,13 +176,14 @@ impl Core {
         }
     }
 
-    /// Enqueues what the cancels of this entry call for, whatever quotas say: it was promised when the cancelled job was accepted.
+    /// Enqueues the `on_cancel` jobs of the jobs that were cancelled in this entry. Quotas do not apply, because each
+    /// job was admitted together with the cancelled job.
     pub(crate) fn enqueue_followers(&mut self) {
         let mut followers = std::mem::take(&mut self.entry.followers);
-        // In an order that does not depend on that of the ends.
+        // Sort the jobs, so that their order does not depend on the order of the cancellations.
         followers.sort_by_key(|spec| spec.id);
         for spec in followers {
-            // A job ends once. Somebody else may have taken the id all the same.
+            // A job is cancelled only once, but a caller may have used the same id for another job.
             if self.known(spec.id).is_none() {
                 self.accept_promised(spec);
             }

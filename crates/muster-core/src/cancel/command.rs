@@ -6,29 +6,30 @@ use crate::protocol::command::Command;
 use crate::protocol::ids::{JobId, Millis, Name};
 use crate::tenants::limit::LimitLevel;
 
-/// What is cancelled, and how.
+/// A command for bulk cancellation or grace periods.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CancelCommand {
-    /// Cancels jobs, each as [`Command::Cancel`] does; those that are not there are passed over. By the API. Refused for more than 1,000 jobs
-    /// and for a grace that is out of its range.
+    /// Cancels several jobs in the same way as [`Command::Cancel`], skipping unknown jobs. Proposed by the API.
+    /// Rejected for more than 1,000 jobs or if the grace period is out of range.
     Jobs {
-        /// Owner, as the caller's credential has it.
+        /// The tenant that owns the jobs, according to the caller's credential.
         tenant: Name,
         /// The jobs.
         jobs: Vec<JobId>,
-        /// After so long a running one loses its lease. `None`: as its kind or queue says, else never.
+        /// The grace period after which a running job loses its lease. `None` uses the grace period of the job's kind
+        /// or queue, if there is one.
         grace: Option<Millis>,
     },
-    /// Says how long running jobs of a queue or kind have after a cancel. By the API for an operator. Refused when 1,000 queues and kinds of the
-    /// tenant have one.
+    /// Sets the cancellation grace period of a queue or kind. Proposed by the API for an operator. Rejected if 1,000 of
+    /// the tenant's queues and kinds already have one.
     SetGrace {
-        /// Owner.
+        /// The tenant.
         tenant: Name,
-        /// Queue or kind.
+        /// Whether `name` is a queue or a kind.
         level: LimitLevel,
-        /// Its name; need not have jobs.
+        /// The queue or kind, which does not need to have jobs.
         name: Name,
-        /// `None`: none any more.
+        /// The grace period; `None` removes it.
         grace: Option<Millis>,
     },
 }

@@ -13,17 +13,17 @@ use crate::protocol::ids::{Millis, Name, TenantId};
 use crate::storage::rows::Rows;
 use crate::tenants::limit::LimitLevel;
 
-/// How long running jobs have after a cancel, by kind and queue.
+/// The cancellation grace periods of queues and kinds.
 pub(crate) type Graces = Rows<GraceRow>;
 
 impl Core {
-    /// The grace that a queue or kind sets for cancels of its running jobs.
+    /// Returns the cancellation grace period of a queue or kind.
     pub fn cancel_grace(&self, tenant: TenantId, level: LimitLevel, name: &Name) -> Option<Millis> {
         let row = self.graces.get(&(tenant, level, name.clone()))?;
         Some(row.grace)
     }
 
-    /// All graces that queues and kinds of a tenant set.
+    /// Returns the cancellation grace periods of all of a tenant's queues and kinds.
     pub fn cancel_graces(&self, tenant: TenantId) -> impl Iterator<Item = &GraceRow> {
         let before = (tenant, LimitLevel::Cluster, "".into());
         self.graces

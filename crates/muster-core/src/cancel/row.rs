@@ -6,32 +6,32 @@ use crate::jobs::job::{JobRow, JobState};
 use crate::protocol::ids::{Millis, Name, TenantId};
 use crate::tenants::limit::LimitLevel;
 
-/// The grace of a queue or kind.
+/// The cancellation grace period of a queue or kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GraceRow {
-    /// Owner.
+    /// The tenant.
     pub tenant: TenantId,
-    /// Queue or kind.
+    /// Whether `name` is a queue or a kind.
     pub level: LimitLevel,
-    /// Its name.
+    /// The name of the queue or kind.
     pub name: Name,
-    /// After so long a running job that was cancelled loses its lease.
+    /// The time after cancellation at which a running job loses its lease.
     pub grace: Millis,
 }
 
-/// What became of a job that somebody cancelled.
+/// The outcome of a job's cancellation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CancelOutcome {
-    /// It did not run, or its handler stopped.
+    /// The job was not running, or its handler stopped.
     Cancelled,
-    /// Its handler had finished, or finished all the same.
+    /// The handler had already succeeded, or succeeded despite the cancellation.
     Succeeded,
-    /// It ended as cancelled, and nobody said how far its last attempt came.
+    /// The job was cancelled, but its last attempt ended without a report, so its effects are unknown.
     Unknown,
 }
 
 impl JobRow {
-    /// What became of the cancel. `None`: there was none, or the job has not ended.
+    /// Returns the outcome of the cancellation, or `None` if the job was not cancelled or has not finished.
     pub fn cancel_outcome(&self) -> Option<CancelOutcome> {
         match self.state {
             JobState::Succeeded if self.cancel_asked => Some(CancelOutcome::Succeeded),

@@ -24,7 +24,7 @@ fn set_grace(level: LimitLevel, name: &str, grace: Option<Millis>) -> Command {
     .into()
 }
 
-/// A job that is followed by another one if it is cancelled.
+/// Builds a job whose `on_cancel` job has the id `by`.
 fn followed(id: u128, by: u128) -> JobSpec {
     let mut next = job(by);
     next.kind = "refund".into();
@@ -52,7 +52,7 @@ fn a_handler_that_ignores_a_cancel_loses_its_lease_after_the_grace() {
     assert_eq!(bed.one(cancel(&[1, 2, 4, 99], Some(500))), Reply::CancelledEach(states));
     let told = |event: &&Event| matches!(event, Event::CancelAsked { .. });
     assert_eq!(bed.events.iter().filter(told).count(), 2);
-    // A repeat gives no more time, a shorter grace counts.
+    // A repeated cancel can shorten the grace period but cannot extend it.
     bed.now += 100;
     bed.one(cancel(&[1], Some(900)));
     bed.one(cancel(&[2], Some(100)));
@@ -164,7 +164,8 @@ fn a_cancelled_job_brings_the_one_that_it_named_on_every_path_and_once() {
         });
         made.collect::<Vec<_>>()
     };
-    // While it runs, and then by the grace; while it waits; not when it ends otherwise.
+    // Covers a running job whose grace period expires, a job that succeeds instead, and a running job whose session
+    // closes.
     bed.enqueue(followed(1, 11));
     bed.enqueue(followed(2, 12));
     bed.enqueue(followed(3, 13));
@@ -180,7 +181,7 @@ fn a_cancelled_job_brings_the_one_that_it_named_on_every_path_and_once() {
     bed.one(cancel(&[3], None));
     bed.one(Command::CloseSession { session: SessionId(1) });
     assert_eq!(made(&bed), [13]);
-    // In the same entry, and a repeat brings nothing.
+    // Covers a job that is enqueued and cancelled in the same entry. A repeated cancel enqueues nothing.
     let enqueue = Command::Enqueue(Box::new(followed(4, 14)));
     bed.all(vec![enqueue, cancel(&[4], None), cancel(&[4], None)]);
     assert_eq!(made(&bed), [14]);

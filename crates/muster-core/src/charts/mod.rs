@@ -20,43 +20,44 @@ use crate::storage::restore::RestoreError;
 use crate::storage::row::{Changes, Row, RowKey};
 use crate::storage::rows::Rows;
 
-/// A chart reaches back at least so far.
+/// The shortest period that a chart covers.
 pub const CHART_MIN: Millis = MINUTE;
-/// And at most so far.
+/// The longest period that a chart covers.
 pub const CHART_MAX: Millis = KEPT_FOR;
 
-/// A step of the last hour.
+/// The length of an interval within the last hour.
 pub(crate) const MINUTE: Millis = 60_000;
-/// A step of older times.
+/// The length of an older interval.
 pub(crate) const TEN_MINUTES: Millis = 10 * MINUTE;
-/// How long minutes are kept; whole steps of ten minutes, so some longer.
+/// The retention of one-minute intervals. They are merged in whole ten-minute blocks, so some are retained for longer.
 pub(crate) const FINE_FOR: Millis = 60 * MINUTE;
-/// How long all steps are kept, in the same way.
+/// The retention of all intervals, which is also rounded to whole ten-minute blocks.
 pub(crate) const KEPT_FOR: Millis = 24 * 60 * MINUTE;
 
-/// Tenants that are counted by themselves in the minute under way: the first that do something.
+/// The maximum number of tenants that are counted separately in the current minute, in the order in which they become
+/// active.
 const COUNTED_MAX: usize = 10_000;
-/// Those of them that a step keeps: the ones that did the most.
+/// The maximum number of tenants that a completed interval retains. The most active tenants are retained.
 const KEPT_MAX: usize = 1_000;
 
-/// All steps of the last day.
+/// The intervals of the last day.
 #[derive(Debug, Default)]
 pub(crate) struct Charts {
-    /// Those that are over.
+    /// The completed intervals.
     rows: Rows<ChartRow>,
-    /// The minute under way.
+    /// The current minute.
     open: ChartRow,
-    /// When it is over; 0: none has begun, and nothing is counted.
+    /// The end of the current minute; 0 if counting has not started.
     over_at: Timestamp,
-    /// Tells places of tenants in this minute from those in earlier ones.
+    /// A generation number that distinguishes the `ChartSlot`s of the current minute from stale ones.
     round: u32,
-    /// The minute under way is not as it was taken.
+    /// Whether the current minute has changed since it was last taken for writing.
     changed: bool,
-    /// It was taken, so that it lies on the disk.
+    /// Whether the current minute has a row on disk.
     written: bool,
 }
 
-/// Where a tenant is counted in the minute under way, if `round` is that of the minute.
+/// A tenant's index in the counts of the current minute. It is valid only if `round` matches that of the minute.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ChartSlot {
     round: u32,
@@ -100,7 +101,7 @@ impl Charts {
         }
     }
 
-    /// Makes steps of ten minutes of the minutes that are old enough, and drops what is older than a day.
+    /// Merges old minutes into ten-minute intervals, and drops intervals that are older than a day.
     fn age(&mut self, now: Timestamp) {
         let begun = now - now % TEN_MINUTES;
         let past = begun.saturating_sub(KEPT_FOR);
@@ -122,13 +123,13 @@ impl Charts {
         }
     }
 
-    /// The beginning of the first minute that was over then, if it still is a step of its own.
+    /// Returns the start of the oldest unmerged minute, if that minute ended at or before `old`.
     fn old_minute(&self, old: Timestamp) -> Option<Timestamp> {
         let first = self.rows.iter().find(|row| row.is_fine())?;
         (first.until <= old).then_some(first.from)
     }
 
-    /// Whether the minute under way has a row.
+    /// Returns whether the current minute has any counts, and therefore a row.
     fn shows_open(&self) -> bool {
         self.open.all != ChartCounts::default()
     }
@@ -151,7 +152,7 @@ impl Charts {
         }
     }
 
-    /// As they are stored.
+    /// Returns all intervals in their stored form.
     pub(crate) fn stored(&self) -> impl Iterator<Item = Row> + '_ {
         let open = self.shows_open().then(|| Row::Chart(self.open.clone()));
         self.rows.rows().chain(open)
@@ -169,16 +170,16 @@ impl Charts {
 }
 
 impl Core {
-    /// Counts something that happened in a tenant.
+    /// Counts an event for a tenant and for the cluster.
     pub(crate) fn chart(&mut self, tenant: TenantRef, add: impl Fn(&mut ChartCounts)) {
         let tenant = &mut self.tenants[tenant];
         self.charts.count(tenant.row.id, &mut tenant.chart, add);
     }
 
-    /// Ends the minute under way if the entry's time is behind it.
+    /// Completes the current minute if the entry's time has reached its end.
     pub(crate) fn turn_charts(&mut self) {
         let now = self.meta.now;
-        // Under older rules replicas begin to count at different places: where each one first ran this program.
+        // At lower levels, each replica would start counting at a different entry, depending on when it was upgraded.
         if now < self.charts.over_at || !self.has(Feature::Charts) {
             return;
         }
@@ -194,7 +195,7 @@ impl Core {
         charts.age(now);
     }
 
-    /// Lets restored tenants know where they are counted.
+    /// Rebuilds each tenant's `ChartSlot` after a restore.
     pub(crate) fn restore_charts(&mut self) -> Result<(), RestoreError> {
         self.charts.round = 1;
         for at in 0..self.charts.open.tenants.len() {

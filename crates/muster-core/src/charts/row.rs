@@ -8,31 +8,31 @@ use serde::{Deserialize, Serialize};
 use super::MINUTE;
 use crate::protocol::ids::{Millis, TenantId, Timestamp};
 
-/// What happened in a step of time.
+/// The counts of one interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChartCounts {
     /// Jobs accepted.
     pub enqueued: u64,
-    /// Attempts begun.
+    /// Attempts started.
     pub started: u64,
-    /// Jobs ended well.
+    /// Jobs that succeeded.
     pub succeeded: u64,
-    /// Attempts that failed, timed out, or whose worker vanished.
+    /// Attempts that failed, timed out or were lost with their worker.
     pub failed: u64,
-    /// Jobs that died.
+    /// Jobs that became dead.
     pub dead: u64,
     /// Jobs cancelled.
     pub cancelled: u64,
     /// Jobs expired.
     pub expired: u64,
-    /// How long the jobs of the attempts begun had been available, all together.
+    /// The total start latency of the started attempts, measured from when their jobs became available.
     pub waited: Millis,
-    /// The longest of these waits.
+    /// The maximum start latency.
     pub longest_wait: Millis,
 }
 
 impl ChartCounts {
-    /// An attempt begins after this wait.
+    /// Counts an attempt that starts with this latency.
     pub(crate) fn start(&mut self, wait: Millis) {
         self.started += 1;
         self.waited = self.waited.saturating_add(wait);
@@ -51,43 +51,43 @@ impl ChartCounts {
         self.longest_wait = self.longest_wait.max(other.longest_wait);
     }
 
-    /// How much happened.
+    /// Returns the total number of events.
     fn events(&self) -> u64 {
         self.enqueued + self.started + self.succeeded + self.failed + self.dead + self.cancelled + self.expired
     }
 }
 
-/// What happened in a step of time: a minute, or ten of them.
+/// The counts of an interval of one or ten minutes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChartRow {
-    /// Its end, in replicated time; 0: it is under way.
+    /// The end of the interval in replicated time; 0 for the current minute.
     pub until: Timestamp,
-    /// Its beginning.
+    /// The start of the interval.
     pub from: Timestamp,
-    /// Of all tenants together.
+    /// The total counts of all tenants.
     pub all: ChartCounts,
-    /// Of tenants that did something; by id once the step is over.
+    /// The counts of the active tenants, sorted by id once the interval is complete.
     pub tenants: Vec<ChartTenant>,
-    /// There were more tenants, which did less.
+    /// Whether some less active tenants were omitted.
     pub left_out: bool,
 }
 
-/// What happened in one tenant.
+/// The counts of one tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChartTenant {
     /// The tenant.
     pub tenant: TenantId,
-    /// What happened.
+    /// The tenant's counts.
     pub counts: ChartCounts,
 }
 
 impl ChartRow {
-    /// It is a minute that is over.
+    /// Returns whether this is a completed one-minute interval.
     pub(super) fn is_fine(&self) -> bool {
         self.until != 0 && self.until - self.from == MINUTE
     }
 
-    /// Of one tenant, or of all.
+    /// Returns the counts of one tenant, or the total if `tenant` is `None`.
     pub(super) fn of(&self, tenant: Option<TenantId>) -> Option<&ChartCounts> {
         let Some(id) = tenant else { return Some(&self.all) };
         let own = if self.until == 0 {
@@ -99,7 +99,7 @@ impl ChartRow {
         own.map(|own| &own.counts)
     }
 
-    /// Keeps the tenants that did the most, so many at most, in the order of their ids.
+    /// Retains the `tenants_max` most active tenants and sorts them by id.
     pub(super) fn settle(&mut self, tenants_max: usize) {
         if self.tenants.len() > tenants_max {
             let most_first = |own: &ChartTenant| (Reverse(own.counts.events()), own.tenant);
@@ -111,7 +111,7 @@ impl ChartRow {
         self.tenants.shrink_to_fit();
     }
 
-    /// Steps together, without their times.
+    /// Sums the counts of several intervals. The result's times are not set.
     pub(super) fn sum(steps: &[Self]) -> Self {
         let mut sum = Self::default();
         let mut tenants: BTreeMap<TenantId, ChartCounts> = BTreeMap::new();
@@ -129,7 +129,7 @@ impl ChartRow {
         sum
     }
 
-    /// The tenants make up the whole, unless some were left out.
+    /// Returns whether each tenant appears once and, unless some were omitted, their counts add up to the total.
     pub(super) fn is_sound(&self) -> bool {
         let own = Self::sum(std::slice::from_ref(self)).tenants;
         let mut all = ChartCounts::default();

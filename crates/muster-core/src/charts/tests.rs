@@ -2,7 +2,7 @@ use super::{COUNTED_MAX, FINE_FOR, KEPT_FOR, KEPT_MAX, MINUTE, TEN_MINUTES};
 use crate::testing::*;
 use crate::*;
 
-/// A whole number of steps after which minutes are easy to read.
+/// A start time that is aligned to a ten-minute boundary.
 const START: u64 = 1_000 * TEN_MINUTES;
 
 fn bed() -> Harness {
@@ -71,7 +71,7 @@ fn a_tenant_sees_what_it_did_itself() {
     assert_eq!([own, bed.core.tenant_id("default"), None].map(enqueued), [2, 1, 3]);
 }
 
-/// The harness restores a twin before each entry, which must come to the same rows and the same hash.
+/// Before each entry, the harness restores a copy of the core, which must produce the same rows and hash.
 #[test]
 fn minutes_become_steps_of_ten_and_leave_after_a_day() {
     let mut bed = bed();
@@ -92,7 +92,7 @@ fn minutes_become_steps_of_ten_and_leave_after_a_day() {
         .collect();
     assert_eq!(busy, [10; 9]);
     assert_eq!(sum(&all(&bed, FINE_FOR), |counts| counts.enqueued), 60);
-    // Nothing happened for long: all that is old goes at once.
+    // After a long idle period, all expired intervals are dropped at once.
     bed.now = START + KEPT_FOR + TEN_MINUTES;
     bed.one(Command::Tick);
     assert_eq!(
@@ -114,7 +114,7 @@ fn a_step_keeps_the_tenants_that_did_the_most_and_says_so() {
         create_only: false,
     });
     let mut commands: Vec<Command> = tenants.collect();
-    // One more than fit bring a job, and the last one brings two.
+    // One tenant more than the maximum is active. Each enqueues one job, and the highest-numbered tenant enqueues two.
     let owners = (1..=KEPT_MAX).chain([KEPT_MAX, 0]);
     commands.extend(owners.enumerate().map(|(id, owner)| {
         Command::Enqueue(Box::new(JobSpec {

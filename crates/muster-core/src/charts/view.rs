@@ -5,28 +5,29 @@ use super::{FINE_FOR, MINUTE, TEN_MINUTES};
 use crate::core::Core;
 use crate::protocol::ids::{Millis, TenantId, Timestamp};
 
-/// What happened lately, step by step.
+/// Recent activity, divided into intervals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chart {
-    /// Length of a step: a minute, or ten if it reaches back further than an hour.
+    /// The length of each interval: one minute, or ten minutes if the chart covers more than an hour.
     pub step: Millis,
-    /// Without gaps, oldest first. The last one is under way.
+    /// The intervals, oldest first and without gaps. The last one is still in progress.
     pub points: Vec<ChartPoint>,
 }
 
-/// A step of a chart.
+/// One interval of a chart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChartPoint {
-    /// Its beginning, in replicated time.
+    /// The start of the interval in replicated time.
     pub from: Timestamp,
-    /// What happened.
+    /// The counts of the interval.
     pub counts: ChartCounts,
-    /// So many tenants did something that the counts of this one may lack some of it.
+    /// Whether the counts are only a lower bound, because too many tenants were active to count each separately.
     pub at_least: bool,
 }
 
 impl Core {
-    /// What happened in a tenant, or in all, in the last `since` before `now`, at most a day.
+    /// Returns the chart of one tenant, or of all tenants, for the period `since` before `now`. The period is limited
+    /// to one day.
     pub fn chart_of(&self, tenant: Option<TenantId>, now: Timestamp, since: Millis) -> Chart {
         let step = if since <= FINE_FOR { MINUTE } else { TEN_MINUTES };
         let now = now.max(self.meta.now);

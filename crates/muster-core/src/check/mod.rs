@@ -27,7 +27,8 @@ pub(crate) fn holds(condition: bool, what: impl FnOnce() -> String) -> Result<()
 }
 
 impl Core {
-    /// Recounts everything that is kept incrementally and compares; for tests, linear in the state.
+    /// Recomputes all incrementally maintained state and compares it with the stored values. Intended for tests: the
+    /// cost is linear in the size of the state.
     pub fn check_invariants(&self) -> Result<(), String> {
         self.check_jobs()?;
         self.check_names()?;
@@ -149,7 +150,8 @@ impl Core {
                 keys.insert(key);
             }
         }
-        // A key may be freed before the last ended job that had it, when a redriven one took it over.
+        // Only one direction can be checked. If a redriven job took over a key, the key can be freed while an earlier
+        // finished job still refers to it.
         holds(self.keys.keys().all(|key| keys.contains(key)), || {
             "a key has no holder".to_owned()
         })

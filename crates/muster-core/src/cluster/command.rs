@@ -7,129 +7,134 @@ use serde::{Deserialize, Serialize};
 use super::row::{ChangeOutcome, TokenHash};
 use crate::protocol::ids::{LogIndex, Millis, Name, NodeId};
 
-/// A command about nodes.
+/// A command that manages the nodes of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterCommand {
-    /// Lets one new node join, once, within `ttl`. By the API, for an operator. Several tokens for one id may be
-    /// outstanding, at most 64 in all; the first that is used makes the others useless.
-    /// Refused if the id was ever used, or if the node to be replaced is not a voter.
+    /// Creates a single-use token that lets a new node join within `ttl`. Proposed by the API on behalf of an operator.
+    ///
+    /// A node id can have several outstanding tokens, and using one invalidates the others. The cluster can have at
+    /// most 64 in total. Rejected if the id has ever been used, or if the node to be replaced is not a voter.
     CreateJoinToken {
         /// Id of the node that may join.
         node: NodeId,
         /// SHA-256 of the token's secret.
         hash: TokenHash,
-        /// Life of the token, 1 minute to 24 hours.
+        /// Lifetime of the token, from 1 minute to 24 hours.
         ttl: Millis,
-        /// The node becomes a voter once it has caught up; otherwise it stays a learner.
+        /// Whether the node becomes a voter once it has caught up. If false, it stays a learner.
         voter: bool,
-        /// The voter whose place it takes; 0: none.
+        /// The voter that the new node replaces, or 0 for none.
         replaces: NodeId,
-        /// Where it must be for other nodes; empty: where it says it is.
+        /// The peer address that the node must have. If empty, the address that the node reports is accepted.
         peer: Name,
-        /// Where it must be for clients; empty: where it says it is.
+        /// The API address that the node must have. If empty, the address that the node reports is accepted.
         api: Name,
     },
-    /// Makes all tokens for an id useless. By the API.
+    /// Revokes all join tokens for a node id. Proposed by the API.
     RevokeJoinToken {
-        /// The id.
+        /// The node whose tokens are revoked.
         node: NodeId,
     },
-    /// A new node presents its token: the token is used up, its id taken for ever, and the change that brings it in
-    /// begins. By the member that the new node asked. A repeat from the same data directory is answered as before.
-    /// Refused while another change is under way; the token stays good then.
+    /// Redeems a join token: consumes the token, permanently reserves the node id, and starts the membership change
+    /// that adds the node. Proposed by the member that the new node contacted.
+    ///
+    /// A retry from the same data directory receives the same reply. Rejected while another change is in progress, in
+    /// which case the token remains valid.
     Join {
-        /// Its id.
+        /// Id of the joining node.
         node: NodeId,
-        /// SHA-256 of the secret that it showed.
+        /// SHA-256 of the secret that the node presented.
         hash: TokenHash,
-        /// Random number of its data directory.
+        /// The random number that identifies the node's data directory.
         instance: u128,
-        /// Where it is for other nodes.
+        /// The node's address for other nodes.
         peer: Name,
-        /// Where it is for clients.
+        /// The node's address for clients.
         api: Name,
     },
-    /// Begins a change of the membership other than those that begin with a join. By the API.
-    /// Refused while another is under way, for an unknown node, and if no voter would be left.
+    /// Starts a membership change that does not involve a join. Proposed by the API. Rejected if another change is in
+    /// progress, if the node is unknown, or if no voter would remain.
     Change(MembershipChange),
-    /// Gives up the change under way, as far as it can still be given up. By the API, or by the leader for a node that
-    /// does not come.
+    /// Aborts the membership change in progress, if that is still possible. Proposed by the API, or by the leader when
+    /// a joining node does not show up.
     AbortChange {
-        /// Its id.
+        /// Id of the change.
         change: LogIndex,
-        /// Why.
+        /// The reason for aborting.
         reason: Name,
     },
-    /// The change is through. By the leader, once the membership is as it should be.
+    /// Records that a membership change has finished. Proposed by the leader once the membership has reached its target
+    /// state.
     EndChange {
-        /// Its id.
+        /// Id of the change.
         change: LogIndex,
-        /// What came of it.
+        /// The outcome of the change.
         outcome: ChangeOutcome,
     },
-    /// A drained node leads only if nobody else can, and takes no worker sessions. By the API.
-    /// Refused if no other voter would be left undrained.
+    /// Drains or undrains a node. A drained node accepts no worker sessions, and becomes leader only if no other node
+    /// can. Proposed by the API. Rejected if no undrained voter would remain.
     Drain {
-        /// The node.
+        /// The node to drain or undrain.
         node: NodeId,
-        /// Drain it, or end that.
+        /// True to drain the node, false to undrain it.
         drained: bool,
-        /// Why, for the next operator.
+        /// The reason for draining, shown to other operators.
         note: Name,
     },
-    /// Sets what is added to replicated time for the time of day. By the API for an operator, if the clocks of most voters
-    /// agree. Jobs that were to start at a time of day start by the new one.
+    /// Sets the offset that converts replicated time to wall-clock time. Jobs that are scheduled for a wall-clock time
+    /// start according to the new offset. Proposed by the API on behalf of an operator, provided that the clocks of a
+    /// majority of voters agree.
     SetClock {
-        /// Milliseconds.
+        /// The offset in milliseconds.
         offset: i64,
     },
 }
 
-/// A change of the membership. One at a time.
+/// A membership change. Only one can be in progress at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MembershipChange {
-    /// A new node: a learner first; a voter once it has caught up, if it is to be one.
+    /// Adds a node as a learner and, if `voter` is set, promotes it once it has caught up.
     Add {
-        /// The node.
+        /// The node to add.
         node: NodeId,
-        /// Whether it is to vote.
+        /// Whether the node should become a voter.
         voter: bool,
     },
-    /// A new node takes a voter's place in one step of joint consensus, once it has caught up.
+    /// Replaces a voter with a new node in a single joint consensus step, once the new node has caught up.
     Replace {
-        /// The voter that goes.
+        /// The voter to remove.
         old: NodeId,
-        /// The node that comes.
+        /// The node to add.
         new: NodeId,
     },
-    /// A learner becomes a voter.
+    /// Promotes a learner to a voter.
     Promote {
-        /// The node.
+        /// The learner to promote.
         node: NodeId,
     },
-    /// A voter becomes a learner.
+    /// Demotes a voter to a learner.
     Demote {
-        /// The node.
+        /// The voter to demote.
         node: NodeId,
     },
-    /// A member leaves, its worker sessions first.
+    /// Removes a member after draining its worker sessions.
     Remove {
-        /// The node.
+        /// The member to remove.
         node: NodeId,
     },
-    /// A member is to be found elsewhere.
+    /// Changes the addresses of a member.
     SetAddress {
-        /// The node.
+        /// The member whose addresses change.
         node: NodeId,
-        /// For other nodes.
+        /// The new address for other nodes.
         peer: Name,
-        /// For clients.
+        /// The new address for clients.
         api: Name,
     },
 }
 
 impl MembershipChange {
-    /// The node that it is about; of a replacement the one that comes.
+    /// Returns the node that the change applies to. For a replacement, this is the new node.
     pub fn node(&self) -> NodeId {
         match self {
             Self::Add { node, .. }
@@ -141,7 +146,7 @@ impl MembershipChange {
         }
     }
 
-    /// The node that is no member after it.
+    /// Returns the node that the change removes from the membership, if any.
     pub fn leaves(&self) -> Option<NodeId> {
         match self {
             Self::Remove { node } => Some(*node),
@@ -151,7 +156,7 @@ impl MembershipChange {
     }
 }
 
-/// For people: `add node 4`.
+/// Formats the change for operators, for example as `add node 4`.
 impl fmt::Display for MembershipChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

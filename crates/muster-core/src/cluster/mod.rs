@@ -20,23 +20,23 @@ use crate::protocol::reply::{Applied, Event};
 use crate::storage::row::{Changes, Row};
 use crate::storage::rows::{Rows, Stored};
 
-/// Nodes, join tokens and the change under way.
+/// The nodes, the join tokens and the membership change in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Cluster {
     pub(crate) nodes: Rows<NodeRow>,
     pub(crate) tokens: Rows<JoinTokenRow>,
     pub(crate) changes: ChangesRow,
-    /// `changes` is to be written.
+    /// Whether `changes` must be written at the next checkpoint.
     changed: bool,
 }
 
 impl Cluster {
-    /// Members that may lead and have a voice.
+    /// Returns the voting members.
     pub(crate) fn voters(&self) -> impl Iterator<Item = &NodeRow> {
         self.nodes.iter().filter(|node| node.is_voter())
     }
 
-    /// The lowest id above all that were ever used or promised.
+    /// Returns the lowest id that is greater than every id that has been used or has a join token.
     pub(crate) fn next_node(&self) -> NodeId {
         let used = self.nodes.iter().next_back().map_or(0, |row| row.node);
         let promised = self.tokens.iter().next_back().map_or(0, |row| row.node);
@@ -56,14 +56,14 @@ impl Cluster {
     }
 
     pub(crate) fn rows(&self) -> impl Iterator<Item = Row> + '_ {
-        // The row of changes is there once there was one.
+        // The row exists only after the first membership change.
         let changes = (self.changes != ChangesRow::default()).then(|| Row::Changes(self.changes.clone()));
         self.nodes.rows().chain(self.tokens.rows()).chain(changes)
     }
 }
 
 impl Core {
-    /// A change of the membership was committed at `index`. Called instead of `apply`, on every node.
+    /// Records a membership that Raft committed at `index`. Every node calls this instead of `apply` for that entry.
     pub fn set_members(&mut self, index: LogIndex, members: &[Member]) -> Applied {
         self.begin_entry(index);
         self.note_members(members, |state| state == NodeState::Member);
@@ -71,8 +71,8 @@ impl Core {
         self.applied(Vec::new(), Vec::new())
     }
 
-    /// The members of a new cluster that begins with this state. Permissions to join the old one, and what it was about to
-    /// change, end with it; ids of its nodes stay used.
+    /// Sets the members of a new cluster that starts from this state. The join tokens and the pending membership change
+    /// of the old cluster are discarded, but its node ids stay reserved.
     pub(crate) fn found_members(&mut self, members: &[Member]) {
         self.drop_tokens(|_| true);
         if self.cluster.changes.current.is_some() {
@@ -87,7 +87,7 @@ impl Core {
         }
     }
 
-    /// These are members; of all others those leave whose state says so.
+    /// Records `members` as members, and marks every other node as removed if `leaves` returns true for its state.
     fn note_members(&mut self, members: &[Member], leaves: impl Fn(NodeState) -> bool) {
         for member in members {
             self.enter(member);
@@ -129,7 +129,7 @@ impl Core {
         });
     }
 
-    /// Takes over members that a state from before there were rows of nodes does not know.
+    /// Creates rows for members that have none, which is the case in a state that was written before node rows existed.
     pub fn adopt_members(&mut self, members: &[Member]) {
         let (now, index) = (self.meta.now, self.meta.applied);
         for member in members {
@@ -139,7 +139,7 @@ impl Core {
         }
     }
 
-    /// Changes a node's row, says so, and takes it into the hash.
+    /// Modifies a node's row, emits an event, and includes the change in the state hash.
     pub(crate) fn change_node(&mut self, node: NodeId, change: impl FnOnce(&mut NodeRow)) {
         let (now, index) = (self.meta.now, self.entry.index);
         let changed = self.cluster.nodes.change(&node, |row| {
@@ -165,7 +165,7 @@ impl Core {
         self.cluster.tokens.insert(token);
     }
 
-    /// Drops the tokens for which `gone` holds.
+    /// Removes the join tokens for which `gone` returns true.
     pub(crate) fn drop_tokens(&mut self, gone: impl Fn(&JoinTokenRow) -> bool) {
         let keys = self.cluster.tokens.iter().filter(|token| gone(token));
         let keys: Vec<_> = keys.map(Stored::key).collect();

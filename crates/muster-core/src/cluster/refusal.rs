@@ -4,115 +4,115 @@ use serde::{Deserialize, Serialize};
 
 use crate::protocol::ids::{LogIndex, Name, NodeId, Timestamp};
 
-/// Why a command about nodes was refused; nothing changed.
+/// The reason why a node command was rejected. A rejected command changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ClusterRefusal {
-    /// The id belongs or belonged to a node.
+    /// The id belongs to a current or former node.
     #[error("node id {node} was already used, and ids cannot be reused; the next free id is {next}")]
     NodeIdUsed {
-        /// The id.
+        /// The requested id.
         node: NodeId,
-        /// The lowest above all used ones.
+        /// The lowest id that is greater than all used ids.
         next: NodeId,
     },
     /// No member has this id.
     #[error("node {node} is not a member of the cluster")]
     UnknownNode {
-        /// The id.
+        /// The unknown id.
         node: NodeId,
     },
-    /// The node is no member any more.
+    /// The node is no longer a member.
     #[error("node {node} was removed from the cluster at log index {index}")]
     NodeRemoved {
-        /// The id.
+        /// The removed node.
         node: NodeId,
-        /// When.
+        /// The log index at which the node was removed.
         index: LogIndex,
     },
-    /// No such token, or it is revoked.
+    /// The join token does not exist or has been revoked.
     #[error("the join token is not valid for node {node}: it is unknown, revoked, or belongs to another cluster")]
     TokenUnknown {
-        /// The node that showed it.
+        /// The node that presented the token.
         node: NodeId,
     },
-    /// The token is too old.
+    /// The join token has expired.
     #[error("the token for node {node} expired {ago} ms ago", ago = now.saturating_sub(*at))]
     TokenExpired {
-        /// The node that showed it.
+        /// The node that presented the token.
         node: NodeId,
-        /// When, in replicated time.
+        /// When the token expired, in replicated time.
         at: Timestamp,
-        /// The replicated time of the attempt.
+        /// When the node tried to join, in replicated time.
         now: Timestamp,
     },
-    /// The token was used from another data directory.
+    /// The join token has already been used with another data directory.
     #[error("the token for node {node} was already used with a different data directory")]
     TokenUsed {
-        /// The node that showed it.
+        /// The node that presented the token.
         node: NodeId,
     },
-    /// More tokens are outstanding than are kept.
+    /// The limit on outstanding join tokens has been reached.
     #[error("{limit} join tokens are outstanding; revoke one first")]
     TooManyTokens {
-        /// The bound.
+        /// The maximum number of outstanding tokens.
         limit: usize,
     },
-    /// The token was made for a node at another address.
+    /// The join token was issued for a different address.
     #[error("node {node} reports {field} {given}, but its token was issued for {expected}")]
     AddressUnexpected {
-        /// The node.
+        /// The joining node.
         node: NodeId,
-        /// `peer` or `api`.
+        /// The address that differs: `peer` or `api`.
         field: Name,
-        /// What it says.
+        /// The address that the node reported.
         given: Name,
-        /// What the token says.
+        /// The address that the token specifies.
         expected: Name,
     },
-    /// Another member is there.
+    /// Another member already has this address.
     #[error("{address} is already the address of node {node}")]
     AddressTaken {
-        /// The address.
+        /// The conflicting address.
         address: Name,
-        /// Whose it is.
+        /// The member that has the address.
         node: NodeId,
     },
-    /// One change at a time.
+    /// Another membership change is in progress.
     #[error("another membership change is in progress: {change}; wait for it to finish, or run `muster cluster abort`")]
     ChangeUnderWay {
-        /// Its id.
+        /// Id of the change in progress.
         id: LogIndex,
-        /// In words.
+        /// A description of that change.
         change: Name,
     },
-    /// That change is not under way.
+    /// The specified membership change is not in progress.
     #[error("no membership change{} is in progress", if *id == 0 { String::new() } else { format!(" with id {id}") })]
     NoSuchChange {
-        /// The id asked for.
+        /// The requested change id.
         id: LogIndex,
     },
-    /// Nobody could vote any more.
+    /// The change would leave the cluster without voters.
     #[error("node {node} is the last voter, and a cluster needs at least one")]
     LastVoter {
-        /// The node.
+        /// The last voter.
         node: NodeId,
     },
-    /// It is a learner.
+    /// The node is a learner.
     #[error("node {node} is a learner, not a voter")]
     NotVoter {
         /// The node.
         node: NodeId,
     },
-    /// It votes already.
+    /// The node is already a voter.
     #[error("node {node} is already a voter")]
     AlreadyVoter {
         /// The node.
         node: NodeId,
     },
-    /// Nobody could lead or take workers any more.
+    /// All other voters are drained, so no node would be left to lead or to accept workers.
     #[error("node {node} is the only node that can be leader, because all other voters are drained")]
     LastUndrained {
-        /// The node.
+        /// The last undrained voter.
         node: NodeId,
     },
 }

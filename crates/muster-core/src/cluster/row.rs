@@ -9,44 +9,44 @@ use crate::protocol::ids::{LogIndex, Name, NodeId, Timestamp};
 /// SHA-256 of a join token's secret.
 pub type TokenHash = [u8; 32];
 
-/// A node that is, was, or is about to be a member. Kept for ever: its id is never used again.
+/// A current, former or joining member. The row is never deleted, so that the id cannot be reused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRow {
-    /// Identity.
+    /// The node's id.
     pub node: NodeId,
-    /// Where it is for other nodes.
+    /// The node's address for other nodes.
     pub peer: Name,
-    /// Where it is for clients.
+    /// The node's address for clients.
     pub api: Name,
-    /// Whether it is a member.
+    /// The node's membership state.
     pub state: NodeState,
-    /// Whether it votes; a member that does not is a learner.
+    /// Whether the node is a voter. Other members are learners.
     pub voter: bool,
-    /// It takes no worker sessions and leads only if nobody else can.
+    /// Whether the node is drained: it accepts no worker sessions, and becomes leader only if no other node can.
     pub drained: bool,
-    /// Why it is drained.
+    /// The reason for draining the node.
     pub note: Name,
-    /// Random number of the data directory with which it joined; 0: a member from the start.
+    /// The random number that identifies the data directory with which the node joined, or 0 for a founding member.
     pub instance: u128,
-    /// Replicated time since which `state` is as it is.
+    /// When `state` last changed, in replicated time.
     pub since: Timestamp,
-    /// Log index since which `state` is as it is.
+    /// The log index at which `state` last changed.
     pub since_index: LogIndex,
 }
 
-/// Whether a node is a member.
+/// The membership state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeState {
-    /// Its token was accepted; the membership does not contain it yet.
+    /// The node's join token was accepted, but the Raft membership does not contain the node yet.
     Joining,
-    /// The membership contains it.
+    /// The Raft membership contains the node.
     Member,
-    /// It left, or its join was given up.
+    /// The node was removed, or its join was aborted.
     Removed,
 }
 
 impl NodeRow {
-    /// The row of a member that the core did not know before.
+    /// Creates the row for a member that the core has not seen before.
     pub(crate) fn of(member: &Member, since: Timestamp, since_index: LogIndex) -> Self {
         Self {
             node: member.node,
@@ -62,78 +62,78 @@ impl NodeRow {
         }
     }
 
-    /// A member with a vote.
+    /// Returns whether the node is a voting member.
     pub fn is_voter(&self) -> bool {
         self.state == NodeState::Member && self.voter
     }
 }
 
-/// The permission for one new node to join. The secret is not kept, only its hash.
+/// A token that permits one new node to join. Only the hash of the secret is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinTokenRow {
     /// Id of the node that may join.
     pub node: NodeId,
     /// Hash of the secret.
     pub hash: TokenHash,
-    /// When it was made, in replicated time.
+    /// When the token was created, in replicated time.
     pub created_at: Timestamp,
-    /// When it becomes useless, in replicated time.
+    /// When the token expires, in replicated time.
     pub expires_at: Timestamp,
-    /// The node is to vote.
+    /// Whether the node should become a voter.
     pub voter: bool,
-    /// The voter whose place it takes; 0: none.
+    /// The voter that the node replaces, or 0 for none.
     pub replaces: NodeId,
-    /// Where it must be for other nodes; empty: anywhere.
+    /// The peer address that the node must have, or empty to allow any.
     pub peer: Name,
-    /// Where it must be for clients; empty: anywhere.
+    /// The API address that the node must have, or empty to allow any.
     pub api: Name,
 }
 
-/// The single row of changes.
+/// The singleton row that tracks membership changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangesRow {
-    /// The one under way.
+    /// The change in progress.
     pub current: Option<ChangeRow>,
-    /// The one that ended last.
+    /// The most recently finished change.
     pub last: Option<EndedChange>,
 }
 
-/// A change that was accepted.
+/// An accepted membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeRow {
-    /// Log index of its acceptance: its identity.
+    /// Id of the change: the log index at which it was accepted.
     pub id: LogIndex,
-    /// What is to change.
+    /// The requested change.
     pub change: MembershipChange,
-    /// When it was accepted, in replicated time.
+    /// When the change was accepted, in replicated time.
     pub begun_at: Timestamp,
-    /// It is to be given up, if that is still possible.
+    /// Whether an abort was requested. The change is rolled back if that is still possible.
     pub aborted: bool,
-    /// Why it is to be given up.
+    /// The reason for the abort.
     pub reason: Name,
-    /// The node that leaves was drained before.
+    /// Whether the node being removed was already drained before the change.
     pub was_drained: bool,
 }
 
-/// A change that is over.
+/// A finished membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedChange {
-    /// As it was accepted.
+    /// The change as it was accepted.
     pub change: ChangeRow,
-    /// When it ended, in replicated time.
+    /// When the change finished, in replicated time.
     pub ended_at: Timestamp,
-    /// What came of it.
+    /// The outcome of the change.
     pub outcome: ChangeOutcome,
 }
 
-/// What came of a change.
+/// The outcome of a membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChangeOutcome {
-    /// The membership is as asked for.
+    /// The change was applied.
     Done,
-    /// The membership is as it was before.
+    /// The change was rolled back, and the membership is unchanged.
     Undone {
-        /// Why.
+        /// The reason for the rollback.
         reason: Name,
     },
 }

@@ -4,46 +4,46 @@ use super::row::{ChangesRow, JoinTokenRow, NodeRow};
 use crate::core::Core;
 use crate::protocol::ids::{Name, NodeId};
 
-/// A member as Raft's membership has it.
+/// A member as recorded in the Raft membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Identity.
+    /// The node's id.
     pub node: NodeId,
-    /// Where it is for other nodes.
+    /// The node's address for other nodes.
     pub peer: Name,
-    /// Where it is for clients.
+    /// The node's address for clients.
     pub api: Name,
-    /// Whether it votes.
+    /// Whether the node is a voter.
     pub voter: bool,
 }
 
 impl Core {
-    /// All nodes that are, were or are about to be members, by id.
+    /// Returns all current, former and joining members, ordered by id.
     pub fn nodes(&self) -> impl Iterator<Item = &NodeRow> {
         self.cluster.nodes.iter()
     }
 
-    /// One node.
+    /// Returns the node with this id.
     pub fn node(&self, node: NodeId) -> Option<&NodeRow> {
         self.cluster.nodes.get(&node)
     }
 
-    /// Join tokens that are neither used nor revoked, by node; some may have expired.
+    /// Returns the join tokens that are neither used nor revoked, ordered by node. Some may have expired.
     pub fn join_tokens(&self) -> impl Iterator<Item = &JoinTokenRow> {
         self.cluster.tokens.iter()
     }
 
-    /// The change of the membership under way, and the last one.
+    /// Returns the membership change in progress and the last finished change.
     pub fn membership_changes(&self) -> &ChangesRow {
         &self.cluster.changes
     }
 
-    /// The lowest id that no node has or had, above all that do.
+    /// Returns the lowest node id that is greater than every id that has been used or has a join token.
     pub fn next_node_id(&self) -> NodeId {
         self.cluster.next_node()
     }
 
-    /// Open worker sessions that a node holds.
+    /// Returns the number of open worker sessions on a node.
     pub fn sessions_on(&self, node: NodeId) -> usize {
         let sessions = self.session_of.values();
         sessions

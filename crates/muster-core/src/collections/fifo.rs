@@ -5,19 +5,22 @@ use std::collections::VecDeque;
 use crate::collections::refs::JobRef;
 use crate::protocol::ids::Timestamp;
 
-/// Place of a job among its like: `available_at`, then sequence. The job's number comes last and never decides.
+/// A job's sort key: its `available_at`, its sequence and its number. The first two are unique, so the number never
+/// affects the order.
 pub(crate) type FifoKey = (Timestamp, u64, JobRef);
 
-/// Places in a piece, 24 bytes each: what is moved at most when one comes or goes in the middle.
+/// The maximum number of keys in a chunk, at 24 bytes each. It bounds how much an insertion or removal in the middle
+/// has to move.
 const PIECE: usize = 512;
 
-/// An ordered queue, cheap for jobs that come and go in order, right for all others.
+/// A sorted queue that is optimised for jobs that are inserted and removed in order, but supports any order.
 ///
-/// The first place stands in the queue itself: it is what is asked for, and in most of very many queues the only one.
+/// The first key is stored inline, because it is the most frequently read and because most of the many queues contain
+/// only one key.
 #[derive(Debug, Default)]
 pub(crate) struct Fifo {
     first: Option<FifoKey>,
-    /// What comes after it.
+    /// The keys after the first.
     rest: Option<Box<Rest>>,
 }
 
@@ -43,7 +46,7 @@ impl Fifo {
         self.first
     }
 
-    /// How many come before `place`.
+    /// Returns the number of keys that sort before `key`.
     pub(crate) fn before(&self, place: FifoKey) -> u64 {
         if self.first.is_none_or(|first| first >= place) {
             return 0;
@@ -72,12 +75,13 @@ impl Fifo {
     }
 }
 
-/// What comes after the first place, kept in pieces: a single list of millions of jobs would stand still for tens of milliseconds whenever it grows.
+/// The keys after the first, stored in chunks. A single list with millions of jobs would stall for tens of milliseconds
+/// whenever it was reallocated.
 #[derive(Debug, Default)]
 struct Rest {
-    /// In order, none empty.
+    /// The chunks before `last`, in order. None of them is empty.
     pieces: VecDeque<VecDeque<FifoKey>>,
-    /// What comes after them: in most queues everything.
+    /// The final chunk, which in most queues contains all the keys.
     last: VecDeque<FifoKey>,
     len: usize,
 }
@@ -106,7 +110,7 @@ impl Rest {
         self.pieces.front().unwrap_or(&self.last).front().copied()
     }
 
-    /// How many come before `place`.
+    /// Returns the number of keys that sort before `key`.
     fn before(&self, place: FifoKey) -> u64 {
         let at = self.piece_for(place);
         let earlier: usize = self.pieces.iter().take(at).map(VecDeque::len).sum();
@@ -124,7 +128,7 @@ impl Rest {
         let Ok(found) = piece.binary_search(&place) else { return };
         piece.remove(found);
         self.len -= 1;
-        // Room that is not needed any more. A little is kept: most queues are empty again and again.
+        // Release unused capacity. Keep a little, because most queues repeatedly drain and refill.
         if piece.capacity() > PIECE / 8 && piece.len() < piece.capacity() / 4 {
             piece.shrink_to(piece.capacity() / 2);
         }
@@ -137,7 +141,7 @@ impl Rest {
         self.pieces.iter().flatten().chain(&self.last).copied()
     }
 
-    /// Number of the piece in which the place is, or would be; that of `last` is the number of pieces.
+    /// Returns the index of the chunk that contains or would contain `key`. The index of `last` is `chunks.len()`.
     fn piece_for(&self, place: FifoKey) -> usize {
         let ends_before = |piece: &VecDeque<FifoKey>| piece.back().is_some_and(|back| *back < place);
         if self.pieces.back().is_none_or(ends_before) {

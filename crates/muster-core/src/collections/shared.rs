@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// A value that may be shared. It reads as the value itself, also on disk; a change copies it first if others have it too.
+/// A value that can be shared. It dereferences and serialises as the value itself. Mutating a shared value copies it
+/// first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
 pub struct Shared<T>(Arc<T>);

@@ -4,7 +4,7 @@ use crate::collections::refs::Position;
 
 const CHUNK: usize = 1024;
 
-/// Values under small numbers. A freed number is used again.
+/// A collection of values identified by small numbers. The number of a removed value is reused.
 #[derive(Debug)]
 pub(crate) struct Slab<P, T> {
     chunks: Vec<Vec<Option<T>>>,
@@ -67,7 +67,7 @@ impl<P: Position, T> Slab<P, T> {
         self.len
     }
 
-    /// From a number on.
+    /// Returns the entries whose numbers are at least `from`.
     pub(crate) fn iter_from(&self, from: P) -> impl Iterator<Item = (P, &T)> {
         let chunk = from.raw() as usize / CHUNK;
         let chunks = self.chunks.iter().enumerate().skip(chunk);
@@ -86,7 +86,7 @@ impl<P: Position, T> Slab<P, T> {
     }
 }
 
-/// By a number that is known to be in use: numbers live only inside structures that are freed together with the value.
+/// Panics if the number is not in use. Numbers are stored only in structures that are freed together with the value.
 impl<P: Position, T> std::ops::Index<P> for Slab<P, T> {
     type Output = T;
 

@@ -126,7 +126,7 @@ mod tests {
                 .wrapping_mul(6_364_136_223_846_793_005)
                 .wrapping_add(1_442_695_040_888_963_407);
             let key = (random >> 33) % 5;
-            // Mostly fewer than two, sometimes all.
+            // The map usually has fewer than two entries, and occasionally has all five.
             if random >> 62 == 0 || step % 500 < 20 {
                 few.insert(key, step);
                 model.insert(key, step);

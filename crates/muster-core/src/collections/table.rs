@@ -13,7 +13,7 @@ use crate::protocol::hash::FixedState;
 
 const PARTS: usize = 256;
 
-/// Values by their keys, or by hashes alone.
+/// A sharded hash table that can be searched by key or by hash alone.
 #[derive(Debug)]
 pub(crate) struct Table<K, V> {
     parts: Vec<HashTable<Slot<K, V>>>,
@@ -26,14 +26,17 @@ struct Slot<K, V> {
     value: V,
 }
 
-/// A table takes its place from the low bits and compares the high ones first: both must differ with the tag (Fibonacci hashing,
-/// Knuth, The Art of Computer Programming, volume 3, 6.4).
+/// Spreads a tag over 64 bits. `HashTable` selects the bucket with the low bits and compares the high bits first, so
+/// both must depend on the tag (Fibonacci hashing; Knuth, *The Art of Computer Programming*, volume 3, section 6.4).
 fn spread(tag: u32) -> u64 {
     u64::from(tag).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// The last part gets twice as much as the first, in even steps: so one grows after the other and not all about the same time.
-/// With `u` from 0 to 1 the part is at `log2(1 + u)`, here as `u × (4 − u) ÷ 3`.
+/// Splits a hash into a shard index and a tag.
+///
+/// The shards' shares of the entries increase steadily, and the last shard gets twice as many as the first, so that the
+/// shards resize at different times. For `u` from 0 to 1, the shard is at `log2(1 + u)`, approximated as
+/// `u × (4 − u) ÷ 3`.
 fn part_and_tag(hash: u64) -> (usize, u32) {
     let u = hash >> 48;
     let part = u * ((4 << 16) - u) * PARTS as u64 / (3 << 32);
@@ -49,7 +52,7 @@ impl<K, V> Default for Table<K, V> {
 }
 
 impl<K, V> Table<K, V> {
-    /// What stands under this hash and `is` the one that is meant; that is asked of few others.
+    /// Returns the value with this hash for which `matches` returns true. `matches` is rarely called for other entries.
     pub(crate) fn find(&self, hash: u64, is: impl Fn(&K, &V) -> bool) -> Option<&V> {
         let (part, tag) = part_and_tag(hash);
         let slot = self.parts[part].find(spread(tag), |slot| slot.tag == tag && is(&slot.key, &slot.value))?;
@@ -62,7 +65,7 @@ impl<K, V> Table<K, V> {
         Some(&mut slot.value)
     }
 
-    /// Adds what is not here.
+    /// Adds an entry, which must not be in the table already.
     pub(crate) fn add(&mut self, hash: u64, key: K, value: V) {
         let (part, tag) = part_and_tag(hash);
         self.parts[part].insert_unique(spread(tag), Slot { tag, key, value }, |slot| spread(slot.tag));
@@ -83,9 +86,9 @@ impl<K, V> Table<K, V> {
     }
 }
 
-/// As a map. No order is ever looked at, and hashes are the same on every node.
+/// The map interface. Iteration order never affects the state, and hashes are the same on every node.
 impl<K: Eq + Hash, V> Table<K, V> {
-    /// The value that is most likely that of this key; no key is looked at.
+    /// Returns the value that most likely belongs to `key`, without comparing keys.
     pub(crate) fn guess<Q: ?Sized + Eq + Hash>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -100,7 +103,7 @@ impl<K: Eq + Hash, V> Table<K, V> {
         self.find(hash(key), |own, _| own.borrow() == key)
     }
 
-    /// Returns what stood there.
+    /// Inserts a value and returns the previous value for the key, if any.
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         let hash = hash(&key);
         if let Some(own) = self.find_mut(hash, |own, _| *own == key) {

@@ -8,47 +8,49 @@ use crate::protocol::ids::{JobId, Name};
 use crate::protocol::query::JobFilter;
 use crate::tenants::limit::RateLimit;
 
-/// Identity of a redrive of many jobs, chosen at random by who begins it; never 0.
+/// Id of a bulk redrive, chosen at random by the proposer. Never 0.
 pub type RedriveId = u64;
 
-/// What is done about dead jobs.
+/// A command that controls a bulk redrive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeadCommand {
-    /// Begins to revive many jobs. By the API for an operator. Refused when the tenant has 16 redrives under
-    /// way, or all have 1,000.
+    /// Starts a bulk redrive. Proposed by the API on behalf of an operator. Rejected if the tenant already has 16
+    /// redrives in progress, or the cluster has 1,000.
     Redrive(Box<Redrive>),
-    /// Ends that before it is through. By the API. A success also when it has ended; refused when there is none.
+    /// Stops a bulk redrive before it completes. Proposed by the API. Succeeds even if the redrive has already
+    /// finished, but is rejected if the redrive does not exist.
     StopRedrive {
-        /// Owner.
+        /// The tenant that owns the redrive.
         tenant: Name,
-        /// Which.
+        /// The redrive to stop.
         id: RedriveId,
     },
-    /// Notes how far it has come. By the leader, after each part. Refused when somebody else has gone on with it.
+    /// Advances the cursor of a bulk redrive. Proposed by the leader after each part. Rejected if the cursor has moved
+    /// in the meantime, for example under another leader.
     Advance(Box<RedriveStep>),
 }
 
-/// Jobs to revive.
+/// The parameters of a bulk redrive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Redrive {
-    /// Its identity.
+    /// Id of the redrive.
     pub id: RedriveId,
-    /// Owner.
+    /// The tenant that owns the jobs.
     pub tenant: Name,
-    /// Which of the jobs that have ended until now.
+    /// Selects among the jobs that finished before the redrive started.
     pub jobs: JobFilter,
-    /// How fast; `None`: as fast as it goes.
+    /// The maximum rate of the redrive, or `None` for no limit.
     pub rate: Option<RateLimit>,
     /// The maximum number of jobs to redrive; 0 means all.
     pub limit: u64,
-    /// What they get instead of their payloads.
+    /// A change to the payload of each new job.
     pub payload: Option<NewPayload>,
     /// Whether the jobs are replayed instead of redriven.
     pub replay: bool,
 }
 
 impl Redrive {
-    /// The id of the job that this redrive or replay creates for `original`.
+    /// Returns the id of the job that this redrive or replay creates for `original`.
     pub fn new_id(&self, original: JobId) -> JobId {
         if self.replay {
             original.replayed(self.id)
@@ -58,27 +60,27 @@ impl Redrive {
     }
 }
 
-/// A part of a redrive is done.
+/// The result of one part of a bulk redrive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RedriveStep {
-    /// Of which.
+    /// Id of the redrive.
     pub id: RedriveId,
-    /// Where it stood.
+    /// The cursor before this part.
     pub from: Seen,
-    /// Where it stands now; `None`: it is through.
+    /// The cursor after this part, or `None` if the redrive is complete.
     pub to: Option<Seen>,
-    /// Jobs that were tried.
+    /// The number of jobs that this part tried to redrive.
     pub tried: u32,
-    /// Those of them that could not be revived.
+    /// The number of those jobs that could not be redriven.
     pub left: u32,
-    /// Why it does not go on now; empty: it does.
+    /// The reason why the redrive is waiting, or empty if it is making progress.
     pub waits: Name,
     /// The reasons for the jobs counted in `left`.
     pub skipped: Vec<Skipped>,
 }
 
 impl DeadCommand {
-    /// Of what revived jobs get.
+    /// Returns the size of the replacement payload or merge patch in the command.
     pub(crate) fn payload_bytes(&self) -> usize {
         let payload = match self {
             Self::Redrive(redrive) => redrive.payload.as_ref(),

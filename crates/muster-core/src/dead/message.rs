@@ -3,17 +3,18 @@
 //! Only ASCII is considered. Unicode character classes differ between versions of the standard library, and the result
 //! affects replicated state.
 
-/// Begins a message that a client encrypted. The id of its key, `;` and base64 follow.
+/// Prefix of a message that a client encrypted. It is followed by the key id, `;` and base64 data.
 const ENCRYPTED: &str = "encrypted;key=";
-/// So the base64 begins with a digest of the plain message, which does not change with the key.
+/// The number of leading base64 characters that hold a digest of the plaintext. The digest does not depend on the key.
 const DIGEST: usize = 16;
 
-/// Stands for text between quotation marks, for a path or address, and for a number or id.
+/// Placeholders for quoted text, for a path or URL, and for a number or id.
 const QUOTED: &str = "\"…\"";
 const PATH: &str = "/…";
 const NUMBER: char = '#';
 
-/// A message without what differs from job to job: numbers, ids, hexadecimal digits, quoted text, paths and addresses.
+/// Normalises a message by replacing the parts that vary between jobs: numbers, ids, hexadecimal strings, quoted text,
+/// paths and addresses.
 pub fn common_message(message: &str) -> String {
     if let Some((_, content)) = message.strip_prefix(ENCRYPTED).and_then(|rest| rest.split_once(';')) {
         return format!("encrypted {}", content.get(..DIGEST).unwrap_or(content));
@@ -38,7 +39,7 @@ pub fn common_message(message: &str) -> String {
     common.0
 }
 
-/// Length of a quoted text, with its marks.
+/// Returns the length of the quoted string at the start of `text`, including its quotation marks.
 fn quoted(text: &str) -> Option<usize> {
     let mark = text.chars().next().filter(|mark| matches!(mark, '"' | '\'' | '`'))?;
     let end = text[1..].find(mark)?;
@@ -49,7 +50,7 @@ fn in_word(char: char) -> bool {
     char.is_ascii_alphanumeric() || !char.is_ascii() || "-_./\\:@+~%$&?=".contains(char)
 }
 
-/// The word at the beginning, with the apostrophes in it and without the punctuation behind it.
+/// Returns the word at the start of `text`, including inner apostrophes but not trailing punctuation.
 fn word(text: &str) -> &str {
     let mut before = ' ';
     let end = text.find(|char: char| {
@@ -88,7 +89,7 @@ impl Common {
         }
     }
 
-    /// Letters and digits.
+    /// Appends an alphanumeric segment, replacing its digits with a placeholder.
     fn piece(&mut self, piece: &str) {
         let is_digit = |char: char| char.is_ascii_digit();
         let runs = piece
@@ -110,7 +111,8 @@ impl Common {
         }
     }
 
-    /// Numbers behind each other count as one, so that neither the length of a list nor the form of a time matters.
+    /// Appends a number placeholder. Consecutive numbers collapse into one, so that neither the length of a list nor
+    /// the format of a time affects the result.
     fn number(&mut self) {
         let joints = [", ", ",", ".", ":", "-", ""];
         let joint = joints.iter().find(|joint| {
@@ -124,13 +126,13 @@ impl Common {
     }
 }
 
-/// A path of a file, or an address with `://`. Words like `and/or` are none.
+/// Returns whether `word` is a file path or a URL. Words such as `and/or` do not count.
 fn is_path(word: &str) -> bool {
     let begins = ["/", "./", "../", "~/"].iter().any(|begin| word.starts_with(begin));
     (begins && word.len() > 1) || word.contains("://") || word.contains(":\\") || word.matches('/').count() > 1
 }
 
-/// An address of a mailbox, or hexadecimal digits with hyphens between them, as UUIDs have.
+/// Returns whether `word` is an email address, or hexadecimal digits and hyphens as in a UUID.
 fn is_id(word: &str) -> bool {
     let mailbox = word
         .split_once('@')
@@ -140,7 +142,7 @@ fn is_id(word: &str) -> bool {
     mailbox || (uuid && has_digit)
 }
 
-/// Six hexadecimal digits or more, or some behind `0x`.
+/// Returns whether `piece` consists of at least six hexadecimal digits, or of hexadecimal digits after `0x`.
 fn is_hex(piece: &str) -> bool {
     let digits = piece.strip_prefix("0x");
     (digits.is_some() || piece.len() >= 6) && digits.unwrap_or(piece).bytes().all(|byte| byte.is_ascii_hexdigit())

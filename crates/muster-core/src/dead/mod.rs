@@ -25,26 +25,28 @@ use crate::jobs::job::{JobError, JobSpec};
 use crate::protocol::ids::{JobId, Timestamp};
 use crate::storage::rows::Rows;
 
-/// What dead jobs have in common.
+/// Id of a group of dead jobs that have the same kind and cause.
 pub type GroupId = u64;
 
-/// The group of jobs whose own one would be one too many.
+/// The overflow group, which is used once a tenant has reached its daily limit of groups.
 pub const OTHER_GROUP: GroupId = 1;
-/// New groups of a tenant in a day. More would tell an operator nothing, and each takes room.
+/// The maximum number of groups per tenant and day. More groups would be of no use to an operator, and each one takes
+/// space.
 const GROUPS_MAX: usize = 1_000;
 const DAY: Timestamp = 24 * 3_600_000;
-/// Of the rules by which groups are made. Other rules make other groups, from a new feature level on.
+/// Version of the grouping rules, used as the hash seed. Different rules produce different groups, so a change requires
+/// a new feature level.
 const RULES: u64 = 1;
 
-/// What is replicated about dead jobs.
+/// The replicated state for dead jobs.
 #[derive(Debug, Default)]
 pub(crate) struct Dead {
-    /// The groups that each tenant got last.
+    /// The most recent day's groups for each tenant.
     pub(crate) groups: Rows<DeadGroupsRow>,
     pub(crate) redrives: Rows<RedriveRow>,
 }
 
-/// The group of jobs of this kind that died of this.
+/// Returns the group for jobs of `kind` that failed with `error`.
 fn group_of(kind: &str, error: &JobError) -> GroupId {
     let parts = [kind, &error.class, &common_message(&error.message)];
     let hash = parts
@@ -54,7 +56,7 @@ fn group_of(kind: &str, error: &JobError) -> GroupId {
 }
 
 impl Core {
-    /// The group of a job that dies now.
+    /// Returns the group of a job that has just died, and records the group for the current day.
     pub(crate) fn group_dead(&mut self, tenant: TenantRef, spec: &JobSpec, error: Option<&JobError>) -> GroupId {
         let group = group_of(&spec.kind, error.unwrap_or(&JobError::default()));
         let (tenant, day) = (self.tenants[tenant].row.id, self.meta.now / DAY);
@@ -72,7 +74,7 @@ impl Core {
         }
     }
 
-    /// Tells the history which jobs were revived in this entry.
+    /// Notifies the history of the jobs that were redriven in this entry.
     pub(crate) fn note_revived(&mut self) {
         let mut revived = std::mem::take(&mut self.entry.revived);
         if !revived.is_empty() {
@@ -81,7 +83,7 @@ impl Core {
         }
     }
 
-    /// Another job takes the place of an ended one.
+    /// Records that the finished job `job` was redriven as the new job `by`.
     pub(crate) fn revive(&mut self, job: JobId, by: JobId) {
         self.entry.revived.push(Revived { job, by });
     }

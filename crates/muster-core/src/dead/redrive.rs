@@ -13,18 +13,19 @@ use crate::protocol::reply::{Refusal, Reply};
 use crate::storage::stored_text::worded;
 use crate::tenants::gcra;
 
-/// Redrives of a tenant that are under way.
+/// The maximum number of redrives in progress per tenant.
 const OWN_MAX: usize = 16;
-/// The same of all tenants. So many that have ended are remembered.
+/// The maximum number of redrives in progress in the cluster, and also the number of finished redrives that are
+/// retained.
 const ALL_MAX: usize = 1_000;
 
 impl Core {
-    /// Redrives of many jobs, under way or ended lately.
+    /// Returns the bulk redrives that are in progress or finished recently.
     pub fn redrives(&self) -> impl Iterator<Item = &RedriveRow> {
         self.dead.redrives.iter()
     }
 
-    /// The redrives under way that are for the jobs of one of these batches.
+    /// Returns the redrives in progress that retry a batch for which `batches` returns true.
     pub fn retries(&self, tenant: TenantId, batches: impl Fn(JobId) -> bool) -> impl Iterator<Item = RedriveId> {
         let own = self
             .redrives()
@@ -47,7 +48,7 @@ impl Core {
         let number = self.tenant_number(&what.tenant)?;
         let tenant = self.tenants[number].row.id;
         if let Some(known) = self.dead.redrives.get(&what.id) {
-            // A repeat, or an id that was not random.
+            // Either the command is a retry, or its id was not chosen at random.
             return if known.what == what {
                 Ok(())
             } else {
@@ -92,7 +93,7 @@ impl Core {
             what,
             tenant,
             begun_at: self.meta.now,
-            // Before all that ended until now.
+            // The cursor moves from newest to oldest, so this position covers every job that has finished so far.
             seen: Seen {
                 ended_index: self.entry.index,
                 sequence: u64::MAX,
@@ -108,7 +109,7 @@ impl Core {
         Ok(())
     }
 
-    /// Changes one that is under way.
+    /// Modifies a redrive. Fails unless the redrive is in progress.
     fn change_redrive(&mut self, id: RedriveId, change: impl FnOnce(&mut RedriveRow)) -> Result<(), Refusal> {
         if self.dead.redrives.get(&id).is_none_or(|row| row.ended_at != 0) {
             return Err(out_of_range(
@@ -167,7 +168,8 @@ impl Core {
         })
     }
 
-    /// A job of a redrive of many may be revived only while that is under way. The retry of a batch leaves out those within it that are cancelled.
+    /// Checks that the bulk redrive `by` may redrive this job. The redrive must be in progress, and a batch retry skips
+    /// the jobs of cancelled batches. A `by` of 0 means that the job is redriven individually.
     pub(crate) fn check_redrive(&self, by: RedriveId, tenant: TenantId, spec: &JobSpec) -> Result<(), Refusal> {
         if by == 0 {
             return Ok(());

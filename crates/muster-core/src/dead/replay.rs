@@ -9,7 +9,8 @@ use crate::jobs::lineage::REPLAY_KEY;
 use crate::level::Feature;
 
 impl JobSpec {
-    /// Whether the job is a replay or descends from one. A client cannot make its own job a replay by copying metadata.
+    /// Returns whether the job is a replay or descends from one. A client cannot make its own job a replay by copying
+    /// metadata.
     pub fn is_replay(&self) -> bool {
         let is_derived = matches!(
             self.origin,
@@ -20,19 +21,20 @@ impl JobSpec {
 }
 
 impl JobRow {
-    /// Whether the job is a replay that was cancelled before any worker received it, and so did not enqueue its `on_cancel` job.
+    /// Returns whether the job is a replay that was cancelled before any worker received it, and so did not enqueue its
+    /// `on_cancel` job.
     pub fn is_cancelled_unstarted_replay(&self) -> bool {
         self.state == JobState::Cancelled && self.past.is_empty() && self.spec.is_replay()
     }
 }
 
 impl Core {
-    /// Whether the rules for replays apply to a job at the current feature level.
+    /// Returns whether the rules for replays apply to a job at the current feature level.
     pub(crate) fn treats_as_replay(&self, spec: &JobSpec) -> bool {
         spec.is_replay() && self.has(Feature::ReplayIsolation)
     }
 
-    /// Marks `job` as a replay if the job that it comes from is one.
+    /// Marks `job` as a replay if it descends from the replay `from`.
     pub(crate) fn inherit_replay_mark(&self, from: &JobSpec, job: &mut JobSpec) {
         if self.treats_as_replay(from) {
             job.add_metadata(

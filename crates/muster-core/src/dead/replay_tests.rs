@@ -51,7 +51,7 @@ fn with_refund(mut spec: JobSpec) -> JobSpec {
     spec
 }
 
-/// The job that an enqueue returns, or the holder that its conflict names.
+/// Enqueues a job. Returns the id in the reply, or the id of the key's holder if there is a conflict.
 fn enqueue(bed: &mut Harness, spec: JobSpec) -> Result<u128, u128> {
     match bed.one(Command::Enqueue(Box::new(spec))) {
         Reply::Enqueued(enqueued) => Ok(enqueued.job.0),

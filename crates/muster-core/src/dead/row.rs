@@ -8,32 +8,32 @@ use crate::jobs::job::Payload;
 use crate::protocol::ids::{JobId, LogIndex, Name, TenantId, Timestamp};
 use crate::tenants::gcra;
 
-/// The groups of dead jobs that a tenant got in a day.
+/// The groups in which a tenant's jobs died during one day.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadGroupsRow {
     /// The tenant.
     pub tenant: TenantId,
-    /// The last day on which a job of a new group died, in days of replicated time.
+    /// The last day on which a group was added, in days of replicated time.
     pub day: u64,
-    /// In ascending order.
+    /// The groups of that day, in ascending order.
     pub groups: Vec<GroupId>,
 }
 
-/// An ended job by its place in the history: log index of its end, and its sequence.
+/// A cursor into the history: the log index at which a job finished, and the job's sequence number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seen {
-    /// Log index.
+    /// The log index at which the job finished.
     pub ended_index: LogIndex,
-    /// The job's sequence.
+    /// The job's sequence number.
     pub sequence: u64,
 }
 
-/// What revived jobs get instead of their payloads.
+/// A change to the payload of redriven jobs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NewPayload {
-    /// This one.
+    /// Replaces the payload.
     Whole(Payload),
-    /// Their own, merged with this JSON (RFC 7396).
+    /// Applies this JSON merge patch (RFC 7396) to each job's payload.
     Merged(Bytes),
 }
 
@@ -60,36 +60,36 @@ impl Skipped {
     }
 }
 
-/// A redrive of many jobs, under way or ended lately.
+/// A bulk redrive that is in progress or finished recently.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RedriveRow {
-    /// As it was begun.
+    /// The parameters with which the redrive was started.
     pub what: Box<Redrive>,
-    /// Owner.
+    /// The tenant that owns the redrive.
     pub tenant: TenantId,
-    /// When it was begun.
+    /// When the redrive was started.
     pub begun_at: Timestamp,
     /// The last job that was visited. Jobs without an ordering key are visited first, newest first. The others follow in their original
     /// order; for them `ended_index` is 0 and `sequence` is [`crate::JobRow::first_sequence`].
     pub seen: Seen,
-    /// New jobs.
+    /// The number of jobs that have been redriven.
     pub revived: u64,
-    /// Jobs that could not be revived.
+    /// The number of jobs that could not be redriven.
     pub left: u64,
-    /// Theoretical arrival time of its rate (see `gcra`); 0: nothing taken.
+    /// The theoretical arrival time of the redrive's rate limit (see `gcra`), or 0 if no tokens have been taken.
     pub arrival: u128,
-    /// Why it does not go on; empty: it does.
+    /// The reason why the redrive is waiting, or empty if it is making progress.
     pub waits: Name,
-    /// When it ended; 0: it is under way.
+    /// When the redrive finished, or 0 while it is in progress.
     pub ended_at: Timestamp,
-    /// Somebody ended it.
+    /// Whether the redrive was stopped before it completed.
     pub stopped: bool,
     /// The reasons for the jobs counted in `left`.
     pub skipped: Vec<Skipped>,
 }
 
 impl RedriveRow {
-    /// Jobs that may be revived now, in replicated time; `most` if nothing bounds them.
+    /// Returns how many jobs the rate and the limit allow to be redriven at the replicated time `now`, up to `most`.
     pub fn allowance(&self, now: Timestamp, most: u32) -> u32 {
         let by_rate = self
             .what

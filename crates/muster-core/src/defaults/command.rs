@@ -7,19 +7,19 @@ use crate::protocol::command::Command;
 use crate::protocol::ids::Name;
 use crate::tenants::limit::LimitLevel;
 
-/// Changes the defaults of a queue or kind. By the API for an operator. Refused for a value out of its range, and when 1,000 queues, or as many
-/// kinds, of the tenant have defaults.
+/// Changes the defaults of a queue or kind. Proposed by the API on behalf of an operator. Rejected if a value is out of
+/// range, or if more than 1,000 of the tenant's queues, or of its kinds, would have defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetDefaults {
-    /// Owner.
+    /// The tenant that owns the queue or kind.
     pub tenant: Name,
     /// [`LimitLevel::Queue`] or [`LimitLevel::Kind`].
     pub level: LimitLevel,
-    /// The queue or kind; need not have jobs.
+    /// The name of the queue or kind, which does not need to have any jobs.
     pub name: Name,
-    /// What is to have no default any more, unless `set` has one.
+    /// The defaults to remove. A value in `set` takes precedence.
     pub clear: OptionSet,
-    /// What is set; the rest stays as it is.
+    /// The defaults to set. Options that are neither set nor cleared are unchanged.
     pub set: JobDefaults,
 }
 

@@ -20,17 +20,17 @@ use crate::protocol::ids::{Name, TenantId};
 use crate::storage::rows::Rows;
 use crate::tenants::limit::LimitLevel;
 
-/// What queues and kinds give to their jobs.
+/// The default job options of all queues and kinds.
 pub(crate) type Defaults = Rows<DefaultsRow>;
 
 impl Core {
-    /// The defaults of a queue or kind; `None`: it has none.
+    /// Returns the defaults of a queue or kind, if it has any.
     pub fn defaults(&self, tenant: TenantId, level: LimitLevel, name: &Name) -> Option<&JobDefaults> {
         let row = self.defaults.get(&(tenant, level, name.clone()))?;
         Some(&row.defaults)
     }
 
-    /// Names of a tenant's queues or kinds that have defaults, in order, behind `after`.
+    /// Returns the sorted names of a tenant's queues or kinds that have defaults, starting after `after`.
     pub(crate) fn names_with_defaults(
         &self,
         tenant: TenantId,
@@ -42,7 +42,7 @@ impl Core {
             .map(|row| &row.name)
     }
 
-    /// Gives a job the options that it leaves open, as far as its kind or queue has defaults. Once more changes nothing more.
+    /// Fills in the options that a job leaves unspecified from the defaults of its kind and queue. Idempotent.
     pub(crate) fn fill_in(&self, spec: &mut JobSpec) {
         if self.defaults.len() == 0 {
             return;

@@ -7,32 +7,32 @@ use crate::protocol::ids::{Millis, Name, TenantId};
 use crate::tenants::limit::LimitLevel;
 use crate::unique::{OnConflict, Until};
 
-/// Some of the options that can have defaults.
+/// A set of the job options that can have defaults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OptionSet(u32);
 
 macro_rules! options {
     ($($name:ident $field:ident $bit:literal;)+) => {
         impl OptionSet {
-            /// None of them.
+            /// The empty set.
             pub const NONE: Self = Self(0);
             $(
                 #[allow(missing_docs, reason = "named as the option")]
                 pub const $name: Self = Self(1 << $bit);
             )+
 
-            /// All of them with their names, as the proto has them.
+            /// Every option, with its field name in the Protobuf definition.
             pub const ALL: &[(&str, Self)] = &[$((stringify!($field), Self::$name),)+];
         }
 
         impl JobDefaults {
-            /// These, and `others` where there are none.
+            /// Returns these defaults, with missing values taken from `others`.
             #[must_use]
             pub fn or(self, others: Self) -> Self {
                 Self { $($field: self.$field.or(others.$field),)+ }
             }
 
-            /// Without what is cleared, and with what is set.
+            /// Returns these defaults with the options in `clear` removed and the values in `set` applied.
             pub(super) fn changed(mut self, clear: OptionSet, set: &Self) -> Self {
                 let none = Self::default();
                 $(
@@ -48,7 +48,7 @@ macro_rules! options {
     };
 }
 
-// The numbers are stored.
+// The bit numbers are persisted and must not change.
 options! {
     MAX_ATTEMPTS max_attempts 0;
     MAX_CRASHES max_crashes 1;
@@ -66,18 +66,19 @@ options! {
 }
 
 impl OptionSet {
-    /// Whether these are among them.
+    /// Returns whether the set contains all options in `others`.
     pub fn has(self, others: Self) -> bool {
         self.0 & others.0 == others.0
     }
 
-    /// With these, if `given`.
+    /// Returns the set with `others` added if `given` is true.
     #[must_use]
     pub fn with(self, others: Self, given: bool) -> Self {
         if given { Self(self.0 | others.0) } else { self }
     }
 
-    /// The options of a job whose values are the built-in ones. Labels are not among them: those of defaults are added to its own.
+    /// Returns the options for which the job has the built-in value. Labels are never included, because default labels
+    /// are added to the job's own.
     fn built_in(spec: &JobSpec) -> Self {
         let (own, built_in) = (&*spec.options, JobOptions::default());
         let unique = spec.unique();
@@ -101,7 +102,8 @@ impl OptionSet {
 }
 
 impl JobSpec {
-    /// Says which options its caller gave. Only those with built-in values are noted: others speak for themselves.
+    /// Records which options the caller specified explicitly. Only options with the built-in value are recorded,
+    /// because any other value must be explicit.
     pub fn name_options(&mut self, given: OptionSet) {
         let named = OptionSet(OptionSet::built_in(self).0 & given.0);
         if named != OptionSet::NONE {
@@ -109,46 +111,48 @@ impl JobSpec {
         }
     }
 
-    /// The options that it leaves to its kind and queue.
+    /// Returns the options that the job leaves unspecified, and that therefore come from the defaults of its kind and
+    /// queue.
     pub fn open_options(&self) -> OptionSet {
         let named = self.extras.as_ref().map_or(OptionSet::NONE, |extras| extras.named);
         OptionSet(OptionSet::built_in(self).0 & !named.0)
     }
 }
 
-/// Options for jobs that leave them open. `None`, or no labels: no default here.
+/// Default values for the options that a job leaves unspecified. `None` or an empty list of labels means no default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobDefaults {
-    /// Failures and timeouts allowed.
+    /// The maximum number of attempts that may fail or time out.
     pub max_attempts: Option<u32>,
-    /// Attempts that may end with a vanished worker.
+    /// The maximum number of attempts that may end because the worker disappeared.
     pub max_crashes: Option<u32>,
-    /// Wait between attempts.
+    /// The delay between attempts.
     pub backoff: Option<Backoff>,
-    /// Longest run of one attempt.
+    /// The maximum duration of one attempt.
     pub attempt_timeout: Option<Millis>,
-    /// A job never started within this time of its availability expires.
+    /// The time after becoming available at which a job expires if it has never started.
     pub expires_in: Option<Millis>,
-    /// Urgency.
+    /// The job's priority.
     pub priority: Option<Priority>,
-    /// Slots of its worker that an attempt takes.
+    /// The number of worker slots that an attempt takes.
     pub slots: Option<u32>,
-    /// Labels that its worker must carry, sorted by key: besides the job's own, which count if both have a key.
+    /// Labels that the worker must have, sorted by key. They are added to the job's own labels, which take precedence
+    /// for the same key.
     pub required_labels: Vec<(Name, Name)>,
-    /// The same of labels that its worker had better carry.
+    /// Labels that the worker should preferably have. They are merged in the same way as `required_labels`.
     pub preferred_labels: Vec<(Name, Name)>,
-    /// How long it holds its unique key, if it has one.
+    /// How long a job holds its unique key, if it has one.
     pub unique_until: Option<Until>,
-    /// What becomes of it if another job holds that.
+    /// The conflict policy that applies if another job holds the unique key.
     pub on_conflict: Option<OnConflict>,
-    /// Longest silence of an attempt.
+    /// The maximum time that an attempt may go without a heartbeat.
     pub heartbeat_timeout: Option<Millis>,
-    /// Longest life, from the acceptance.
+    /// The maximum lifetime of a job, measured from its acceptance.
     pub deadline: Option<Millis>,
 }
 
 impl JobDefaults {
-    /// Puts them into a job where it leaves its options open.
+    /// Applies these defaults to the options that `spec` leaves unspecified.
     pub(super) fn give(&self, spec: &mut JobSpec) {
         fn put<T: Clone>(is_open: bool, default: Option<&T>, option: &mut T) {
             if let Some(default) = default.filter(|_| is_open) {
@@ -183,12 +187,12 @@ impl JobDefaults {
         put(is_open(OptionSet::SLOTS), self.slots.as_ref(), &mut options.slots);
         options.required_labels = options.required_labels.or(self.required_labels.clone());
         options.preferred_labels = options.preferred_labels.or(self.preferred_labels.clone());
-        // Most jobs share their options with others.
+        // Most jobs share their options with other jobs, so replace the shared value only if it has changed.
         if options != *spec.options {
             spec.options = options.into();
         }
         put(is_open(OptionSet::PRIORITY), self.priority.as_ref(), &mut spec.priority);
-        // No job can say "none" of these, so 0 leaves them open.
+        // A job cannot explicitly disable these two options, so 0 means unspecified.
         if let Some(time) = self.heartbeat_timeout.filter(|_| spec.heartbeat_timeout() == 0) {
             spec.extras.get_or_insert_default().heartbeat_timeout = time;
         }
@@ -210,9 +214,9 @@ impl JobDefaults {
     }
 }
 
-/// Labels, sorted by key.
+/// A list of labels, sorted by key.
 trait Labels {
-    /// These, and of `others` those with keys that are not here.
+    /// Returns these labels, plus those in `others` whose keys are not already present.
     fn or(self, others: Self) -> Self;
 }
 
@@ -235,12 +239,12 @@ impl Labels for Vec<(Name, Name)> {
 /// The defaults of a queue or kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefaultsRow {
-    /// Owner.
+    /// The tenant that owns the queue or kind.
     pub tenant: TenantId,
     /// [`LimitLevel::Queue`] or [`LimitLevel::Kind`].
     pub level: LimitLevel,
-    /// The queue or kind.
+    /// The name of the queue or kind.
     pub name: Name,
-    /// What its jobs get.
+    /// The default options for its jobs.
     pub defaults: JobDefaults,
 }

@@ -14,14 +14,14 @@ fn set(level: LimitLevel, name: &str, set: JobDefaults, clear: OptionSet) -> Com
     command.into()
 }
 
-/// Gives the jobs of queue `q` or kind `mail` defaults.
+/// Sets the defaults of queue `q` or kind `mail`.
 fn give(bed: &mut Harness, level: LimitLevel, defaults: &JobDefaults) {
     let name = if level == LimitLevel::Kind { "mail" } else { "q" };
     let reply = bed.one(set(level, name, defaults.clone(), OptionSet::NONE));
     assert!(matches!(reply, Reply::DefaultsSet(_)), "{reply:?}");
 }
 
-/// A job whose caller says nothing of its options.
+/// Returns a job that specifies no options.
 fn silent(id: u128) -> JobSpec {
     JobSpec {
         options: JobOptions::default().into(),
@@ -88,7 +88,7 @@ fn the_job_comes_first_then_its_kind_then_its_queue() {
         (&Backoff::Fixed { delay: 9 }, Priority::Low)
     );
     assert_eq!(options.required_labels, labels(&[("gpu", "a100"), ("zone", "2")]));
-    // What it says itself counts, also if that is what it would get without any defaults.
+    // An explicit option takes precedence, even if its value equals the built-in one.
     let mut says = silent(2);
     says.options.max_crashes = 9;
     says.options.required_labels = labels(&[("gpu", "h100")]);

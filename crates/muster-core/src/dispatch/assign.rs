@@ -18,11 +18,12 @@ use crate::protocol::ids::LeaseId;
 use crate::protocol::reply::{Assignment, Event};
 use crate::tenants::limit::LimitLevel;
 
-/// Most leases granted in one entry. What is left over makes the next `Tick` due at once.
+/// The maximum number of leases granted in one entry. If more jobs could start, the next `Tick` is due immediately.
 pub(crate) const GRANTS_MAX: u32 = 10_000;
 
 impl Core {
-    /// Gives one job after the other, the classes in turn, until no class has both a job and a session left.
+    /// Leases jobs one at a time, taking the classes in round-robin order, until no class has both a job and free slots
+    /// for it.
     pub(crate) fn assign(&mut self) {
         self.mark_for_rollouts();
         loop {
@@ -31,7 +32,7 @@ impl Core {
                 return;
             }
             let mut hot = std::mem::take(&mut self.dispatch.hot);
-            // Numbers of classes differ after a restore; their descriptions do not.
+            // Sort by subscription, because class numbers can differ after a restore.
             hot.sort_by(|a, b| self.dispatch.classes[*a].what.cmp(&self.dispatch.classes[*b].what));
             let mut waiting = hot.clone();
             while !waiting.is_empty() && self.entry.granted < GRANTS_MAX {
@@ -39,13 +40,14 @@ impl Core {
             }
             for class in hot {
                 self.dispatch.classes[class].hot = false;
-                // Only when the entry's grants are used up is there more to give.
+                // The class can still have work only if the entry has reached `GRANTS_MAX`.
                 self.heat(class);
             }
         }
     }
 
-    /// Gives a job of the class's next tenant to its readiest session. False if there is none.
+    /// Leases a job of the class's next tenant to the session with the most free slots. Returns false if no job was
+    /// started.
     fn grant_one(&mut self, class: ClassRef) -> bool {
         if self.entry.granted >= self.entry.prefetched {
             self.prefetch_starts(class);
@@ -57,7 +59,7 @@ impl Core {
                 return false;
             }
             let gathers = self.dispatch.classes[class].gather;
-            // What was gathered goes to the tenant for whom it was.
+            // Gathered slots go to the tenant for which they were gathered.
             if let Some((session, tenant)) = self.gathered(class) {
                 let free = self.sessions[session].free();
                 let Some(lane) = self.next_lane(class, tenant, free) else {
@@ -100,8 +102,11 @@ impl Core {
         }
     }
 
-    /// The tenant and the lane that the class serves next, of those whose jobs take at most this many slots. Every lane that is
-    /// looked at may start a job or is parked, so this ends; and a lane is parked once for each time that its gate closes.
+    /// Returns the tenant and the lane that the class serves next, considering only jobs that take at most `slots`
+    /// slots.
+    ///
+    /// The loop terminates because every lane that it examines either can start a job or is parked. A lane is parked
+    /// once each time its gate closes.
     fn next_of(&mut self, class: ClassRef, slots: u64) -> Option<(TenantRef, LaneRef)> {
         loop {
             if self.dispatch.gates.may_refuse() && self.is_closed(CLUSTER) {
@@ -115,7 +120,8 @@ impl Core {
         }
     }
 
-    /// Something lets no job of the lane start now; then it is out of sight of the classes.
+    /// Returns whether a gate prevents the lane from starting a job now. If so, parks the lane or closes the gate, so
+    /// that no class selects the lane again.
     fn is_held_up(&mut self, lane: LaneRef) -> bool {
         if let Some(stand) = self.closed_gate(lane) {
             self.park(lane, stand);
@@ -128,7 +134,8 @@ impl Core {
             return false;
         };
         self.shut(gate, at, self.jobs[job].spec.id);
-        // The tenant's gate takes the tenant out of the classes, that of the cluster ends it all.
+        // No parking is needed for these two levels: a closed tenant gate removes the tenant from all classes, and a
+        // closed cluster gate stops all assignment.
         if !matches!(
             self.dispatch.gates[gate].key.level,
             LimitLevel::Cluster | LimitLevel::Tenant
@@ -138,16 +145,18 @@ impl Core {
         true
     }
 
-    /// The job of the lane that starts next.
+    /// Returns the lane's next job.
     fn first_of(&self, tenant: TenantRef, lane: LaneRef) -> Option<JobRef> {
         let aging = self.tenants[tenant].row.settings.aging;
         self.dispatch.lanes[lane].first(aging).map(|(_, job)| job)
     }
 
-    /// Of the classes that would serve this lane next, the one whose workers carry most of its preferred labels; the class
-    /// itself if none carries more. Only those of its fleet that have room, and whose next tenant and lane these are: so a
-    /// preference never changes whose turn it is. `None`: a gate closed when they were looked at, and the lane is not next any
-    /// more.
+    /// Returns the class that should start the lane's next job: the one whose workers have the most of its preferred
+    /// labels, or `class` itself if no other has more.
+    ///
+    /// Another class qualifies only if it is in the same fleet, has free slots, and would serve the same tenant and
+    /// lane next, so a preference never changes the order of jobs. Returns `None` if a gate closed while the classes
+    /// were examined and the lane is no longer next.
     fn preferred_class(&mut self, class: ClassRef, tenant: TenantRef, lane_number: LaneRef) -> Option<ClassRef> {
         let lane = &self.dispatch.lanes[lane_number];
         let preferred = &self.dispatch.routes.get(lane.route).key.preferred;
@@ -156,7 +165,7 @@ impl Core {
         }
         let carried = |what: &WorkerClass| preferred.iter().filter(|label| what.labels.contains(label)).count();
         let least = carried(&self.dispatch.classes[class].what);
-        // Numbers of classes differ after a restore; their descriptions do not.
+        // Sort by subscription, because class numbers can differ after a restore.
         let mut others: Vec<_> = lane
             .classes
             .iter()
@@ -175,8 +184,8 @@ impl Core {
             return Some(class);
         }
         others.sort_unstable();
-        // What a class serves next is told by its turns only after what must wait is out of its sight: a node that was just
-        // restored has not parked anything yet.
+        // Use `next_of`, which parks blocked lanes before it reports a class's next lane. Otherwise a node that was
+        // just restored, and has not parked anything yet, could choose a different class.
         let next = Some((tenant, lane_number));
         let best = others
             .into_iter()
@@ -233,7 +242,7 @@ impl Core {
         self.entry.events.extend(assignment.map(Event::Assigned));
     }
 
-    /// Everything that the worker of a running job needs.
+    /// Returns the assignment that is sent to the worker of a running job.
     pub(crate) fn assignment(&self, number: JobRef) -> Option<Assignment> {
         let job = &self.jobs[number];
         let (run, rare) = (job.run.as_ref()?, job.rare.as_ref());

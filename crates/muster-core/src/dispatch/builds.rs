@@ -19,7 +19,8 @@ use crate::tenants::limit::LimitLevel;
 type Classes = SmallVec<[ClassRef; 4]>;
 
 impl Core {
-    /// The classes that should serve a lane. The result depends only on stored state, so a restored core computes the same.
+    /// Returns the classes that should serve a lane. The result depends only on stored state, so a restored core
+    /// computes the same classes.
     pub(super) fn classes_for(&self, lane: &Lane) -> Classes {
         let Some(rollout) = self.rollout_of(lane) else {
             return self.matching_classes(lane).collect();
@@ -48,14 +49,14 @@ impl Core {
         if falls_back { other } else { own }
     }
 
-    /// The classes that accept a lane's jobs, regardless of their build.
+    /// Returns the classes that accept a lane's jobs, regardless of their build.
     fn matching_classes(&self, lane: &Lane) -> impl Iterator<Item = ClassRef> {
         let tenant = &self.tenants[lane.tenant].row.name;
         let of_route = self.dispatch.routes.get(lane.route).classes.iter().copied();
         of_route.filter(|class| self.dispatch.classes[*class].accepts(tenant))
     }
 
-    /// The classes among which a lane's rollout chooses.
+    /// Returns the classes among which a lane's rollout chooses.
     pub(crate) fn rollout_candidates(&self, lane: &Lane) -> impl Iterator<Item = ClassRef> {
         let counts_draining = !self.has(Feature::SafeRollouts);
         self.matching_classes(lane)
@@ -66,8 +67,8 @@ impl Core {
         self.rollouts.rows.get(lane.rollout.as_ref()?)
     }
 
-    /// The rollout that excludes these workers from a lane, given the lane's own `rollout`. Starting a rollout overrides the earlier
-    /// rollbacks of its build, but not the later ones.
+    /// Returns the rollout that excludes these workers from a lane, given the lane's own `rollout`. Starting a rollout
+    /// overrides the earlier rollbacks of its build, but not the later ones.
     pub(crate) fn rolled_back_by(&self, lane: &Lane, rollout: &RolloutRow, class: &WorkerClass) -> Option<&RolloutRow> {
         let (build, route) = (class.build()?, &self.dispatch.routes.get(lane.route).key);
         let tenant = self.tenants[lane.tenant].row.id;
@@ -77,7 +78,8 @@ impl Core {
         covering.find(|row| row.excludes(build) && !is_overridden(row))
     }
 
-    /// The time until which a lane waits for departed workers of its own side; `None` if it waits for none.
+    /// Returns the time until which a lane waits for the departed workers of its own side, or `None` if it is not
+    /// waiting for any.
     pub(crate) fn fallback_time(&self, lane: &Lane, rollout: &RolloutRow) -> Option<Timestamp> {
         let tenant = &self.tenants[lane.tenant].row.name;
         let route = &self.dispatch.routes.get(lane.route).key;
@@ -86,7 +88,7 @@ impl Core {
         })
     }
 
-    /// The lanes to which a rollout applies.
+    /// Returns the lanes to which a rollout applies.
     pub(crate) fn lanes_in_rollouts(&self) -> Vec<LaneRef> {
         if self.rollouts.is_empty() {
             return Vec::new();
@@ -107,14 +109,14 @@ impl Core {
         self.match_classes(&self.lanes_in_rollouts());
     }
 
-    /// The rollout that applies to a lane.
+    /// Returns the key of the rollout that applies to a lane.
     pub(super) fn rollout_for(&self, lane: &Lane) -> Option<Box<RolloutKey>> {
         let route = &self.dispatch.routes.get(lane.route).key;
         let tenant = self.tenants[lane.tenant].row.id;
         self.rollouts.find(tenant, &route.queue, &route.kind).map(Box::new)
     }
 
-    /// Updates the lanes that a rollout covers, after it has changed.
+    /// Updates the lanes that a rollout covers after the rollout has changed.
     pub(crate) fn reroute_lanes(&mut self, (tenant, level, name): &RolloutKey) {
         let covered = self.dispatch.lanes.iter().filter(|(_, lane)| {
             let route = &self.dispatch.routes.get(lane.route).key;
@@ -132,7 +134,7 @@ impl Core {
         self.match_classes(&lanes);
     }
 
-    /// Gives each of these lanes the classes that should serve it.
+    /// Recomputes the classes that serve each of these lanes.
     pub(crate) fn match_classes(&mut self, lanes: &[LaneRef]) {
         let mut leaving = Vec::new();
         for number in lanes {
@@ -148,10 +150,11 @@ impl Core {
                     .map(|class| (class, *number)),
             );
         }
-        // Classes leave last, so that a tenant's share does not depend on the order of the lanes, which differs after a restore.
+        // Remove classes last, so that a tenant's share does not depend on the order of the lanes, which differs after
+        // a restore.
         for (class, number) in leaving {
             self.leave_lane(class, number);
-            // The lane may have represented the lanes that wait at its limits for this class.
+            // The lane may have represented the lanes that are parked at its gates for this class.
             self.refill_rooms_of(number);
             self.entry.may_stick = true;
         }
@@ -169,7 +172,7 @@ impl Core {
                 self.move_to_marked_lane(number, mark);
             }
         }
-        // Moving a job lists it again.
+        // Moving a job adds it to the list again.
         self.entry.unmarked.clear();
     }
 

@@ -15,7 +15,7 @@ use crate::storage::row::LineRow;
 use crate::tenants::tenant::Running;
 
 impl Core {
-    /// Recounts what dispatch keeps incrementally.
+    /// Recomputes the incrementally maintained dispatch state and compares it with the stored values.
     pub(crate) fn check_dispatch(&self) -> Result<(), String> {
         self.check_lanes()?;
         self.check_gates()?;

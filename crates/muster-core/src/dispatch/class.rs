@@ -10,51 +10,55 @@ use crate::collections::refs::{ClassRef, LineRef, SessionRef, TenantRef};
 use crate::protocol::command::WorkerClass;
 use crate::protocol::ids::{Name, SessionId};
 
-/// Place of a session among the ready ones of its class: most free slots first, then least served, then by id.
+/// The sort key of a session among the ready sessions of its class: most free slots first, then fewest slots granted so
+/// far, then by id. The last element is the session's number.
 pub(crate) type Ready = (Reverse<u64>, u64, SessionId, SessionRef);
 
-/// A class, a number of slots, and a line of a tenant: there stand the lanes of that line which the class serves and whose jobs
-/// take that many.
+/// The key under which a tenant's ready lanes are grouped: the class that serves them, the number of slots that their
+/// jobs take, and their line.
 pub(crate) type ReadyKey = (ClassRef, u32, LineRef);
 
 #[derive(Debug)]
 pub(crate) struct Class {
     pub(crate) what: Arc<WorkerClass>,
-    /// The fleet it belongs to.
+    /// The fleet that the class belongs to.
     pub(crate) fleet: FleetId,
-    /// Open sessions.
+    /// The number of open sessions.
     pub(crate) sessions: u32,
-    /// How many of them are detached.
+    /// The number of sessions that are detached.
     pub(super) detached: u32,
     /// The number of sessions that are draining.
     pub(super) draining: u32,
-    /// The detached ones by worker name. A polling worker has one for each fetch, and its poller.
+    /// The number of detached sessions for each worker name. A polling worker has one for each fetch and one for its
+    /// poller.
     pub(super) polling: BTreeMap<Name, u32>,
-    /// By the slots that a job takes, ascending. That for one slot is always there, others while lanes stand on them.
+    /// The width groups, in ascending order of slots per job. The group for one slot always exists; the others exist
+    /// only while they have ready lanes.
     pub(crate) shelves: Vec<WidthGroup>,
-    /// Sessions with free slots, but for the one that gathers them.
+    /// The sessions with free slots, excluding the gathering session.
     pub(crate) ready: BTreeSet<Ready>,
-    /// A session whose free slots are kept together for a job that takes more than any session has free.
+    /// The session, if any, that is accumulating free slots for a job that is too wide for the free slots of any
+    /// session.
     pub(crate) gather: Option<Gather>,
-    /// It is on the list of classes that may have something to assign.
+    /// Whether the class is in the list of classes that may have a job to assign.
     pub(crate) hot: bool,
 }
 
-/// Where a tenant stands among the runnable ones: whether it has all that it is guaranteed, its tag among those of which the same
-/// is true, its number.
+/// The sort key of a runnable tenant: whether its guarantee is met, then its tag (the guarantee tag while it is below
+/// its guarantee), then its number.
 pub(crate) type TenantRank = (bool, u64, TenantRef);
 
-/// Who waits for a class with jobs that take one number of slots. The lanes themselves stand with their tenants.
+/// The tenants that have ready lanes for a class, for one job width. The lanes themselves are stored in each tenant.
 #[derive(Debug)]
 pub(crate) struct WidthGroup {
     pub(crate) slots: u32,
-    /// Places on it where tenants have lanes.
+    /// The number of (tenant, line) pairs that have ready lanes in this group.
     pub(crate) places: u32,
-    /// Tenants with lanes here and open gates, in the order in which they are served.
+    /// The tenants that have ready lanes in this group and an open gate, in the order in which they are served.
     pub(crate) runnable: BTreeSet<TenantRank>,
 }
 
-/// Which session keeps its free slots, for whom, and until how many are free.
+/// A session that holds back its free slots for `tenant` until `slots` of them are free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gather {
     pub(crate) session: SessionRef,
@@ -88,17 +92,17 @@ impl Class {
         }
     }
 
-    /// The number of workers: one for each stream, and one for each name that polls.
+    /// Returns the number of workers: one for each stream, and one for each name that polls.
     pub(crate) fn workers(&self) -> u64 {
         u64::from(self.sessions - self.detached) + self.polling.len() as u64
     }
 
-    /// Whether it has workers, and all of them are draining.
+    /// Returns whether the class has workers and all of them are draining.
     pub(crate) fn is_draining(&self) -> bool {
         self.sessions > 0 && self.draining == self.sessions
     }
 
-    /// Whether it serves the tenant at all.
+    /// Returns whether the class accepts jobs of this tenant.
     pub(crate) fn accepts(&self, tenant: &str) -> bool {
         self.what.accepts(tenant)
     }
@@ -108,7 +112,7 @@ impl Class {
         Some(&self.shelves[at])
     }
 
-    /// The shelf for this many slots; made if it is not there.
+    /// Returns the width group for `slots`, creating it if necessary.
     pub(super) fn shelf_mut(&mut self, slots: u32) -> &mut WidthGroup {
         let at = match self.shelves.binary_search_by_key(&slots, |shelf| shelf.slots) {
             Ok(at) => at,
@@ -120,31 +124,31 @@ impl Class {
         &mut self.shelves[at]
     }
 
-    /// Forgets a shelf on which nothing stands.
+    /// Removes the width group for `slots` if it has no ready lanes. The group for one slot is never removed.
     pub(super) fn drop_shelf_if_empty(&mut self, slots: u32) {
         if slots > 1 {
             self.shelves.retain(|shelf| shelf.slots != slots || shelf.places > 0);
         }
     }
 
-    /// Most slots that one of its sessions has free, but for the one that gathers.
+    /// Returns the largest number of free slots of any session, excluding the gathering session.
     pub(crate) fn most_free(&self) -> u64 {
         self.ready.first().map_or(0, |(Reverse(free), ..)| *free)
     }
 
-    /// Shelves of jobs that take at most this many slots.
+    /// Returns the width groups of jobs that take at most `slots` slots.
     fn within(&self, slots: u64) -> impl Iterator<Item = &WidthGroup> {
         self.shelves
             .iter()
             .take_while(move |shelf| u64::from(shelf.slots) <= slots)
     }
 
-    /// Somebody is runnable with jobs that take at most this many slots.
+    /// Returns whether any tenant is runnable with jobs that take at most `slots` slots.
     pub(super) fn has_runnable(&self, slots: u64) -> bool {
         self.within(slots).any(|shelf| !shelf.runnable.is_empty())
     }
 
-    /// The tenant that is served next, of those with jobs that take at most this many slots.
+    /// Returns the next tenant to serve, considering only jobs that take at most `slots` slots.
     pub(crate) fn next_tenant(&self, slots: u64) -> Option<TenantRef> {
         let firsts = self.within(slots).filter_map(|shelf| shelf.runnable.first());
         firsts.min().map(|(.., tenant)| *tenant)

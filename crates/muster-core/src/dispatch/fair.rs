@@ -21,25 +21,25 @@ use crate::storage::row::ShareRow;
 use crate::tenants::kind::PARTS;
 use crate::tenants::tenant::Share;
 
-/// Virtual time of one millisecond at weight 1.
+/// The virtual time that one millisecond of run time costs at weight 1.
 const SCALE: u64 = 10_000;
 
 pub(crate) fn share_of(cost: Millis, weight: u32) -> u64 {
     cost.saturating_mul(SCALE) / u64::from(weight.max(1))
 }
 
-/// What time counts for that so many slots were taken.
+/// Returns the slot time of an attempt: its run time multiplied by its slots.
 pub(crate) fn slot_time(run: Millis, slots: u32) -> Millis {
     run.saturating_mul(u64::from(slots))
 }
 
 impl Core {
-    /// How long a start of this kind is expected to run, at least 1 ms.
+    /// Returns the expected run time of an attempt of this kind, which is at least 1 ms.
     pub(crate) fn estimate(&self, tenant: TenantRef, kind: KindRef) -> Millis {
         self.tenants[tenant].kinds.mean_run(kind).unwrap_or(1)
     }
 
-    /// Charges a start in advance. Returns whether it was below the tenant's guarantee.
+    /// Charges the estimated cost of a start in advance. Returns whether the tenant was below its guarantee.
     pub(crate) fn charge(
         &mut self,
         tenant: TenantRef,
@@ -68,7 +68,8 @@ impl Core {
             share.tag = share.tag.min(tag_max);
             share.paid = paid;
         });
-        // Below a guarantee it need not have been its turn, and those whose turn it was would lose what they are behind.
+        // A guaranteed start may be out of turn, so it must not advance the virtual time. The tenants whose turn it was
+        // would lose their deficits.
         if start > now && !below {
             self.dispatch.fleets.set_virtual_time(fleet, start);
             self.owe_gathering(tenant, fleet, start - now);
@@ -76,10 +77,11 @@ impl Core {
         below
     }
 
-    /// What attempts that run have paid of their use beyond their charge, once the tag is raised to `tag`.
+    /// Returns the value of the share's `paid` after its tag is raised to `tag`: the part of the running attempts'
+    /// usage beyond their charge that raises have already covered.
     ///
-    /// The raise takes the tenant for idle, and it was not: it had those attempts. What they turn out to have used until now is
-    /// not charged a second time when they end.
+    /// Raising the tag treats the tenant as idle, although it had these attempts running. The increase therefore counts
+    /// towards their usage so far, which is not charged again when they end.
     fn paid_at(&self, tenant: TenantRef, at: usize, tag: u64) -> u64 {
         let owner = &self.tenants[tenant];
         let share = &owner.shares[at];
@@ -88,12 +90,13 @@ impl Core {
         share.row.paid + tag.saturating_sub(share.row.tag).min(unpaid)
     }
 
-    /// The fleet went on while sessions of it gather slots for other tenants. It was their turn: they may catch up.
+    /// Credits the tenants for which a session of the fleet is gathering slots, after the virtual time has advanced by
+    /// `by`. It was their turn, so they may catch up later.
     fn owe_gathering(&mut self, served: TenantRef, fleet: FleetId, by: u64) {
         for tenant in self.gathering_tenants(fleet) {
             let shares = &mut self.tenants[tenant].shares;
             let share = shares.iter_mut().find(|share| share.row.fleet == fleet);
-            // One whose jobs are gone competes no longer, though the gathering ends only with the entry.
+            // A tenant whose jobs are gone no longer competes, although its gathering lasts until the end of the entry.
             if let Some(share) = share.filter(|share| tenant != served && share.active > 0) {
                 share.row.owed = share.row.owed.saturating_add(by);
                 self.mark_tenant(tenant);
@@ -101,7 +104,8 @@ impl Core {
         }
     }
 
-    /// Replaces what was charged for an attempt by what it used. `learn`: its time tells how long the kind runs.
+    /// Replaces the estimated charge for an attempt with its actual usage. If `learn` is true, also updates the kind's
+    /// mean run time.
     pub(super) fn settle(&mut self, fleet: FleetId, lane: LaneRef, run: &Run, started_at: Timestamp, learn: bool) {
         let charged = run.charged;
         let used = self.meta.now.saturating_sub(started_at);
@@ -116,13 +120,13 @@ impl Core {
         let row = &mut owner.row;
         row.totals.run_ms = row.totals.run_ms.saturating_add(used.saturating_mul(u64::from(slots)));
         let weight = row.settings.weight;
-        // Shares cannot be bought with jobs that take no time.
+        // Charge at least 1 ms, so that jobs that finish instantly are not free.
         let used = used.max(1);
         let (charge, use_) = (share_of(charged, weight), share_of(slot_time(used, slots), weight));
         let owner = &self.tenants[tenant];
         let competes = owner.shares[at].active > 0;
         let guaranteed = run.guaranteed && owner.row.settings.guaranteed_slots > 0;
-        // What those that go on have used so far is left to them.
+        // Reserve the part of `paid` that covers the excess usage of the attempts that are still running.
         let theirs = share_of(beyond, weight);
         self.change_share(tenant, at, |share| {
             let paid = use_.saturating_sub(charge).min(share.paid.saturating_sub(theirs));
@@ -138,7 +142,7 @@ impl Core {
         }
     }
 
-    /// Moves the kind's mean run time by an eighth of the way.
+    /// Updates the kind's mean run time, an exponential moving average in which a new sample has a weight of 1/8.
     fn learn(&mut self, tenant: TenantRef, number: KindRef, used: Millis) {
         let kinds = &mut self.tenants[tenant].kinds;
         let before = kinds[number].mean;
@@ -153,8 +157,11 @@ impl Core {
         }
     }
 
-    /// A lane of the tenant has an available job that this class of the fleet serves. `join`: as something that has
-    /// happened now, not as a state that is restored.
+    /// Records that a lane of the tenant has an available job that `class` serves, so the tenant competes in the
+    /// class's fleet.
+    ///
+    /// If `join` is true, a tenant that was not competing has its tag raised to the virtual time. It is false during a
+    /// restore, which must leave tags unchanged.
     pub(crate) fn compete(&mut self, tenant: TenantRef, class: ClassRef, join: bool) {
         let fleet = self.dispatch.classes[class].fleet;
         let at = self.share_at(tenant, fleet);
@@ -170,7 +177,7 @@ impl Core {
         }
     }
 
-    /// That lane has none any more, or the class is gone.
+    /// Reverses `compete` when the lane has no more available jobs or the class no longer serves it.
     pub(super) fn retire(&mut self, tenant: TenantRef, class: ClassRef) {
         let fleet = self.dispatch.classes[class].fleet;
         let at = self.share_at(tenant, fleet);
@@ -186,11 +193,11 @@ impl Core {
         }
     }
 
-    /// Place of the tenant's share in the fleet; made if it is not there.
+    /// Returns the index of the tenant's share in the fleet, creating the share if necessary.
     pub(super) fn share_at(&mut self, tenant: TenantRef, fleet: FleetId) -> usize {
         let now = self.dispatch.fleets.virtual_time(fleet);
         let shares = &mut self.tenants[tenant].shares;
-        // By fleet, so that a row does not tell in which order the classes of a node are numbered.
+        // Shares are sorted by fleet, so that the stored row does not depend on how a node numbers its classes.
         match shares.binary_search_by_key(&fleet, |share| share.row.fleet) {
             Ok(at) => at,
             Err(at) => {
@@ -206,8 +213,8 @@ impl Core {
         }
     }
 
-    /// Forgets the places that say nothing: in fleets that are gone, or not ahead of a fleet in which the tenant neither
-    /// competes nor runs anything.
+    /// Removes the shares that carry no information: those of fleets that no longer exist, and those in which the
+    /// tenant is not competing, has no running jobs, and is not ahead of the fleet.
     fn prune_shares(&mut self, tenant: TenantRef) {
         let fleets = &self.dispatch.fleets;
         let told = |share: &Share| {
@@ -222,7 +229,7 @@ impl Core {
         self.tenants[tenant].shares.retain(|share| told(share));
     }
 
-    /// Changes a share, and the places of its tenant that follow from it.
+    /// Modifies a share, and updates the tenant's rank in the classes of that fleet.
     pub(super) fn change_share(&mut self, number: TenantRef, at: usize, change: impl FnOnce(&mut ShareRow)) {
         let before = self.standing_of(number, &self.tenants[number].shares[at].row);
         let share = &mut self.tenants[number].shares[at].row;

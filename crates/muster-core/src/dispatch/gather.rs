@@ -14,25 +14,26 @@ use crate::collections::refs::{ClassRef, LaneRef, SessionRef, TenantRef};
 use crate::core::Core;
 use crate::storage::row::GatherRow;
 
-/// Most sessions of a class that are looked at for one to gather, those with most free slots first. More have to be looked
-/// at only where workers give fewer slots than they said.
+/// The maximum number of sessions that are considered for gathering, in order of most free slots. More would be needed
+/// only if workers offered fewer slots than they declared.
 const LOOK_MAX: usize = 32;
 
-/// How a gathering stands.
+/// The state of a gathering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
-    /// There is too little as yet.
+    /// The session does not have enough free slots yet.
     Waits,
-    /// It has as many as it is to have.
+    /// The session has enough free slots.
     Full,
-    /// Nobody waits for so many slots any more, or the session will not have them.
+    /// The tenant no longer has a runnable job of this width, or the session can never free enough slots.
     Vain,
-    /// Another session has more to begin with.
+    /// Another session has more free slots and should take over.
     Behind,
 }
 
 impl Core {
-    /// The class has both a job and the slots for it, or something is to be done about gathering.
+    /// Returns whether the class has both a job and the slots for it, or has a gathering that needs to be started or
+    /// updated.
     pub(super) fn is_assignable(&self, number: ClassRef) -> bool {
         let class = &self.dispatch.classes[number];
         match &class.gather {
@@ -41,7 +42,8 @@ impl Core {
         }
     }
 
-    /// Most slots that a job may take whose turn it can be: as many as some session has free, or can gather.
+    /// Returns the width of the widest job that the class can select: the most slots that one of its sessions has free
+    /// or could gather.
     pub(crate) fn reach(&self, number: ClassRef) -> u64 {
         let class = &self.dispatch.classes[number];
         let free = class.most_free();
@@ -74,7 +76,7 @@ impl Core {
         }
     }
 
-    /// Of the sessions with room the one with most of it that can gather so many slots.
+    /// Returns the session with the most free slots among those that could gather `slots` slots.
     fn gatherer(&self, class: ClassRef, slots: u32) -> Option<SessionRef> {
         let sessions = self.dispatch.classes[class].ready.iter().take(LOOK_MAX);
         sessions
@@ -82,7 +84,7 @@ impl Core {
             .find(|session| self.sessions[*session].reach() >= u64::from(slots))
     }
 
-    /// Lets a session gather for the tenant. False if none can.
+    /// Makes a session of the class gather `slots` slots for the tenant. Returns false if no session can.
     pub(super) fn begin_gather(&mut self, class: ClassRef, tenant: TenantRef, slots: u32) -> bool {
         let Some(session) = self.gatherer(class, slots) else {
             return false;
@@ -96,7 +98,7 @@ impl Core {
         true
     }
 
-    /// The session's slots are for everybody again.
+    /// Ends the class's gathering, so that the session's slots are available to all tenants again.
     pub(crate) fn end_gather(&mut self, class: ClassRef) {
         if let Some(gather) = self.dispatch.classes[class].gather.take() {
             self.dispatch.gathering.retain(|other| *other != class);
@@ -104,7 +106,7 @@ impl Core {
         }
     }
 
-    /// Puts a restored gathering into its class. False if there is one already.
+    /// Restores a gathering in its class. Returns false if the class already has one.
     pub(crate) fn restore_gather(&mut self, class: ClassRef, session: SessionRef, row: GatherRow) -> bool {
         let gather = Gather {
             session,
@@ -115,7 +117,7 @@ impl Core {
         self.dispatch.classes[class].gather.replace(gather).is_none()
     }
 
-    /// All gatherings are looked at, and their classes go on if they can.
+    /// Rechecks every gathering, and marks its class as pending if the class can make progress.
     pub(super) fn look_at_gathers(&mut self) {
         for i in 0..self.dispatch.gathering.len() {
             let class = self.dispatch.gathering[i];
@@ -124,16 +126,20 @@ impl Core {
         }
     }
 
-    /// What a session of the class gathers for may have been stopped by a limit or a pause: its lanes are parked, so that the
-    /// gathering is seen to be in vain. Which lanes are parked already depends on what was tried, and a node that was just
-    /// restored has parked all that are stopped; after this it does not, so it comes before every look at how it stands.
+    /// Parks the lanes for which the class is gathering if a limit or a pause blocks them, so that the gathering is
+    /// recognised as futile.
+    ///
+    /// Which lanes are already parked depends on which ones have been tried, whereas a node that was just restored has
+    /// parked all blocked lanes. This function removes that difference, so it must be called before the state of a
+    /// gathering is evaluated.
     pub(super) fn look_at_gather(&mut self, class: ClassRef) {
         while let Some((lane, stand)) = self.stopped_lane(class) {
             self.park(lane, stand);
         }
     }
 
-    /// Of the first lanes for which the class gathers, one that cannot start for other reasons.
+    /// Returns a lane for which the class is gathering but that a gate blocks, and the state in which to park it. Only
+    /// the first lane of each line is considered.
     fn stopped_lane(&self, class: ClassRef) -> Option<(LaneRef, LaneState)> {
         let gather = self.dispatch.classes[class].gather?;
         let places = &self.tenants[gather.tenant].places;
@@ -144,7 +150,8 @@ impl Core {
         lanes.find_map(|((_, lane), ())| Some((*lane, self.closed_gate(*lane)?)))
     }
 
-    /// Goes on with a gathering: gives it up if it is in vain, or returns the session and the tenant that has its turn now.
+    /// Returns the gathering session and its tenant if the session has enough free slots. Otherwise ends the gathering
+    /// if it is futile, or moves it to a session with more free slots.
     pub(crate) fn gathered(&mut self, class: ClassRef) -> Option<(SessionRef, TenantRef)> {
         let gather = self.dispatch.classes[class].gather?;
         match self.progress(class, &gather) {
@@ -162,7 +169,7 @@ impl Core {
         }
     }
 
-    /// Tenants for which a session of the fleet gathers, each once.
+    /// Returns the distinct tenants for which a session of the fleet is gathering.
     pub(super) fn gathering_tenants(&self, fleet: FleetId) -> Vec<TenantRef> {
         if self.dispatch.gathering.is_empty() {
             return Vec::new();

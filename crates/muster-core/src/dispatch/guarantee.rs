@@ -25,13 +25,13 @@ use crate::storage::row::ShareRow;
 use crate::tenants::tenant::Share;
 
 impl Core {
-    /// The tenant runs jobs in fewer slots than it is guaranteed.
+    /// Returns whether the tenant's running jobs use fewer slots than it is guaranteed.
     pub(super) fn is_below_guarantee(&self, number: TenantRef) -> bool {
         let tenant = &self.tenants[number];
         tenant.running_slots < u64::from(tenant.row.settings.guaranteed_slots)
     }
 
-    /// Where the tenant stands in a fleet.
+    /// Returns the tenant's rank in a fleet.
     pub(crate) fn standing(&self, number: TenantRef, fleet: FleetId) -> TenantRank {
         let shares = &self.tenants[number].shares;
         match shares.iter().find(|share| share.row.fleet == fleet) {
@@ -44,7 +44,7 @@ impl Core {
         standing(number, self.is_below_guarantee(number), share)
     }
 
-    /// A job of the tenant has begun or ceased to take slots.
+    /// Adjusts the number of slots that the tenant is using when one of its jobs starts or stops running.
     pub(super) fn change_running_slots(&mut self, number: TenantRef, change: i64) {
         let was_below = self.is_below_guarantee(number);
         let slots = &mut self.tenants[number].running_slots;
@@ -52,7 +52,8 @@ impl Core {
         self.follow_guarantee(number, was_below);
     }
 
-    /// Call after the tenant may have come below or above its guarantee, with how it was before.
+    /// Updates the tenant's rank in every class if the tenant has crossed its guarantee. `was_below` is its previous
+    /// state.
     fn follow_guarantee(&mut self, number: TenantRef, was_below: bool) {
         if self.is_below_guarantee(number) == was_below {
             return;
@@ -73,7 +74,8 @@ impl Core {
         }
     }
 
-    /// The settings of the tenant guarantee it other slots than before.
+    /// Updates the tenant's rank after its settings have changed, and resets its guarantee tags if it no longer has a
+    /// guarantee.
     pub(super) fn guarantee_changed(&mut self, number: TenantRef, was_below: bool) {
         self.follow_guarantee(number, was_below);
         let tenant = &mut self.tenants[number];
@@ -85,7 +87,7 @@ impl Core {
         }
     }
 
-    /// Charges a start below the guarantee to those tags, and moves their time in the fleet.
+    /// Charges a guaranteed start to the tenant's guarantee tag, and advances the fleet's guarantee time.
     pub(super) fn charge_guarantee(&mut self, number: TenantRef, at: usize, fleet: FleetId, cost: Millis) {
         let weight = self.tenants[number].row.settings.weight;
         let time = self.dispatch.fleets.guarantee_time(fleet);
@@ -98,11 +100,13 @@ impl Core {
         }
     }
 
-    /// The usual tag after a start below the guarantee, which costs so much, is at most this: no further ahead of the fleet than it may be.
+    /// Returns the upper bound for the normal tag after a guaranteed start that costs `cost`. The bound limits how far
+    /// the tag can lead the fleet.
     pub(super) fn tag_max(&self, number: TenantRef, at: usize, cost: Millis) -> u64 {
         let tenant = &self.tenants[number];
         let share = &tenant.shares[at];
-        // A single attempt often runs twice as long as its kind's mean, and what is cut off here is never paid for.
+        // Allow for one more attempt: a single attempt often runs twice as long as its kind's mean, and usage above the
+        // bound is never charged.
         let spare = if self.has(Feature::GuaranteeMargin) { cost } else { 0 };
         let charged = share.running.charged().saturating_add(spare);
         let ahead = share_of(charged.saturating_mul(2), tenant.row.settings.weight);

@@ -11,20 +11,21 @@ use crate::core::Core;
 use crate::tenants::tenant::ReadyLanes;
 
 impl Core {
-    /// Brings the lane's place up to date after its jobs or the tenant's aging changed.
+    /// Updates the lane's head after its jobs or the tenant's aging have changed.
     pub(crate) fn refresh_lane(&mut self, number: LaneRef) {
         let head = self.next_head(number);
         self.set_head(number, head, true);
     }
 
-    /// The turn at which the lane is to stand.
+    /// Returns the turn of the lane's next job, which is what the lane's head should be.
     pub(super) fn next_head(&self, number: LaneRef) -> Option<Turn> {
         let lane = &self.dispatch.lanes[number];
         let aging = self.tenants[lane.tenant].row.settings.aging;
         Some(lane.first(aging)?.0)
     }
 
-    /// Moves the lane to its new turn. `join`: see [`Core::compete`].
+    /// Sets the lane's head, and repositions the lane in its classes or its wait list. For `join`, see
+    /// [`Core::compete`].
     pub(super) fn set_head(&mut self, number: LaneRef, head: Option<Turn>, join: bool) {
         let lane = &mut self.dispatch.lanes[number];
         let before = std::mem::replace(&mut lane.head, head);
@@ -61,7 +62,7 @@ impl Core {
             && let Some(closed) = self.closed_gate(number)
             && !self.dispatch.lanes[number].classes.is_empty()
         {
-            // It need not be shown first only to be refused.
+            // Park the lane directly instead of making it ready only to be rejected.
             self.enter_room(number, closed);
             return;
         }
@@ -70,7 +71,7 @@ impl Core {
             self.move_head(class, number, before, head);
         }
         if before.is_some() {
-            // It stood for others that wait in open rooms, and may now come after them.
+            // The lane may have represented lanes that are parked at open gates, and it may now come after them.
             self.refill_rooms_of(number);
         }
     }
@@ -90,12 +91,13 @@ impl Core {
         if head.is_none() {
             self.set_stand(number, LaneState::Ready);
         } else if head < before && !self.is_closed(gate) {
-            // It may come before those that stand for the room.
+            // The lane may now come before the ready lane that represents the wait list.
             self.show(number);
         }
     }
 
-    /// Moves a shown lane from one turn to another in one class.
+    /// Moves a ready lane from the turn `before` to the turn `after` in one class. `None` means that the lane is not
+    /// listed there.
     pub(super) fn move_head(&mut self, class: ClassRef, lane: LaneRef, before: Option<Turn>, after: Option<Turn>) {
         let state = &self.dispatch.lanes[lane];
         let (number, slots, line) = (state.tenant, state.slots, state.line);
@@ -142,13 +144,14 @@ impl Core {
             }
             state.drop_shelf_if_empty(slots);
         }
-        // Also if it went: a session may have gathered slots for it.
+        // Also mark the class when lanes were removed, because a session may have been gathering slots for them.
         if open || !is {
             self.heat(class);
         }
     }
 
-    /// Call after a tenant's gate may have opened or closed, with how it stood before.
+    /// Updates whether the tenant is runnable after its gate may have opened or closed. `was_open` is the gate's
+    /// previous state.
     pub(super) fn refresh_tenant(&mut self, number: TenantRef, was_open: bool) {
         let open = self.tenant_is_open(number);
         if open == was_open {
@@ -167,7 +170,7 @@ impl Core {
         }
     }
 
-    /// Notes that a class may have something to assign.
+    /// Marks a class as pending if it may have a job to assign.
     pub(super) fn heat(&mut self, number: ClassRef) {
         if !self.dispatch.classes[number].hot && self.is_assignable(number) && !self.is_closed(CLUSTER) {
             self.dispatch.classes[number].hot = true;
@@ -175,7 +178,8 @@ impl Core {
         }
     }
 
-    /// After a restore: as long as not all was there, nothing could be said of what is to be assigned.
+    /// Recomputes the pending classes after a restore. Marks that were made while the state was incomplete are not
+    /// reliable.
     pub(super) fn reheat(&mut self) {
         for class in std::mem::take(&mut self.dispatch.hot) {
             self.dispatch.classes[class].hot = false;
@@ -183,7 +187,7 @@ impl Core {
         self.heat_all();
     }
 
-    /// The gate of the cluster has opened.
+    /// Marks every class that may have a job to assign, for example when the cluster's gate opens.
     pub(super) fn heat_all(&mut self) {
         let classes: Vec<ClassRef> = self.dispatch.classes.iter().map(|(class, _)| class).collect();
         for class in classes {

@@ -8,7 +8,7 @@ use crate::protocol::ids::{JobId, Timestamp};
 
 use super::gates::CLUSTER;
 
-/// How the gates that hold up more than one lane stood before a job changed its state.
+/// The state of the cluster and tenant gates before a job changed state.
 #[derive(Clone, Copy)]
 pub(crate) struct GateSnapshot {
     cluster_closed: bool,
@@ -16,7 +16,8 @@ pub(crate) struct GateSnapshot {
 }
 
 impl Core {
-    /// Call before a job of the lane changes its state, and give the result to `after_change`.
+    /// Captures the state of the gates. Call this before a job of the lane changes state, and pass the result to
+    /// `after_change`.
     pub(crate) fn before_change(&self, lane: LaneRef) -> GateSnapshot {
         let limited = self.dispatch.gates.may_refuse();
         GateSnapshot {
@@ -25,7 +26,7 @@ impl Core {
         }
     }
 
-    /// After a job of the lane came, went or changed its state: its gates may have opened or closed, its head may be another.
+    /// Updates the lane's gates and head after one of its jobs was added, was removed or changed state.
     pub(crate) fn after_change(&mut self, lane: LaneRef, stood: GateSnapshot) {
         let tenant = self.dispatch.lanes[lane].tenant;
         if self.dispatch.gates.may_refuse() {
@@ -38,7 +39,7 @@ impl Core {
         self.refill_rooms_of(lane);
     }
 
-    /// Counts the job under its state, and puts it into its lane if it may start.
+    /// Adds the job to the counts for its state, and inserts it into its lane if it is available.
     pub(crate) fn enter_state(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         let (state, lane) = (job.state, job.lane);
@@ -51,7 +52,7 @@ impl Core {
         self.count(lane, state, 1);
     }
 
-    /// The other way round.
+    /// Reverses `enter_state`.
     pub(crate) fn leave_state(&mut self, number: JobRef) {
         self.leave_lane_queue(number);
         let job = &self.jobs[number];
@@ -101,7 +102,7 @@ impl Core {
         }
     }
 
-    /// An available job has another priority than `before`.
+    /// Repositions an available job whose priority has changed from `before`.
     pub(crate) fn priority_changed(&mut self, number: JobRef, before: Priority) {
         let job = &self.jobs[number];
         let (id, lane, place, priority) = (job.spec.id, job.lane, job.place(number), job.spec.priority);
@@ -110,13 +111,13 @@ impl Core {
         self.refresh_lane(lane);
         self.refill_rooms_of(lane);
         if priority > before {
-            // It may not come next any more. If it does, it shuts them again.
+            // The job may no longer be next. If it still is, it shuts the gates again.
             self.unshut_for(id, lane);
         }
     }
 
-    /// An attempt of a job of this lane has ended: its session has its slots back, and its tenant is charged what it used.
-    /// `learn`: its time tells how long the kind runs.
+    /// Removes a finished attempt from its session and charges the tenant for the actual usage. If `learn` is true,
+    /// also updates the kind's mean run time.
     pub(crate) fn attempt_ended(&mut self, lane: LaneRef, run: &Run, started_at: Timestamp, learn: bool) {
         let class = self.sessions[run.session].class;
         let session = &mut self.sessions[run.session];
@@ -132,12 +133,13 @@ impl Core {
             self.entry.detached.push(run.session);
             self.dispatch.lanes[lane].fetcher_seen_at = self.meta.now;
         }
-        // If the session gathers slots, it may not come to have them.
+        // If the session is gathering, it may no longer be able to free enough slots.
         self.heat(class);
         self.settle(self.dispatch.classes[class].fleet, lane, run, started_at, learn);
     }
 
-    /// A waiting job has another place in its lane, or came from one to another. `waited`: it was available.
+    /// Updates dispatch state after a waiting job has moved within its lane or to another lane. `waited` is true if the
+    /// job was available.
     pub(crate) fn lane_changed(&mut self, id: JobId, from: LaneRef, to: LaneRef, waited: bool) {
         if from != to {
             self.refresh_lane(to);
@@ -147,7 +149,7 @@ impl Core {
         }
     }
 
-    /// A job has left its lane for good. `waited`: it was available.
+    /// Updates dispatch state after a job has permanently left its lane. `waited` is true if the job was available.
     pub(crate) fn job_gone(&mut self, id: JobId, lane: LaneRef, waited: bool) {
         if waited && self.dispatch.gates.may_refuse() {
             self.unshut_for(id, lane);

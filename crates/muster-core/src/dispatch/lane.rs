@@ -13,67 +13,69 @@ use crate::rollout::RolloutKey;
 use crate::stats::StatsSlot;
 use crate::tenants::limit::JobLimits;
 
-/// Turn of a job or lane within its line of its tenant: (`available_at + level × aging`, sequence). Least first.
+/// The sort key of a job or lane within its line: (`available_at + level × aging`, sequence). The smallest is served
+/// first.
 pub(crate) type Turn = (u64, u64);
 
-/// The line of the queues without weights.
+/// The line that all unweighted queues share.
 pub(crate) const COMMON: LineRef = LineRef::LAST;
 
-/// Where a lane stands that could start a job.
+/// Whether a lane with an available job is ready or parked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum LaneState {
-    /// Before the classes that serve it.
+    /// The lane is listed for the classes that serve it.
     #[default]
     Ready,
-    /// In the room of this gate.
+    /// The lane is in the wait list of this gate.
     Parked(GateRef),
-    /// In the room of this gate, whose burst is smaller than what its jobs cost.
+    /// The lane is in the wait list of this gate, whose burst is smaller than the cost of the lane's jobs.
     Never(GateRef),
 }
 
-/// The jobs of one tenant, route, cost, set of limit keys and canary mark. Made with the first live job, gone with the last.
+/// The jobs that have the same tenant, route, cost, limit keys and canary mark. A lane is created with its first live
+/// job and removed with its last.
 ///
-/// Each priority level has its own line in order of availability, so that a change of the tenant's aging touches one
-/// job per level and not all of them.
+/// Each priority level has its own FIFO in order of availability, so that a change of the tenant's aging affects only
+/// one job per level.
 #[derive(Debug)]
 pub(crate) struct Lane {
     pub(crate) tenant: TenantRef,
     pub(crate) queue: QueueRef,
     pub(crate) route: RouteRef,
-    /// Number of the kind within the tenant.
+    /// The number of the kind within the tenant.
     pub(crate) kind: KindRef,
-    /// Slots of a worker that each of its jobs takes.
+    /// The number of worker slots that each job takes.
     pub(crate) slots: u32,
-    /// The line within its tenant: the number of its queue if that has a weight, else `COMMON`.
+    /// The lane's line within its tenant: the number of its queue if the queue has a weight, or else `COMMON`.
     pub(crate) line: LineRef,
-    /// What its jobs take of limits.
+    /// The cost and limit keys of each job.
     pub(crate) limits: JobLimits,
-    /// Options of the job that came last: most of its jobs have the same, and share them.
+    /// The options of the most recently added job. Most jobs in a lane have equal options and share this allocation.
     pub(crate) options: Option<Shared<JobOptions>>,
-    /// Gates of the limit keys, in their order.
+    /// The gates of the limit keys, in the same order as the keys.
     pub(crate) key_gates: Box<[GateRef]>,
     /// The next lane with the same hash.
     pub(crate) next: Option<LaneRef>,
-    /// Position among the queue's lanes.
+    /// The lane's index in its queue's list of lanes.
     pub(crate) held: u32,
-    /// Live jobs, whether they may start or not.
+    /// The number of live jobs in any state.
     pub(crate) jobs: u32,
-    /// How many of them are running.
+    /// The number of running jobs.
     pub(crate) running: u32,
-    /// The mark that a rollout gave its jobs (`RolloutRow::mark`); 0 for stable jobs.
+    /// The mark that a rollout gave the lane's jobs (`RolloutRow::mark`), or 0 for stable jobs.
     pub(crate) canary: LogIndex,
-    /// The rollout that applies to its queue or kind.
+    /// The rollout that applies to the lane's queue or kind.
     pub(crate) rollout: Option<Box<RolloutKey>>,
-    /// Where its jobs are counted.
+    /// The statistics slot in which the lane's jobs are counted.
     pub(crate) stats: StatsSlot,
-    /// When an attempt ended last whose worker had fetched it, for views alone. It is not stored.
+    /// When an attempt that a polling worker had fetched last ended. It is used only by views and is not persisted.
     pub(crate) fetcher_seen_at: Timestamp,
-    /// Classes that serve it.
+    /// The classes that serve the lane.
     pub(crate) classes: SmallVec<[ClassRef; 4]>,
-    /// The turn of its next job; `None` while it has none that is available.
+    /// The turn of the lane's next job, or `None` if no job is available.
     pub(crate) head: Option<Turn>,
     pub(crate) stand: LaneState,
-    /// Jobs that may start, of each priority that there has been one of, in the order of the priorities.
+    /// The available jobs of each priority that has occurred in the lane, sorted by priority.
     levels: SmallVec<[(Priority, Fifo); 1]>,
 }
 
@@ -124,7 +126,7 @@ impl Lane {
         }
     }
 
-    /// The next job: its turn and number.
+    /// Returns the turn and number of the next job.
     pub(crate) fn first(&self, aging: Millis) -> Option<(Turn, JobRef)> {
         let firsts = self.levels.iter().filter_map(|(priority, jobs)| {
             let (at, sequence, job) = jobs.first()?;
@@ -136,7 +138,7 @@ impl Lane {
         firsts.min()
     }
 
-    /// The next few jobs: their turns and numbers, in no order.
+    /// Returns the turns and numbers of the first `few` jobs of each priority, in no particular order.
     pub(crate) fn first_few(&self, aging: Millis, few: usize) -> Vec<(Turn, JobRef)> {
         let levels = self.levels.iter().flat_map(|(priority, jobs)| {
             let turn = move |(at, sequence, job): FifoKey| {
@@ -150,7 +152,7 @@ impl Lane {
         levels.collect()
     }
 
-    /// How many jobs have an earlier turn.
+    /// Returns the number of available jobs that come before `turn`.
     pub(crate) fn before(&self, turn: Turn, aging: Millis) -> u64 {
         let of_level = |(priority, jobs): &(Priority, Fifo)| {
             let at = turn.0.checked_sub(priority.level().saturating_mul(aging))?;
@@ -159,17 +161,17 @@ impl Lane {
         self.levels.iter().filter_map(of_level).sum()
     }
 
-    /// Since when the oldest job waits.
+    /// Returns the time at which the longest-waiting job became available.
     pub(crate) fn oldest(&self) -> Option<Timestamp> {
         self.levels.iter().filter_map(|(_, jobs)| Some(jobs.first()?.0)).min()
     }
 
-    /// Jobs that may start.
+    /// Returns the number of available jobs.
     pub(crate) fn available(&self) -> usize {
         self.levels.iter().map(|(_, jobs)| jobs.len()).sum()
     }
 
-    /// Jobs that may start, with their levels.
+    /// Returns the available jobs and their priorities.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Priority, FifoKey)> {
         self.levels
             .iter()

@@ -11,7 +11,7 @@ use crate::protocol::ids::{LogIndex, Name};
 use crate::tenants::limit::{JobLimits, LimitLevel};
 use crate::tenants::tenant::Queue;
 
-/// Where to look for a lane. What hashes alike is told apart by comparison.
+/// Returns the hash by which a lane is looked up. Collisions are resolved by comparing the lanes.
 fn lane_hash(tenant: TenantRef, route: RouteRef, limits: &JobLimits) -> u64 {
     let mut hash = u64::from(tenant.raw()) << 32 | u64::from(route.raw());
     hash ^= u64::from(limits.cost - 1).rotate_left(17);
@@ -22,7 +22,7 @@ fn lane_hash(tenant: TenantRef, route: RouteRef, limits: &JobLimits) -> u64 {
 }
 
 impl Core {
-    /// The queue's number; made if it is not there.
+    /// Returns the number of a queue, creating the queue if necessary.
     pub(crate) fn queue_number(&mut self, tenant: TenantRef, name: &Name) -> QueueRef {
         if let Some(number) = self.tenants[tenant].queues.get(name) {
             return *number;
@@ -43,7 +43,7 @@ impl Core {
         number
     }
 
-    /// Frees a queue that has neither jobs nor anything else to remember.
+    /// Removes a queue if it has no jobs and no state to retain.
     pub(crate) fn release_queue(&mut self, number: QueueRef) {
         let queue = &self.queues[number];
         if !queue.lanes.is_empty() || queue.kept() {
@@ -57,7 +57,7 @@ impl Core {
         }
     }
 
-    /// Number of a kind within its tenant, for one more lane.
+    /// Adds a lane's reference to a kind, and returns the kind's number within the tenant.
     fn hold_kind(&mut self, tenant: TenantRef, name: &Name) -> KindRef {
         let kinds = &mut self.tenants[tenant].kinds;
         let number = kinds.hold(name);
@@ -96,14 +96,14 @@ impl Core {
         None
     }
 
-    /// The lane that is found for jobs like those of this one.
+    /// Looks up a lane by the properties of lane `number`. If the index is consistent, the result is that same lane.
     pub(super) fn lane_like(&self, number: LaneRef) -> Option<LaneRef> {
         let lane = &self.dispatch.lanes[number];
         let hash = lane_hash(lane.tenant, lane.route, &lane.limits);
         self.find_lane(hash, lane.tenant, lane.route, &lane.limits, lane.canary)
     }
 
-    /// Number of the lane for a job; made if it is not there.
+    /// Returns the number of a job's lane, creating the lane if necessary.
     pub(crate) fn lane_number(&mut self, tenant: TenantRef, spec: &JobSpec, canary: LogIndex) -> LaneRef {
         let (route, new) = self.dispatch.routes.intern(spec);
         if new {
@@ -150,7 +150,7 @@ impl Core {
         number
     }
 
-    /// Replaces the job's own copies of names by shared ones.
+    /// Replaces the job's own copies of its names and options with shared ones.
     pub(crate) fn share_names(&mut self, tenant: TenantRef, lane: LaneRef, spec: &mut JobSpec) {
         let lane = &mut self.dispatch.lanes[lane];
         let route = self.dispatch.routes.get_mut(lane.route);
@@ -179,12 +179,13 @@ impl Core {
         }
     }
 
-    /// One live job more in a lane.
+    /// Increments the lane's count of live jobs.
     pub(crate) fn hold_lane(&mut self, number: LaneRef) {
         self.dispatch.lanes[number].jobs += 1;
     }
 
-    /// One live job less in a lane; the last one takes the lane with it, and perhaps the queue and its gates.
+    /// Decrements the lane's count of live jobs. At zero, removes the lane, along with its queue and gates if they are
+    /// no longer needed.
     pub(super) fn release_lane(&mut self, number: LaneRef) {
         let lane = &mut self.dispatch.lanes[number];
         lane.jobs -= 1;
@@ -210,7 +211,7 @@ impl Core {
         self.release_queue(lane.queue);
     }
 
-    /// Takes a lane out of the list of those that hash alike.
+    /// Removes a lane from its hash chain.
     fn unlink_lane(&mut self, number: LaneRef) {
         let lane = &self.dispatch.lanes[number];
         let (hash, next) = (lane_hash(lane.tenant, lane.route, &lane.limits), lane.next);
@@ -238,7 +239,7 @@ mod tests {
     use crate::testing::*;
     use crate::*;
 
-    /// Costs that make up for the tenants' numbers in the hash.
+    /// The costs are chosen to cancel out the tenant numbers in the hash.
     #[test]
     fn lanes_with_equal_hashes_are_told_apart() {
         let mut bed = Harness::new();
@@ -256,7 +257,7 @@ mod tests {
             bed.enqueue(spec(id, what));
         }
         assert_eq!((bed.core.dispatch.lanes.len(), bed.core.dispatch.lane_of.len()), (4, 1));
-        // One of the middle goes, then the first that is found, then the last.
+        // Remove a lane from the middle of the hash chain, then the head, then the tail.
         for (id, left) in [(1, 3), (3, 2), (0, 1)] {
             let (tenant, _) = alike[id as usize];
             bed.one(Command::Cancel {

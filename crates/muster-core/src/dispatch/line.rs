@@ -20,7 +20,7 @@ use crate::storage::row::LineRow;
 pub(crate) const COMMON_WEIGHT: u32 = 100;
 
 impl Core {
-    /// The line in which the jobs of a queue stand.
+    /// Returns the line that a queue's jobs belong to.
     pub(crate) fn line_of(&self, queue: QueueRef) -> LineRef {
         if self.queues[queue].weight == 0 {
             COMMON
@@ -29,7 +29,7 @@ impl Core {
         }
     }
 
-    /// Empty for the common line.
+    /// Returns the name of the line's queue, or an empty string for the common line.
     fn line_name(&self, line: LineRef) -> &str {
         line.queue().map_or("", |queue| &self.queues[queue].name)
     }
@@ -38,7 +38,7 @@ impl Core {
         line.queue().map_or(COMMON_WEIGHT, |queue| self.queues[queue].weight)
     }
 
-    /// The tag with which the line's next job starts.
+    /// Returns the start tag of the line's next job.
     fn line_tag(&self, tenant: TenantRef, line: LineRef, fleet: FleetId) -> u64 {
         let shares = &self.tenants[tenant].shares;
         let Ok(at) = shares.binary_search_by_key(&fleet, |share| share.row.fleet) else {
@@ -52,7 +52,7 @@ impl Core {
         }
     }
 
-    /// The tenant's lane that is served next by the class, of those whose jobs take at most this many slots.
+    /// Returns the tenant's lane that the class serves next, considering only jobs that take at most `slots` slots.
     pub(super) fn next_lane(&self, class: ClassRef, tenant: TenantRef, slots: u64) -> Option<LaneRef> {
         let (owner, state) = (&self.tenants[tenant], &self.dispatch.classes[class]);
         let own = owner.places.iter();
@@ -64,7 +64,7 @@ impl Core {
         let next = if owner.weighted.is_empty() {
             firsts.min_by_key(|(_, turn, _)| *turn)
         } else {
-            // Numbers of queues differ after a restore; their names do not.
+            // Break ties by name, because queue numbers can differ after a restore.
             firsts
                 .min_by_key(|(line, turn, _)| (self.line_tag(tenant, *line, state.fleet), self.line_name(*line), *turn))
         };
@@ -96,7 +96,7 @@ impl Core {
         self.mark_tenant(tenant);
     }
 
-    /// Replaces what was charged to a line for an attempt by what it used, if the line is remembered.
+    /// Replaces a line's estimated charge for an attempt with the actual usage, if the line still has a tag.
     pub(super) fn settle_line(
         &mut self,
         (tenant, line): (TenantRef, LineRef),
@@ -121,7 +121,7 @@ impl Core {
         }
     }
 
-    /// Available jobs of a line.
+    /// Returns the number of available jobs in a line.
     pub(crate) fn waiting_in(&self, tenant: TenantRef, line: LineRef) -> u64 {
         if let Some(queue) = line.queue() {
             return self.queues[queue].live.available;
@@ -133,7 +133,7 @@ impl Core {
         available(&owner.live) - theirs
     }
 
-    /// The queue has no weight any more.
+    /// Removes the line of a queue that no longer has a weight.
     pub(super) fn forget_line(&mut self, tenant: TenantRef, queue: &Name) {
         let owner = &mut self.tenants[tenant];
         let last = owner.weighted.is_empty();

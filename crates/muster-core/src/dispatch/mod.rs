@@ -69,20 +69,21 @@ pub(crate) use self::lane::{COMMON, Lane, LaneState, Turn};
 pub(crate) use self::route::{Fit, fit};
 pub(crate) use self::rule_set::fits;
 
-/// What is known of lanes, workers and limits. All of it but fleets, rules and gates follows from jobs, sessions and settings.
+/// The state of lanes, workers and limits. Everything except fleets, rules and gates is derived from jobs, sessions and
+/// settings.
 #[derive(Debug, Default)]
 pub(crate) struct Dispatch {
     lanes: Slab<LaneRef, Lane>,
-    /// First lane by hash of tenant, route and limits.
+    /// The first lane of each hash chain, keyed by the hash of tenant, route and limits.
     lane_of: Table<u64, LaneRef>,
-    /// Lanes that are parked at gates.
+    /// The number of lanes that are parked at gates.
     parked: u32,
     routes: Routes,
     classes: Slab<ClassRef, Class>,
     class_of: BTreeMap<Arc<WorkerClass>, ClassRef>,
-    /// Classes that may have something to assign.
+    /// The classes that may have a job to assign.
     hot: Vec<ClassRef>,
-    /// Classes with a session that gathers free slots.
+    /// The classes in which a session is gathering free slots.
     gathering: Vec<ClassRef>,
     fleets: Fleets,
     gates: Gates,
@@ -90,22 +91,22 @@ pub(crate) struct Dispatch {
 }
 
 impl Dispatch {
-    /// Something can start now that was not started for want of time.
+    /// Returns whether jobs are still waiting to be assigned, which happens when an entry reaches its limit of leases.
     pub(crate) fn has_work(&self) -> bool {
         !self.hot.is_empty()
     }
 
-    /// When the first gate opens, or is to be forgotten.
+    /// Returns the earliest time at which a gate opens or can be removed.
     pub(crate) fn first_timer(&self) -> Option<Timestamp> {
         self.gates.first_timer()
     }
 
-    /// Forgets a fleet that has been without sessions for long.
+    /// Removes a fleet that has had no sessions for its retention period.
     pub(crate) fn forget_fleet(&mut self, id: FleetId, timers: &mut Timers) {
         self.fleets.forget(id, timers);
     }
 
-    /// Keeps the lists of marks in proportion to what is marked.
+    /// Compacts the list of dirty gates if it has too many stale entries.
     pub(crate) fn compact_marks(&mut self) {
         self.gates.compact_marks();
     }
@@ -114,21 +115,21 @@ impl Dispatch {
         self.lanes[lane].stats = slot;
     }
 
-    /// Number of rows that changed.
+    /// Returns the number of changed rows.
     pub(crate) fn changes_len(&self) -> usize {
         self.gates.changes_len() + self.fleets.changes_len()
     }
 }
 
 impl Core {
-    /// Takes the rows that changed.
+    /// Moves the changed gate and fleet rows into `changes`.
     pub(crate) fn take_dispatch_rows(&mut self, changes: &mut Changes) {
         self.take_gates(changes);
         self.dispatch.fleets.take_changes(changes);
     }
 }
 
-/// For those who only look.
+/// Read-only accessors.
 impl Dispatch {
     pub(crate) fn lanes(&self) -> &Slab<LaneRef, Lane> {
         &self.lanes

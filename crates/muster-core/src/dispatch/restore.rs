@@ -9,7 +9,7 @@ use crate::storage::row::FleetRow;
 use crate::tenants::limit::LimitRule;
 
 impl Core {
-    /// Puts the stored rules into the book. No gate is there yet but the cluster's.
+    /// Restores the limit rules. At this point, the cluster's gate is the only one that exists.
     pub(crate) fn restore_rules(&mut self, rules: Vec<LimitRule>) {
         for rule in rules {
             self.dispatch.book.insert(rule);
@@ -25,7 +25,8 @@ impl Core {
         Ok(())
     }
 
-    /// A running job is in its lane, and its lease with its session.
+    /// Adds the lease of a restored running job to its session and to its tenant's share. The job must already be in
+    /// its lane.
     pub(crate) fn restore_lease(&mut self, number: JobRef) {
         let job = &mut self.jobs[number];
         let Some(run) = &mut job.run else { return };
@@ -42,11 +43,11 @@ impl Core {
         running.add(slots, started_at, charged);
     }
 
-    /// All jobs are there: lanes take their places, and what can start is known.
+    /// Computes the head of every lane and the pending classes, once all jobs have been restored.
     pub(crate) fn restore_heads(&mut self) {
         let lanes: Vec<LaneRef> = self.dispatch.lanes.iter().map(|(lane, _)| lane).collect();
         for lane in lanes {
-            // Without joining: tags are as they were.
+            // Pass `join = false`, so that the restored tags are unchanged.
             let head = self.next_head(lane);
             self.set_head(lane, head, false);
         }

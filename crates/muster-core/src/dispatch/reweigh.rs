@@ -13,16 +13,17 @@ use crate::collections::refs::{QueueRef, TenantRef};
 use crate::core::Core;
 use crate::protocol::ids::Millis;
 
-/// The old weight and the new one.
+/// The old and the new weight.
 type Weights = (u32, u32);
 
-/// Virtual time that stands for the same run time.
+/// Converts a span of virtual time so that it represents the same run time at the new weight.
 fn converted(time: u64, (old, new): Weights) -> u64 {
     let time = u128::from(time) * u128::from(old) / u128::from(new.max(1));
     time.try_into().unwrap_or(u64::MAX)
 }
 
-/// The tag that follows. `now`: the time of those it competes with; `coming`: run time in it that running attempts have not used yet.
+/// Converts a tag to the new weight. `now` is the current virtual time, and `coming` is the run time that running
+/// attempts have been charged for but have not used yet.
 fn converted_tag(tag: u64, now: u64, coming: Millis, weights: Weights) -> u64 {
     let settled = tag.saturating_sub(share_of(coming, weights.0));
     let settled = match settled.checked_sub(now) {
@@ -33,7 +34,7 @@ fn converted_tag(tag: u64, now: u64, coming: Millis, weights: Weights) -> u64 {
 }
 
 impl Core {
-    /// Call before the tenant gets another weight.
+    /// Rescales a tenant's tags. Must be called before its weight changes to `new`.
     pub(super) fn reweigh_tenant(&mut self, number: TenantRef, new: u32) {
         let weights = (self.tenants[number].row.settings.weight, new);
         if weights.0 == new {
@@ -54,7 +55,7 @@ impl Core {
         }
     }
 
-    /// Call before a queue gets another weight.
+    /// Rescales the tags of a queue's line. Must be called before the queue's weight changes to `new`.
     pub(super) fn reweigh_line(&mut self, queue: QueueRef, new: u32) {
         let (tenant, weights) = (self.queues[queue].tenant, (self.queues[queue].weight, new));
         if weights.0 == 0 || new == 0 || weights.0 == new {

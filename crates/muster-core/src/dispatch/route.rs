@@ -11,7 +11,7 @@ use crate::protocol::command::WorkerClass;
 use crate::protocol::hash::FixedState;
 use crate::protocol::ids::Name;
 
-/// Routes without jobs are kept for reuse as long as there are fewer than this in all.
+/// A route without lanes is retained for reuse while the total number of routes is below this limit.
 const KEPT: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -20,20 +20,21 @@ pub(crate) struct RouteKey {
     pub(crate) kind: Name,
     pub(crate) version: u32,
     pub(crate) labels: Vec<(Name, Name)>,
-    /// What its worker had better carry; needs no match.
+    /// Labels that the worker should preferably have. They do not affect matching.
     pub(crate) preferred: Vec<(Name, Name)>,
-    /// Slots that its job takes.
+    /// The number of slots that a job takes.
     pub(crate) slots: u32,
 }
 
 #[derive(Debug)]
 pub(crate) struct Route {
     pub(crate) key: RouteKey,
-    /// Lanes that have it.
+    /// The number of lanes with this route.
     pub(crate) lanes: u32,
-    /// Classes that match it, tenants aside.
+    /// The classes that match this route, ignoring their tenant filters.
     pub(crate) classes: Vec<ClassRef>,
-    /// Options of the job that came last with others than those before: tenants whose jobs have the same share them.
+    /// The most recent distinct job options on this route, cached so that jobs of different tenants can share one
+    /// allocation.
     pub(crate) options: Option<Shared<JobOptions>>,
 }
 
@@ -44,7 +45,8 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    /// Number of the job's route, and whether it is new: its classes are then to be set.
+    /// Returns the number of the job's route and whether the route is new. The caller must set the classes of a new
+    /// route.
     pub(super) fn intern(&mut self, spec: &JobSpec) -> (RouteRef, bool) {
         let key = RouteKey {
             queue: spec.queue.clone(),
@@ -75,7 +77,7 @@ impl Routes {
         &mut self.slab[number]
     }
 
-    /// A lane of it is gone.
+    /// Releases a lane's reference to a route.
     pub(crate) fn release(&mut self, number: RouteRef) {
         let kept = self.slab.len() < KEPT;
         let route = &mut self.slab[number];
@@ -106,24 +108,24 @@ impl Routes {
     }
 }
 
-/// How far a class matches a route: each level has what those before it have.
+/// How closely a class matches a route. Each level implies all earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fit {
-    /// Another queue.
+    /// The queue does not match.
     No,
-    /// The queue.
+    /// The queue matches.
     Queue,
-    /// The kind.
+    /// The kind also matches.
     Kind,
-    /// The schema version.
+    /// The schema version also matches.
     Version,
-    /// The labels.
+    /// The required labels also match.
     Labels,
-    /// The slots, and so everything.
+    /// The class also has enough slots, so the match is complete.
     Slots,
 }
 
-/// How far a worker of this class takes jobs of this route, tenants aside.
+/// Returns how closely a class matches a route, ignoring the class's tenant filter.
 pub(crate) fn fit(class: &WorkerClass, route: &RouteKey) -> Fit {
     if !class.queues.is_empty() && !class.queues.iter().any(|pattern| fits(pattern, &route.queue)) {
         return Fit::No;
@@ -144,7 +146,7 @@ pub(crate) fn fit(class: &WorkerClass, route: &RouteKey) -> Fit {
     Fit::Slots
 }
 
-/// Whether a worker of this class takes jobs of this route, tenants aside.
+/// Returns whether a class accepts the jobs of a route, ignoring the class's tenant filter.
 pub(crate) fn matches(class: &WorkerClass, route: &RouteKey) -> bool {
     fit(class, route) == Fit::Slots
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::protocol::ids::Name;
 use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 
-/// Whether a name is one that the pattern stands for.
+/// Returns whether `name` matches `pattern`, which is an exact name or a prefix followed by `*`.
 pub(crate) fn fits(pattern: &str, name: &str) -> bool {
     match pattern.strip_suffix('*') {
         Some(start) => name.starts_with(start),
@@ -13,19 +13,19 @@ pub(crate) fn fits(pattern: &str, name: &str) -> bool {
     }
 }
 
-/// Whether the rule is for this name of this tenant.
+/// Returns whether the selector matches this level, tenant and name.
 pub(crate) fn is_for(selector: &LimitSelector, level: LimitLevel, tenant: &str, name: &str) -> bool {
     selector.level == level && fits(&selector.tenants, tenant) && fits(&selector.names, name)
 }
 
-/// Values under patterns, found by name with the most specific pattern first. A look-up costs as many steps as there
-/// are lengths of beginnings, however many patterns there are.
+/// A map from patterns to values, searched by name with the most specific pattern first. A lookup takes one step per
+/// distinct prefix length, regardless of the number of patterns.
 #[derive(Debug)]
 struct Patterns<T> {
     exact: BTreeMap<Name, T>,
-    /// By what stands before the `*`.
+    /// The values of wildcard patterns, keyed by the prefix before the `*`.
     begins: BTreeMap<Box<str>, T>,
-    /// Lengths of `begins`, with how many there are of each.
+    /// The number of prefixes of each length.
     lengths: BTreeMap<usize, u32>,
 }
 
@@ -82,10 +82,10 @@ impl<T> Patterns<T> {
         Some(removed)
     }
 
-    /// Values whose patterns stand for the name, most specific first.
+    /// Returns the values whose patterns match `name`, most specific first.
     fn of<'p>(&'p self, name: &'p str) -> impl Iterator<Item = &'p T> {
         let begins = self.lengths.keys().rev().filter_map(|length| {
-            // A beginning whose end is not at a border of characters is not one of this name.
+            // If the length is not at a character boundary of the name, no prefix of that length can match.
             self.begins.get(name.get(..*length)?)
         });
         self.exact.get(name).into_iter().chain(begins)
@@ -96,10 +96,10 @@ impl<T> Patterns<T> {
     }
 }
 
-/// All rules.
+/// All limit rules.
 #[derive(Debug, Default)]
 pub(crate) struct RuleSet {
-    /// By level: by pattern of tenants, then by pattern of names.
+    /// The rules of each level, indexed by tenant pattern and then by name pattern.
     levels: [Patterns<Patterns<LimitRule>>; 5],
     len: usize,
 }
@@ -109,14 +109,14 @@ impl RuleSet {
         self.len
     }
 
-    /// The rule of this very selector.
+    /// Returns the rule with exactly this selector.
     pub(crate) fn get(&self, selector: &LimitSelector) -> Option<&LimitRule> {
         self.levels[selector.level as usize]
             .get(&selector.tenants)?
             .get(&selector.names)
     }
 
-    /// Puts a rule in, in place of the one with the same selector.
+    /// Inserts a rule, replacing any rule with the same selector.
     pub(crate) fn insert(&mut self, rule: LimitRule) {
         let selector = rule.selector.clone();
         let level = &mut self.levels[selector.level as usize];
@@ -141,7 +141,7 @@ impl RuleSet {
         Some(removed)
     }
 
-    /// The rules for a name, the one that applies first.
+    /// Returns the rules that match a name, most specific first. Only the first one applies.
     pub(crate) fn of<'b>(
         &'b self,
         level: LimitLevel,
@@ -153,7 +153,7 @@ impl RuleSet {
             .flat_map(move |names| names.of(name))
     }
 
-    /// All rules: by level, then exact before beginnings.
+    /// Returns all rules, ordered by level and then with exact patterns before prefixes.
     pub(crate) fn rules(&self) -> impl Iterator<Item = &LimitRule> {
         self.levels.iter().flat_map(Patterns::values).flat_map(Patterns::values)
     }
@@ -176,7 +176,7 @@ mod tests {
         }
     }
 
-    /// The same by trying every rule.
+    /// A reference implementation of the lookup that tries every rule.
     fn naive(rules: &[LimitRule], tenant: &str, name: &str) -> Option<u32> {
         let rank = |pattern: &str| (!pattern.ends_with('*'), pattern.len());
         let matching = rules
@@ -193,7 +193,7 @@ mod tests {
         let mut rules = Vec::new();
         for (i, tenants) in patterns.iter().enumerate() {
             for (j, names) in patterns.iter().enumerate() {
-                // Some are left out, so that less specific ones apply as well.
+                // Omit some combinations, so that less specific rules apply too.
                 if (i * 7 + j * 3) % 4 != 0 {
                     rules.push(rule(tenants, names, (i * 100 + j + 1) as u32));
                 }

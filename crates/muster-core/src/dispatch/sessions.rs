@@ -14,7 +14,7 @@ use crate::session::Session;
 use crate::storage::row::{FleetKey, SessionRow};
 
 impl Core {
-    /// Puts a new or restored session into the indexes, and its class if it is the first of it.
+    /// Adds a new or restored session to the indexes, creating its class if necessary. Returns the session's number.
     pub(crate) fn add_session(&mut self, row: SessionRow, written: bool) -> SessionRef {
         let class = self.class_number(&row.spec.class);
         let id = row.spec.session;
@@ -54,8 +54,8 @@ impl Core {
         *class.polling.entry(session.row.spec.worker.clone()).or_default() += 1;
     }
 
-    /// A lower bound on the available jobs that are next in line for the class and take at most this many slots. Some of them may
-    /// still be held back by a limit.
+    /// Returns a lower bound on the available jobs that are next in line for the class and take at most `slots` slots.
+    /// Some of them may still be blocked by a limit.
     pub(crate) fn startable(&self, class: ClassRef, slots: u32) -> u64 {
         const LANES_MAX: usize = 128;
         let tenant = self.dispatch.classes[class].next_tenant(slots.into());
@@ -70,7 +70,7 @@ impl Core {
             .sum()
     }
 
-    /// The class's number; one that is new is matched with every route and lane.
+    /// Returns the number of a class. A new class is created and matched against every route and lane.
     fn class_number(&mut self, what: &WorkerClass) -> ClassRef {
         if let Some(number) = self.dispatch.class_of.get(what) {
             return *number;
@@ -89,7 +89,7 @@ impl Core {
         number
     }
 
-    /// The class serves this lane from now on.
+    /// Adds `class` to the classes that serve a lane.
     pub(super) fn serve_lane(&mut self, class: ClassRef, number: LaneRef) {
         let lane = &mut self.dispatch.lanes[number];
         lane.classes.push(class);
@@ -103,7 +103,7 @@ impl Core {
                     .room
                     .insert((class, slots, line), turn, number);
                 if !self.is_closed(gate) {
-                    // Those that stand for the room may not be served by this class.
+                    // The new class may not serve the lanes that represent the wait list.
                     self.show(number);
                 }
             }
@@ -111,7 +111,7 @@ impl Core {
         }
     }
 
-    /// A session of the class is gone; the last one takes the class with it.
+    /// Removes a session from its class, and removes the class if that was its last session.
     pub(crate) fn leave_class(&mut self, session: &Session) {
         let (number, worker) = (session.class, &session.row.spec.worker);
         let class = &mut self.dispatch.classes[number];
@@ -154,7 +154,7 @@ impl Core {
         self.match_classes(&self.lanes_in_rollouts());
     }
 
-    /// The class no longer serves this lane.
+    /// Removes `class` from the classes that serve a lane.
     pub(super) fn leave_lane(&mut self, class: ClassRef, number: LaneRef) {
         let lane = &mut self.dispatch.lanes[number];
         let Some(at) = lane.classes.iter().position(|own| *own == class) else {
@@ -177,7 +177,7 @@ impl Core {
         self.retire(tenant, class);
     }
 
-    /// Changes what decides a session's place among the ready ones.
+    /// Modifies a session and updates its position among the ready sessions of its class.
     pub(crate) fn change_session(&mut self, number: SessionRef, change: impl FnOnce(&mut Session)) {
         let session = &mut self.sessions[number];
         let class = session.class;
@@ -207,7 +207,8 @@ impl Core {
         self.follow_draining(number, was_draining);
     }
 
-    /// A lease is granted: its slots are free no longer. Returns the session's id and the lease's position with it.
+    /// Consumes a session's free slots for a new lease. Returns the session's id and the index of the lease in the
+    /// session's list.
     pub(super) fn use_credit(&mut self, number: SessionRef, job: JobRef, slots: u32) -> (SessionId, u32) {
         self.change_session(number, |session| {
             session.row.granted_total += u64::from(slots);

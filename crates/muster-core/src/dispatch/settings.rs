@@ -9,7 +9,7 @@ use crate::protocol::ids::Name;
 use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 
 impl Core {
-    /// Pauses a queue, or lets it go on. A paused queue is a closed gate: its lanes are parked as they are refused.
+    /// Pauses or resumes a queue. A paused queue is a closed gate, so its lanes are parked lazily as they are rejected.
     pub(crate) fn set_queue_paused(&mut self, number: QueueRef, paused: bool, note: Name) {
         let (tenant, name) = (self.queues[number].tenant, self.queues[number].name.clone());
         let gate = self.gate_number(LimitLevel::Queue, tenant, &name);
@@ -24,7 +24,8 @@ impl Core {
         self.entry.may_stick = true;
     }
 
-    /// Pauses a kind for the reason given, or lets it go on. The same is true of it.
+    /// Pauses a kind with the reason `note`, or resumes it if `note` is `None`. Like a paused queue, a paused kind is a
+    /// closed gate.
     pub(crate) fn set_kind_paused(&mut self, tenant: TenantRef, kind: &Name, note: Option<Name>) {
         let gate = self.gate_number(LimitLevel::Kind, tenant, kind);
         self.change_gate(gate, |gate| gate.paused = note);
@@ -32,7 +33,8 @@ impl Core {
         self.entry.may_stick = true;
     }
 
-    /// Suspends a tenant for the reason given, or lets it go on. Its gate is closed as that of a paused kind is.
+    /// Suspends a tenant with the reason `note`, or resumes it if `note` is `None`. A suspended tenant's gate is
+    /// closed, like that of a paused kind.
     pub(crate) fn pause_tenant(&mut self, tenant: TenantRef, note: Option<Name>) {
         if note.is_none() && self.tenants[tenant].gate.is_none() {
             return;
@@ -42,7 +44,8 @@ impl Core {
         self.entry.may_stick = true;
     }
 
-    /// Gives a queue a weight, or takes it away with 0: it has a line of its own within its tenant, or stands in the common one.
+    /// Sets a queue's weight, or removes the weight if `weight` is 0. A weighted queue has its own line; any other
+    /// queue uses the tenant's common line.
     pub(crate) fn weigh_queue(&mut self, number: QueueRef, weight: u32) {
         self.reweigh_line(number, weight);
         let queue = &mut self.queues[number];
@@ -61,7 +64,7 @@ impl Core {
         }
     }
 
-    /// Puts a lane into another line of its tenant.
+    /// Moves a lane to another line of its tenant.
     fn move_line(&mut self, number: LaneRef, line: LineRef) {
         let lane = &self.dispatch.lanes[number];
         let (before, slots, stand) = (lane.line, lane.slots, lane.stand);
@@ -93,11 +96,12 @@ impl Core {
             }
             LaneState::Never(_) => self.dispatch.lanes[number].line = line,
         }
-        // It stood for others, or is to be stood for, in rooms that are open.
+        // In the wait lists of open gates, the lane may have represented other lanes, or may now need a representative
+        // itself.
         self.refill_rooms_of(number);
     }
 
-    /// Gives a tenant other settings. Its shares, its guarantee and the order of its jobs follow.
+    /// Replaces a tenant's settings, and updates its shares, its guarantee and the order of its jobs.
     pub(crate) fn set_tenant_settings(&mut self, number: TenantRef, settings: TenantSettings) {
         self.reweigh_tenant(number, settings.weight);
         let was_below = self.is_below_guarantee(number);
@@ -116,7 +120,7 @@ impl Core {
         }
     }
 
-    /// Puts a rule into the book, in place of the one with the same selector.
+    /// Adds a limit rule, replacing any rule with the same selector.
     pub(crate) fn add_rule(&mut self, rule: LimitRule) {
         let selector = rule.selector.clone();
         self.dispatch.book.insert(rule);
@@ -124,7 +128,7 @@ impl Core {
         self.make_missing_gates(&selector);
     }
 
-    /// Takes a rule out of the book. False if it was not there.
+    /// Removes a limit rule. Returns false if the rule did not exist.
     pub(crate) fn remove_rule(&mut self, selector: &LimitSelector) -> bool {
         let removed = self.dispatch.book.remove(selector).is_some();
         if removed {
@@ -133,7 +137,7 @@ impl Core {
         removed
     }
 
-    /// Lets all gates of a rule's level and patterns look at the book again; looks at every gate once.
+    /// Looks up the limit again for every gate that `selector` matches. Scans all gates once.
     fn refresh_limits(&mut self, selector: &LimitSelector) {
         let gates = self.dispatch.gates.iter_from(GateRef::FIRST);
         let concerned = gates.filter(|(_, gate)| {

@@ -5,19 +5,20 @@
 
 use crate::storage::row::{LineRow, ShareRow};
 
-/// The tag with which somebody's next start begins, at the time of all: whoever was idle continues from there, but for what they are owed.
+/// Returns a competitor's next start tag at the virtual time `time`. A competitor that was idle resumes from the
+/// virtual time, less the credit that it is owed.
 pub(crate) fn start(tag: u64, owed: u64, time: u64) -> u64 {
     tag.max(time.saturating_sub(owed))
 }
 
-/// One competitor's tag, and how far it may lie behind the time of all.
+/// A competitor's tag, and its credit: how far the tag may lag behind the virtual time.
 pub(crate) struct Tags<'a> {
     tag: &'a mut u64,
     owed: &'a mut u64,
 }
 
 impl Tags<'_> {
-    /// Charges a start. Returns the tag with which it begins.
+    /// Charges a start and returns its start tag.
     pub(crate) fn charge(self, time: u64, charge: u64) -> u64 {
         let start = start(*self.tag, *self.owed, time);
         *self.owed = (*self.owed).min(time.saturating_sub(start));
@@ -25,7 +26,8 @@ impl Tags<'_> {
         start
     }
 
-    /// Replaces what was charged for a start by what it used. Who `waits` for more is owed what was charged too much.
+    /// Replaces the charge for a start with the actual usage. If the competitor has more jobs waiting (`waits`), any
+    /// overcharge is added to its credit.
     pub(super) fn settle(self, charge: u64, used: u64, waits: bool) {
         *self.tag = self.tag.saturating_add(used).saturating_sub(charge);
         if waits {
@@ -35,7 +37,7 @@ impl Tags<'_> {
 }
 
 impl ShareRow {
-    /// In the fleet.
+    /// Returns the tenant's normal tag and credit in the fleet.
     pub(super) fn tags(&mut self) -> Tags<'_> {
         Tags {
             tag: &mut self.tag,
@@ -43,7 +45,7 @@ impl ShareRow {
         }
     }
 
-    /// Among starts below guarantees.
+    /// Returns the tag and credit for guaranteed starts.
     pub(super) fn guarantee_tags(&mut self) -> Tags<'_> {
         Tags {
             tag: &mut self.guarantee_tag,
@@ -53,7 +55,7 @@ impl ShareRow {
 }
 
 impl LineRow {
-    /// Among the lines of the tenant.
+    /// Returns the line's tag and credit within its tenant.
     pub(super) fn tags(&mut self) -> Tags<'_> {
         Tags {
             tag: &mut self.tag,

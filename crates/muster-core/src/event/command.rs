@@ -9,39 +9,43 @@ use crate::protocol::hash::digest;
 use crate::protocol::ids::{JobId, Millis, Name, TenantId};
 use crate::protocol::reply::Enqueued;
 
-/// What is done with events.
+/// A command that publishes an event or manages event rules.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EventCommand {
-    /// Enqueues a job for each rule that fits, and ends the waits for it. By the API. Refused as a whole if one of the jobs is. A known id does
-    /// nothing if name, key and payload are the same, and is refused ([`crate::Refusal::EventConflict`]) if not.
+    /// Publishes an event: enqueues a job for each matching rule, and releases the jobs that are waiting for the event.
+    /// Proposed by the API.
+    ///
+    /// If any of the jobs is rejected, the whole command is. A duplicate id has no effect if the name, key and payload
+    /// are the same, and is otherwise rejected with [`crate::Refusal::EventConflict`].
     Publish(NewEvent),
-    /// Makes a rule, or replaces the one of its name. By the API. Refused when the tenant has too many.
+    /// Creates a rule, or replaces the rule with the same name. Proposed by the API. Rejected if the tenant has too
+    /// many rules.
     SetRule(EventRule),
-    /// Takes a rule away. By the API. Refused when there is none.
+    /// Deletes a rule. Proposed by the API. Rejected if the rule does not exist.
     DeleteRule {
-        /// Owner.
+        /// The tenant that owns the rule.
         tenant: Name,
-        /// The rule.
+        /// The rule's name.
         name: Name,
     },
 }
 
-/// An event as its publisher describes it.
+/// An event as submitted by its publisher.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewEvent {
-    /// What its publisher calls this one.
+    /// The id that the publisher gave the event.
     pub id: Name,
-    /// To what it happened; may be empty.
+    /// The key that identifies the subject of the event. May be empty.
     pub key: Name,
-    /// How long jobs that come later still get it.
+    /// How long the event is retained for jobs that start waiting later.
     pub keep_for: Millis,
-    /// Tenant, payload and metadata, with the name as kind. It never becomes a job, but is remembered like one that has ended: so the ids of a
-    /// day lie in the history and take no memory.
+    /// The event's tenant, payload and metadata, with its name in `kind`. It never becomes a job, but is recorded like
+    /// a finished one, so that a day's event ids are stored in the history instead of in memory.
     pub call: JobSpec,
 }
 
 impl NewEvent {
-    /// One that is known again by `id`. The id of `call` is a new one.
+    /// Creates an event that is deduplicated by `id`. `call` must have a new job id.
     pub fn new(id: Name, key: Name, keep_for: Millis, mut call: JobSpec) -> Self {
         call.idempotency_key = Some(format!("muster-event:{id}").into());
         Self {
@@ -52,14 +56,15 @@ impl NewEvent {
         }
     }
 
-    /// Hash of name, key and payload. Events published before `THIRD_RELEASE` are stored with the fingerprint of `call`, which omits the key.
+    /// Returns the hash of the name, key and payload. Events published before `THIRD_RELEASE` are stored with the
+    /// fingerprint of `call`, which omits the key.
     pub fn fingerprint(&self) -> u64 {
         digest(&(self.call.fingerprint(), &self.key))
     }
 }
 
 impl EventCommand {
-    /// What stands for the jobs that it brings.
+    /// Returns the job specs in the command, which stand in for the jobs that it can create.
     pub(crate) fn jobs(&self) -> &[JobSpec] {
         match self {
             Self::Publish(event) => std::slice::from_ref(&event.call),
@@ -75,15 +80,16 @@ impl From<EventCommand> for Command {
     }
 }
 
-/// What came of an event.
+/// The result of publishing an event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Published {
-    /// Owner.
+    /// The tenant that owns the event.
     pub tenant: TenantId,
-    /// What its publisher calls it.
+    /// The id that the publisher gave the event.
     pub id: Name,
-    /// The rules that fit, by name, each with its job. One that existed holds the rule's unique key.
+    /// The name of each matching rule and the job that it enqueued. If a job is reported as already existing, it is the
+    /// holder of the rule's unique key.
     pub jobs: Vec<(Name, Enqueued)>,
-    /// Jobs that waited for it.
+    /// The jobs that were waiting for the event.
     pub woken: Vec<JobId>,
 }

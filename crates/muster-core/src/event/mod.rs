@@ -35,7 +35,7 @@ impl Core {
         }
     }
 
-    /// `None`: it was published before.
+    /// Publishes an event. Returns `None` if it is a duplicate.
     fn publish(&mut self, event: NewEvent) -> Result<Option<Arc<Published>>, Refusal> {
         let (owner, fingerprint) = match self.decide(&event.call, None) {
             Ok(Decision::Accept(owner, _)) if self.has(Feature::EventKeyInFingerprint) => (owner, event.fingerprint()),
@@ -84,7 +84,8 @@ impl Core {
     }
 }
 
-/// `jobs`: how many get it. They share its payload in memory, but each has a copy in its row.
+/// Checks the event's retention and the total size of its payload for `jobs` recipients. The jobs share the payload in
+/// memory, but each stores a copy in its row.
 fn check_size(event: &NewEvent, jobs: usize) -> Result<(), Refusal> {
     if event.keep_for > EVENT_KEPT_MAX {
         return Err(out_of_range("keep_for", format!("{} ms", event.keep_for), "0 to 24 h"));

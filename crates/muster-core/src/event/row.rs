@@ -7,70 +7,71 @@ use serde::{Deserialize, Serialize};
 use crate::jobs::job::{JobSpec, Payload};
 use crate::protocol::ids::{Millis, Name, TenantId, Timestamp};
 
-/// The event that a job waits for, or did.
+/// A job's wait for an event, whether pending or finished.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventWait {
-    /// Its name.
+    /// The event's name.
     pub name: Name,
-    /// Its key; may be empty.
+    /// The event's key. May be empty.
     pub key: Name,
-    /// How long, from when nothing else but order holds the job; 0: for ever.
+    /// How long the job waits, or 0 for no timeout. The time starts once nothing other than its ordering key blocks the
+    /// job.
     pub timeout: Millis,
-    /// Then the job runs, instead of expiring.
+    /// Whether the job runs instead of expiring when the wait times out.
     pub run_on_timeout: bool,
-    /// One that came before the job does not count.
+    /// Whether to ignore an event that was published before the job was accepted.
     pub only_new: bool,
-    /// The job waits no longer.
+    /// Whether the wait has finished.
     pub over: bool,
-    /// What came.
+    /// The event that the job received, if any.
     pub event: Option<Arc<ReceivedEvent>>,
 }
 
-/// An event as the jobs get it that wait for its name and key.
+/// An event as delivered to the jobs that wait for its name and key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceivedEvent {
-    /// What its publisher calls this one.
+    /// The id that the publisher gave the event.
     pub id: Name,
-    /// What it carries.
+    /// The event's payload.
     pub payload: Payload,
 }
 
-/// The last event of a name and key, kept for jobs that come after it.
+/// The latest event with a given name and key, retained for jobs that are enqueued after it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptEventRow {
-    /// Owner.
+    /// The tenant that owns the event.
     pub tenant: TenantId,
-    /// Its name.
+    /// The event's name.
     pub name: Name,
-    /// Its key.
+    /// The event's key.
     pub key: Name,
-    /// What jobs get.
+    /// The event as delivered to jobs.
     pub event: Arc<ReceivedEvent>,
-    /// When it is forgotten.
+    /// When the event expires.
     pub until: Timestamp,
 }
 
 impl ReceivedEvent {
-    /// Of its id and payload.
+    /// Returns the size of the event's id and payload.
     pub fn bytes(&self) -> usize {
         self.id.len() + self.payload.data.len()
     }
 }
 
 impl EventWait {
-    /// What it counts for a tenant's quota.
+    /// Returns the size that counts towards the tenant's quota.
     pub(crate) fn bytes(&self) -> usize {
         self.key.len() + self.event.as_deref().map_or(0, ReceivedEvent::bytes)
     }
 }
 
 impl JobSpec {
-    /// The event that it waits for, or did.
+    /// Returns the job's wait for an event, whether pending or finished.
     pub fn wait(&self) -> Option<&EventWait> {
         self.extras.as_ref()?.wait.as_deref()
     }
 
-    /// The event that it still waits for.
+    /// Returns the job's wait for an event, if it is still pending.
     pub(crate) fn awaited(&self) -> Option<&EventWait> {
         self.wait().filter(|wait| !wait.over)
     }

@@ -19,27 +19,27 @@ use crate::storage::rows::Rows;
 use crate::storage::stored_text::worded;
 use crate::unique::Unique;
 
-/// Memory of a rule, about. It has no payload.
+/// The approximate memory usage of a rule, which has no payload.
 const RULE_MEMORY: u64 = 2_048;
 
 /// In a rule's unique key or ordering key, this text is replaced with the key of each event.
 const EVENT_KEY: &str = "{key}";
 
-/// Which events bring which job.
+/// A rule that creates a job for each matching event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRule {
-    /// Once in its tenant, which is that of the job.
+    /// The rule's name, which is unique within the tenant of `job`.
     pub name: Name,
-    /// Name of the events.
+    /// The name of the events that the rule matches.
     pub event: Name,
-    /// Pairs that their metadata must all have. A trailing `*` of a value matches any ending.
+    /// Key-value pairs that must all be in the event's metadata. A trailing `*` in a value matches any suffix.
     pub filter: Vec<(Name, Name)>,
-    /// The job, without id and payload.
+    /// The template for the job, without an id or payload.
     pub job: JobSpec,
 }
 
 impl EventRule {
-    /// Whether the job's unique key or ordering key refers to the event's key.
+    /// Returns whether the job's unique key or ordering key refers to the event's key.
     pub fn uses_event_key(&self) -> bool {
         let unique = self.job.unique().map(|unique| &unique.key);
         let ordering = self.job.ordering.as_ref().map(|ordering| &ordering.key);
@@ -77,28 +77,29 @@ fn insert_event_key(spec: &mut JobSpec, event_key: &str) {
     }
 }
 
-/// A rule as it is stored.
+/// The stored form of an event rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRuleRow {
-    /// Owner.
+    /// The tenant that owns the rule.
     pub tenant: TenantId,
-    /// As it was set.
+    /// The rule's definition.
     pub rule: Arc<EventRule>,
-    /// Events that it fitted.
+    /// The number of events that the rule has matched.
     pub matched: u64,
-    /// When the last of them came; 0: never.
+    /// When the rule last matched an event, or 0 if it never has.
     pub matched_at: Timestamp,
 }
 
-/// Of each tenant the names of events, each with that of a rule.
+/// The (event name, rule name) pairs of each tenant.
 type Index = BTreeMap<TenantId, BTreeSet<(Name, Name)>>;
 
-/// All rules.
+/// All event rules.
 #[derive(Debug)]
 pub(crate) struct EventRules {
     pub(crate) rows: Rows<EventRuleRow>,
     index: Index,
-    /// Keys of the metadata that tell a job its event, the id of that, and its rule. One copy for all jobs.
+    /// The metadata keys that give a job the name of its event, the event's id, and the name of its rule. All jobs
+    /// share these allocations.
     keys: [Name; 3],
 }
 
@@ -133,7 +134,7 @@ impl EventRules {
         self.count_of(tenant) as u64 * RULE_MEMORY
     }
 
-    /// A tenant is removed.
+    /// Removes all rules of a tenant.
     pub(crate) fn forget_of(&mut self, tenant: TenantId) {
         for (_, name) in self.index.remove(&tenant).unwrap_or_default() {
             self.rows.remove(&(tenant, name));
@@ -150,7 +151,7 @@ impl EventRules {
         self.index.get(&tenant).map_or(0, BTreeSet::len)
     }
 
-    /// By name.
+    /// Returns a tenant's rules for an event name, ordered by rule name.
     fn of_event(&self, tenant: TenantId, event: &Name) -> impl Iterator<Item = &EventRule> {
         let own = self.index.get(&tenant).into_iter();
         let from = own.flat_map(|own| own.range((event.clone(), Name::default())..));
@@ -170,7 +171,7 @@ impl EventRules {
 }
 
 impl Core {
-    /// Rules of a tenant by name, behind `after`.
+    /// Returns a tenant's rules in order of name, starting after `after`.
     pub fn event_rules(&self, tenant: TenantId, after: Name) -> impl Iterator<Item = &EventRuleRow> {
         let rows = self.event_rules.rows.after(Some((tenant, after)));
         rows.take_while(move |row| row.tenant == tenant)
@@ -226,7 +227,7 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// The rules that an event fits, and the job that each would make of it.
+    /// Returns the names of the rules that match an event, and the job that each rule would create.
     pub(super) fn jobs_of_event(&self, tenant: TenantId, event: &NewEvent) -> (Vec<Name>, Vec<JobSpec>) {
         let (call, rules) = (&event.call, &self.event_rules);
         let fitting = rules

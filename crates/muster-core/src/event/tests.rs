@@ -18,7 +18,7 @@ fn set(name: &str, filter: &[(&str, &str)], job: JobSpec) -> Command {
     .into()
 }
 
-/// Kept for a second.
+/// Returns an event that is retained for one second.
 fn paid(bed: &Harness, id: &str, key: &str) -> NewEvent {
     let mut call = job(u128::from(bed.index + 1) << 64);
     (call.kind, call.payload.data) = ("paid".into(), "42".into());
@@ -45,7 +45,7 @@ fn waiting(id: u128, change: impl FnOnce(&mut EventWait)) -> JobSpec {
     spec
 }
 
-/// The id of the event that a job got.
+/// Returns the id of the event that a job received.
 fn got(bed: &Harness, job: u128) -> Option<Name> {
     Some(bed.row(job).spec.wait()?.event.as_ref()?.id.clone())
 }

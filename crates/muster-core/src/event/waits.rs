@@ -18,22 +18,22 @@ use crate::ranges::WAITERS_MAX;
 use crate::storage::rows::{Rows, Stored};
 use crate::storage::stored_text::worded;
 
-/// Memory of a kept event besides its own bytes.
+/// The memory overhead of a retained event, excluding its key and payload.
 const KEPT_MEMORY: usize = 512;
 
-/// Tenant, name and key.
+/// The tenant, event name and event key.
 type Topic = (TenantId, Name, Name);
 
-/// Who waits for what, and what is kept.
+/// The jobs that are waiting for events, and the retained events.
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
     pub(crate) kept: Rows<KeptEventRow>,
     index: KeptIndex,
-    /// Sequence and number of each job. It follows from the live jobs.
+    /// The sequence and number of each waiting job, by topic. Derived from the live jobs.
     jobs: BTreeMap<Topic, BTreeSet<(u64, JobRef)>>,
 }
 
-/// What follows from the kept events.
+/// The expiry times and memory usage of the retained events. Derived from their rows.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct KeptIndex {
     ends: BTreeSet<(Timestamp, Topic)>,
@@ -81,7 +81,7 @@ impl Waits {
         self.index.memory_of.get(&tenant).copied().unwrap_or_default()
     }
 
-    /// When the next kept event is to be forgotten. Rounded up to a second, so that many share a tick.
+    /// Returns when the next retained event expires, rounded up to a second so that many events share one tick.
     pub(crate) fn first_end(&self) -> Option<Timestamp> {
         self.index
             .ends
@@ -89,7 +89,7 @@ impl Waits {
             .map(|(until, _)| until.div_ceil(1_000).saturating_mul(1_000))
     }
 
-    /// Forgets up to `most` events whose time is over.
+    /// Removes up to `most` expired events.
     pub(crate) fn forget_due(&mut self, now: Timestamp, most: usize) {
         for _ in 0..most {
             let Some((_, topic)) = self.index.ends.first().filter(|(until, _)| *until <= now).cloned() else {
@@ -99,7 +99,7 @@ impl Waits {
         }
     }
 
-    /// Forgets up to `most` events of a tenant that is purged. Returns whether it has more.
+    /// Removes up to `most` events of a tenant that is being purged. Returns whether any remain.
     pub(crate) fn forget_of(&mut self, tenant: TenantId, most: usize) -> bool {
         let rows = self.kept.after(Some((tenant, Name::default(), Name::default())));
         let own: Vec<Topic> = rows
@@ -126,14 +126,14 @@ impl Waits {
         }
     }
 
-    /// A job is there that may wait.
+    /// Indexes a job if it is waiting for an event.
     pub(crate) fn add(&mut self, tenant: TenantId, job: &Job, number: JobRef) {
         if let Some(topic) = topic(tenant, &job.spec) {
             self.jobs.entry(topic).or_default().insert((job.sequence, number));
         }
     }
 
-    /// It goes, or is about to stop waiting.
+    /// Removes a job from the index when the job is removed or is about to stop waiting.
     pub(crate) fn remove(&mut self, tenant: TenantId, job: &Job, number: JobRef) {
         if let Some(topic) = topic(tenant, &job.spec)
             && let Some(jobs) = self.jobs.get_mut(&topic)
@@ -151,7 +151,8 @@ impl Waits {
             .map_or(0, BTreeSet::len)
     }
 
-    /// Whether there is room for a new job among those that wait for the same. `earlier`: so many of its call come before it.
+    /// Checks that a new job does not exceed the limit of waiters for its name and key. `earlier` is the number of such
+    /// jobs that precede it in the same call.
     pub(crate) fn check_room(&self, tenant: TenantId, spec: &JobSpec, earlier: usize) -> Result<(), Refusal> {
         match spec.awaited() {
             Some(wait) if self.count(tenant, &wait.name, &wait.key) + earlier >= WAITERS_MAX => {
@@ -166,13 +167,13 @@ impl Waits {
         }
     }
 
-    /// The event of a new job, if that came before it.
+    /// Returns the retained event that satisfies a new job's wait, if there is one.
     pub(crate) fn kept_for(&self, tenant: TenantId, spec: &JobSpec, now: Timestamp) -> Option<&Arc<ReceivedEvent>> {
         let row = self.kept.get(&topic(tenant, spec)?)?;
         (row.until > now && !spec.wait()?.only_new).then_some(&row.event)
     }
 
-    /// Gives it to a job that is being accepted.
+    /// Delivers a matching retained event to a job that is being accepted.
     pub(crate) fn give_kept(&self, tenant: TenantId, spec: &mut JobSpec, now: Timestamp) {
         if let Some(event) = self.kept_for(tenant, spec, now) {
             stop_waiting(spec, Some(Arc::clone(event)));
@@ -187,12 +188,12 @@ fn stop_waiting(spec: &mut JobSpec, event: Option<Arc<ReceivedEvent>>) {
 }
 
 impl Job {
-    /// Its event has not come.
+    /// Returns whether the job is still waiting for its event.
     pub(crate) fn awaits_event(&self) -> bool {
         self.spec.awaited().is_some()
     }
 
-    /// When it stops waiting for that. Not known as long as it waits for parents.
+    /// Returns when the job's wait for its event times out. The time is not known while the job waits for its parents.
     pub(crate) fn waits_until(&self) -> Option<Timestamp> {
         let wait = self.spec.awaited().filter(|wait| wait.timeout != 0)?;
         self.available_at.checked_add(wait.timeout)
@@ -200,10 +201,11 @@ impl Job {
 }
 
 impl Core {
-    /// Gives an event to the jobs that wait for it, and keeps it for later ones. Returns those jobs.
+    /// Delivers an event to the jobs that are waiting for it, and retains it for later jobs. Returns the jobs that
+    /// received it.
     pub(super) fn end_waits(&mut self, tenant: TenantId, new: &NewEvent) -> Vec<JobId> {
         let topic = (tenant, new.call.kind.clone(), new.key.clone());
-        // Nobody is to get an older one from now on.
+        // No job may receive an older event from now on.
         self.waits.forget(&topic);
         let jobs = self.waits.jobs.remove(&topic).unwrap_or_default();
         if jobs.is_empty() && new.keep_for == 0 {
@@ -232,7 +234,7 @@ impl Core {
         woken
     }
 
-    /// A job has waited as long as it wants to.
+    /// Expires or releases a job whose wait for an event has timed out.
     pub(crate) fn event_timed_out(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         let Some(wait) = job.spec.awaited() else { return };
@@ -257,7 +259,7 @@ impl Core {
         self.end_job(number, JobState::Expired, Bytes::new(), None);
     }
 
-    /// The job goes on, unless it waits for something else too.
+    /// Ends a job's wait for its event, and unblocks the job unless it is also waiting for something else.
     fn end_event_wait(&mut self, number: JobRef, event: Option<Arc<ReceivedEvent>>) {
         let (job, now) = (&self.jobs[number], self.meta.now);
         let (tenant, before) = (self.dispatch.lanes()[job.lane].tenant, job.spec.bytes());
@@ -271,7 +273,7 @@ impl Core {
             let spec = Arc::make_mut(&mut job.spec);
             stop_waiting(spec, event);
             if is_due {
-                // Its turn, and the time in which it must start, count from here.
+                // The job's turn and its expiry are measured from now.
                 (job.available_at, spec.available_at) = (now, now);
             }
         });
@@ -281,7 +283,7 @@ impl Core {
         self.tenants[tenant].bytes += more;
     }
 
-    /// The jobs that wait are found by what they wait for, and none of them may start.
+    /// Checks that the indexes are consistent, and that no job can start while it is waiting for an event.
     pub(crate) fn check_waits(&self) -> Result<(), String> {
         let mut again = Waits::default();
         for (number, job) in self.jobs.iter().filter(|(_, job)| job.awaits_event()) {

@@ -7,48 +7,51 @@ use crate::protocol::command::Command;
 use crate::protocol::ids::{JobId, Name, Timestamp};
 use crate::protocol::query::JobFilter;
 
-/// What is done to the history.
+/// A command that configures the history or removes jobs from it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(clippy::large_enum_variant, reason = "`Command` boxes it")]
 pub enum HistoryCommand {
-    /// Says how long ended jobs are kept. By the API for an operator; by the first leader of a new cluster. It counts for jobs that end from
-    /// then on. Refused when a rule cannot be followed.
+    /// Sets the retention of finished jobs. The rules apply to jobs that finish from then on. Proposed by the API on
+    /// behalf of an operator, and by the first leader of a new cluster. Rejected if a rule is invalid.
     Set(SetHistory),
-    /// Takes ended jobs of a tenant out of the history, but for dead ones for which others wait. By the API for an operator.
+    /// Removes a tenant's finished jobs from the history, except dead jobs that hold an ordering key. Proposed by the
+    /// API on behalf of an operator.
     Purge {
-        /// Owner.
+        /// The tenant that owns the jobs.
         tenant: Name,
-        /// Which.
+        /// Selects the jobs to remove.
         filter: JobFilter,
     },
-    /// Makes room: takes out what leaves next, all until this time. By the leader, when the history takes more room than it may.
+    /// Frees disk space by removing the jobs that expire soonest, up to the time `until`. Proposed by the leader when
+    /// the history exceeds its size limit.
     Trim {
-        /// In replicated time.
+        /// The latest expiry to remove, in replicated time.
         until: Timestamp,
     },
-    /// Takes these ended jobs of a tenant out of the history, but for dead ones for which others wait. By the API for an operator. Refused for more
-    /// than 1,000 jobs.
+    /// Removes the specified finished jobs from the history, except dead jobs that hold an ordering key. Proposed by
+    /// the API on behalf of an operator. Rejected if there are more than 1,000 jobs.
     Delete {
-        /// Owner.
+        /// The tenant that owns the jobs.
         tenant: Name,
-        /// The jobs.
+        /// The jobs to remove.
         jobs: Vec<JobId>,
     },
 }
 
-/// Changes of the settings of the history; `None`: it stays as it is.
+/// Changes to the history settings. A field that is `None` leaves its setting unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetHistory {
-    /// All rules.
+    /// The complete list of retention rules.
     pub retention: Option<Vec<Keep>>,
-    /// Part of the smallest member's file system that it may take, up to 90; 0: not bounded by it.
+    /// The maximum size of the history as a percentage of the smallest member's file system, up to 90, or 0 for no such
+    /// limit.
     pub disk_percent: Option<u32>,
-    /// Bytes that it may take on each node; 0: not bounded by it.
+    /// The maximum size of the history on each node in bytes, or 0 for no such limit.
     pub bytes_max: Option<u64>,
 }
 
 impl SetHistory {
-    /// What a new cluster begins with.
+    /// Returns the initial settings of a new cluster.
     pub fn of_new_cluster() -> Self {
         Self {
             retention: Some(default_retention()),

@@ -27,16 +27,16 @@ use crate::protocol::query::JobFilter;
 use crate::protocol::reply::{Event, Refusal, Reply};
 use crate::storage::row::{Changes, Row};
 
-/// Most jobs of one command that names them.
+/// The maximum number of jobs in one `Delete` command.
 const DELETED_MAX: usize = 1_000;
 
-/// The settings of the history.
+/// The history settings.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     row: HistoryRow,
-    /// Something was set, so there is a row of it.
+    /// Whether the settings have ever been set, and so have a row.
     there: bool,
-    /// It is to be written.
+    /// Whether the row must be written at the next checkpoint.
     changed: bool,
 }
 
@@ -70,24 +70,25 @@ impl History {
 }
 
 impl Core {
-    /// The settings of the history.
+    /// Returns the history settings.
     pub fn history(&self) -> &HistoryRow {
         &self.history.row
     }
 
-    /// Jobs that were to leave the history by this time have left it. 0: all stay.
+    /// Returns the expiry cutoff: jobs whose retention ends at or before this time are considered removed. If it is 0,
+    /// no job has expired.
     pub fn history_time(&self) -> Timestamp {
         self.history.row.time(self.meta.now)
     }
 
-    /// Ended jobs are all kept from now on, as if time stood still, until an operator sets how long: after a restore, time has gone on for as long
-    /// as the backup is old.
+    /// Suspends the expiry of finished jobs until an operator sets the retention again. Otherwise a restore would
+    /// expire jobs immediately, because time has advanced by the age of the backup.
     pub(crate) fn stop_history(&mut self) {
         let now = self.meta.now;
         self.history.change(|row| row.stopped_at = now);
     }
 
-    /// When a job of this tenant that ends now in this state leaves the history; 0: never.
+    /// Returns when a job that finishes now in this state expires from the history, or 0 for never.
     pub(crate) fn leaves_at(&self, tenant: TenantRef, job: &JobSpec, state: JobState) -> Timestamp {
         let own = &self.tenants[tenant].row.settings.retention;
         let is_debug = job.is_debug() && self.has(Feature::DebugMode);
@@ -107,7 +108,7 @@ impl Core {
         }
     }
 
-    /// How long the rules retain a job that finishes in this state; [`Millis::MAX`] means forever.
+    /// Returns how long the rules retain a job that finishes in this state. [`Millis::MAX`] means forever.
     pub(crate) fn retention_of(&self, tenant: TenantId, job: &JobSpec, state: JobState) -> Millis {
         let own = &self.tenants[TenantRef::of(tenant)].row.settings.retention;
         let time = keep(own, job, state).or_else(|| keep(&self.history.row.retention, job, state));
@@ -121,7 +122,7 @@ impl Core {
         self.remove_ended(Removed::Retained(Box::new(Retained { jobs, at, until })));
     }
 
-    /// Others do not wait any more for a dead job, so it leaves like others from now on.
+    /// Starts the normal retention period of a dead job that no longer holds its ordering key.
     pub(crate) fn let_leave(&mut self, tenant: TenantRef, job: JobId) {
         let own = &self.tenants[tenant].row.settings.retention;
         let rules = [own.clone(), self.history.row.retention.clone()];
@@ -171,13 +172,13 @@ impl Core {
         }
     }
 
-    /// Dead jobs of a tenant that hold up their ordering keys.
+    /// Returns a tenant's dead jobs that hold their ordering keys.
     pub fn order_holders(&self, tenant: TenantId) -> Vec<JobId> {
         let number = self.tenant_name(tenant).and_then(|name| self.tenant_of.get(name));
         number.map_or_else(Vec::new, |number| self.holders_of_orders(*number))
     }
 
-    /// The same by the tenant's number.
+    /// Returns the dead jobs that hold ordering keys, given the tenant's number.
     fn holders_of_orders(&self, tenant: TenantRef) -> Vec<JobId> {
         let queues = self.tenants[tenant].queues.values();
         let keys = queues.flat_map(|queue| self.queues[*queue].held_orders.iter().map(|key| (*queue, key.clone())));
@@ -187,7 +188,7 @@ impl Core {
 
     pub(crate) fn remove_ended(&mut self, jobs: Removed) {
         let index = self.entry.index;
-        // The first release revived jobs, and told nobody.
+        // The first release redrove jobs without recording this effect.
         if self.has(Feature::HistoryManagement) {
             self.effects.note(Effect::HistoryRemoved, digest(&jobs), 0);
         }
@@ -209,7 +210,7 @@ impl Core {
     }
 }
 
-/// When a job that ends `now` leaves the history; 0: never.
+/// Returns when a job that finishes at `now` expires from the history, or 0 for never.
 fn leaves_at(own: &[Keep], others: &[Keep], job: &JobSpec, state: JobState, now: Timestamp) -> Timestamp {
     let time = keep(own, job, state).or_else(|| keep(others, job, state));
     let time = time.unwrap_or_default();
@@ -220,13 +221,14 @@ fn leaves_at(own: &[Keep], others: &[Keep], job: &JobSpec, state: JobState, now:
     }
 }
 
-/// Dead jobs leave together, up to a 64th of their time later: those of a group that leave at one time are counted as one.
+/// Rounds an expiry time up by at most 1/64 of the retention period `time`. Dead jobs then expire in batches, and the
+/// jobs of a group that expire together need only one counter.
 fn together(leaves_at: Timestamp, time: Millis) -> Timestamp {
     let step = 1 << (time / 64).max(1).ilog2();
     leaves_at.checked_next_multiple_of(step).unwrap_or(leaves_at)
 }
 
-/// What the most specific of these rules says of such a job.
+/// Returns the retention period from the most specific rule that matches the job.
 fn keep(rules: &[Keep], job: &JobSpec, state: JobState) -> Option<Millis> {
     let fits = |rule: &&Keep| {
         (rule.kind.is_empty() || rule.kind == job.kind)
@@ -304,7 +306,7 @@ mod tests {
         assert_eq!(ended(&mut bed, 2), bed.now + 60_000);
         assert_eq!(bed.one(set(vec![rule("mail", None, 0)])), Reply::Done);
         assert_eq!(ended(&mut bed, 3), 0);
-        // The tenant's own rules come first.
+        // The tenant's own rules take precedence.
         let settings = TenantSettings {
             retention: vec![rule("", Some(JobState::Succeeded), 5_000)],
             ..TenantSettings::default()
@@ -370,7 +372,7 @@ mod tests {
         assert!(matches!(many, Reply::Refused(Refusal::OutOfRange { .. })));
     }
 
-    /// Job 1, ended.
+    /// Returns the row of job 1 after it has succeeded.
     fn bed_row() -> crate::jobs::job::JobRow {
         let mut bed = Harness::new();
         bed.open(1, 9);

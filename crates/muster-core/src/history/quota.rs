@@ -21,12 +21,13 @@ pub struct HistoryQuotaRow {
     pub tenant: TenantId,
     /// The limit on the sum of [`JobRow::history_bytes`].
     pub bytes_max: u64,
-    /// The bytes of all jobs that have finished since the tenant got a quota.
+    /// The total size of all jobs that have finished since the tenant's quota was set.
     pub added: u64,
 }
 
 impl JobRow {
-    /// The size that counts towards the history quota: the job's input, result, errors and log lines, without a large payload's object.
+    /// Returns the size that counts towards the history quota: the job's input, result, errors and log lines, excluding
+    /// the object of a large payload.
     pub fn history_bytes(&self) -> u64 {
         let lines = self.logs.iter().flat_map(|attempt| &attempt.log.lines);
         let logged: usize = lines.map(|line| line.text.len()).sum();
@@ -35,12 +36,12 @@ impl JobRow {
 }
 
 impl Core {
-    /// A tenant's history quota.
+    /// Returns a tenant's history quota.
     pub fn history_quota(&self, tenant: TenantId) -> Option<&HistoryQuotaRow> {
         self.history_quotas.get(&tenant)
     }
 
-    /// The history quotas of all tenants.
+    /// Returns the history quotas of all tenants.
     pub fn history_quotas(&self) -> impl Iterator<Item = &HistoryQuotaRow> {
         self.history_quotas.iter()
     }

@@ -8,55 +8,56 @@ use crate::jobs::job::JobRow;
 use crate::protocol::ids::{JobId, LogIndex, TenantId, Timestamp};
 use crate::protocol::query::JobFilter;
 
-/// What is taken out. It does not touch jobs that end later.
+/// A removal of jobs from the history. It does not affect jobs that finish later.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Removal {
-    /// Log index of the command: jobs that ended before it.
+    /// The log index of the command. Only jobs that finished before it are affected.
     pub index: LogIndex,
-    /// Which of them.
+    /// The affected jobs.
     pub jobs: Removed,
 }
 
-/// See [`Removal`].
+/// The jobs that a [`Removal`] affects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Removed {
-    /// Those that lie among jobs which will all have left by this time: the history takes more room than it may.
+    /// The jobs that are stored in a part of the history that expires entirely by `until`. They are removed early
+    /// because the history exceeds its size limit.
     Next {
-        /// In replicated time.
+        /// The latest expiry to remove, in replicated time.
         until: Timestamp,
     },
-    /// What an operator asked for.
+    /// The jobs that an operator purged or deleted.
     Matching(Box<Purge>),
-    /// None yet: a dead job for which others waited until now leaves like others.
+    /// No job is removed yet: a dead job no longer holds its ordering key, so its normal retention period starts.
     Released(Box<Release>),
-    /// None: others take their places. In the order of their ids.
+    /// No job is removed: these jobs were redriven. Sorted by id.
     Revived(Vec<Revived>),
     /// No job is removed: the retention of a workflow's steps changes, because the workflow finished or is retried.
     Retained(Box<Retained>),
 }
 
-/// An ended job that another one revives.
+/// A finished job and the new job that redrives it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revived {
-    /// The ended one.
+    /// The finished job.
     pub job: JobId,
-    /// The new one.
+    /// The new job.
     pub by: JobId,
 }
 
-/// A dead job for which others wait no longer.
+/// A dead job that no longer holds its ordering key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
-    /// The job.
+    /// The dead job.
     pub job: JobId,
-    /// Since when.
+    /// When the key was released.
     pub at: Timestamp,
-    /// How long its tenant keeps ended jobs, and the cluster where no rule of the tenant fits.
+    /// The tenant's retention rules, and the cluster's rules, which apply if none of the tenant's matches.
     pub rules: [Vec<Keep>; 2],
 }
 
 impl Release {
-    /// When the job leaves the history; 0: never.
+    /// Returns when the job expires from the history, or 0 for never.
     pub fn leaves_at(&self, row: &JobRow) -> Timestamp {
         let [own, others] = &self.rules;
         leaves_at(own, others, &row.spec, row.state, self.at)
@@ -75,11 +76,11 @@ pub struct Retained {
 }
 
 impl Retained {
-    /// When one of the jobs leaves the history; 0 means never.
+    /// Returns when one of the jobs expires from the history, or 0 for never.
     pub fn leaves_at(&self, row: &JobRow) -> Timestamp {
         let own = row.leaves_at % HELD;
         match self.until {
-            // The row is retained forever, or has already left.
+            // The row is retained forever, or has already expired.
             _ if row.leaves_at <= self.at => row.leaves_at,
             HELD => HELD + own,
             until => own.max(until),
@@ -87,21 +88,21 @@ impl Retained {
     }
 }
 
-/// Ended jobs of a tenant that are purged.
+/// A selection of a tenant's finished jobs to purge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Purge {
-    /// Owner.
+    /// The tenant that owns the jobs.
     pub tenant: TenantId,
-    /// Which.
+    /// The filter that the jobs must match.
     pub filter: JobFilter,
-    /// Dead jobs for which others wait.
+    /// Dead jobs that are not purged because they hold ordering keys.
     pub except: Vec<JobId>,
-    /// These alone, in the order of their ids; empty: all that fit.
+    /// If not empty, restricts the purge to these jobs. Sorted by id.
     pub only: Vec<JobId>,
 }
 
 impl Purge {
-    /// Whether it takes an ended job.
+    /// Returns whether the purge removes this finished job.
     pub fn takes(&self, row: &JobRow) -> bool {
         row.tenant == self.tenant
             && (self.only.is_empty() || self.only.binary_search(&row.spec.id).is_ok())

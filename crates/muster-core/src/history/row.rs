@@ -7,16 +7,18 @@ use crate::protocol::ids::{Millis, Name, Timestamp};
 
 const DAY: Millis = 24 * 3_600_000;
 
-/// The id of an ended job is known for so long after its end, however short its row is kept: a repeat of its enqueue is recognised.
+/// How long a job's id is remembered after the job finishes, however short its retention is, so that a retry of its
+/// enqueue is recognised.
 pub const KEPT_IDS: Millis = DAY;
-/// An idempotency key is taken for so long after the acceptance of its job, and as long as that lives.
+/// How long an idempotency key is reserved after its job is accepted. The key also stays reserved while the job is
+/// live.
 pub const KEPT_KEYS: Millis = DAY;
 /// Added to the `leaves_at` of a finished step while its workflow runs, because a retry of the workflow would need the step. About 2,200 years.
 pub const HELD: Timestamp = 1 << 46;
-/// Part of the smallest member's file system that the history of a new cluster may take.
+/// The history size limit of a new cluster, as a percentage of the smallest member's file system.
 pub(super) const DEFAULT_DISK_PERCENT: u32 = 25;
 
-/// The rules of a new cluster: dead jobs two weeks, all others a day.
+/// Returns the retention rules of a new cluster: two weeks for dead jobs, and one day for all others.
 pub(super) fn default_retention() -> Vec<Keep> {
     let rule = |state, time| Keep {
         queue: "".into(),
@@ -32,42 +34,43 @@ pub(super) fn default_retention() -> Vec<Keep> {
     ]
 }
 
-/// How long some ended jobs are kept.
+/// A retention rule for finished jobs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keep {
-    /// Those of this kind; empty: of all.
+    /// The kind that the rule applies to, or empty for all kinds.
     pub kind: Name,
-    /// Those that ended so; `None`: however they ended.
+    /// The final state that the rule applies to, or `None` for all states.
     pub state: Option<JobState>,
-    /// From their end on, up to 3,650 days; 0: for ever.
+    /// How long a job is retained after it finishes, up to 3,650 days, or 0 for forever.
     pub time: Millis,
-    /// Those of this queue; empty: of all.
+    /// The queue that the rule applies to, or empty for all queues.
     pub queue: Name,
 }
 
 impl Keep {
-    /// Of two rules for a job the greater one counts.
+    /// Returns the rule's specificity. Of two rules that match a job, the one with the greater value applies.
     pub(super) fn specific(&self) -> (bool, bool, bool) {
         (!self.kind.is_empty(), !self.queue.is_empty(), self.state.is_some())
     }
 }
 
-/// The single row of the history's settings. All zero: everything is kept.
+/// The singleton row of history settings. With all fields empty or zero, every job is retained forever.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryRow {
-    /// How long ended jobs are kept; those that no rule names, for ever.
+    /// The retention rules. A job that matches no rule is retained forever.
     pub retention: Vec<Keep>,
-    /// Part of the smallest member's file system that it may take; 0: not bounded by it.
+    /// The maximum size of the history as a percentage of the smallest member's file system, or 0 for no such limit.
     pub disk_percent: u32,
-    /// Bytes that it may take on each node; 0: not bounded by it.
+    /// The maximum size of the history on each node in bytes, or 0 for no such limit.
     pub bytes_max: u64,
-    /// Nothing has left since this time, in replicated time: the cluster was restored, and nobody has said yet how long jobs are kept. 0: they
-    /// leave.
+    /// The replicated time at which a restore suspended expiry, or 0 if jobs expire normally. Expiry resumes when an
+    /// operator sets the retention.
     pub stopped_at: Timestamp,
 }
 
 impl HistoryRow {
-    /// At the replicated time `now`, jobs that were to leave the history by this time have left it.
+    /// Returns the expiry cutoff at the replicated time `now`. Jobs whose retention ends at or before the cutoff are
+    /// considered removed.
     pub fn time(&self, now: Timestamp) -> Timestamp {
         if self.stopped_at == 0 { now } else { self.stopped_at }
     }

@@ -7,32 +7,33 @@ use serde::{Deserialize, Serialize};
 use super::row::{Grant, KeyId};
 use crate::protocol::ids::{Name, Timestamp};
 
-/// A command about callers.
+/// A command that manages API keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IdentityCommand {
-    /// Makes a key. By the API, for an administrator. Refused for an unknown tenant, and when there are too many keys.
+    /// Creates an API key. Proposed by the API on behalf of an administrator. Rejected if a tenant is unknown or there
+    /// are too many keys.
     CreateKey {
-        /// Random, so that no other has it.
+        /// The key's id, chosen at random so that it is unique.
         id: KeyId,
-        /// BLAKE3 of the key's text.
+        /// The BLAKE3 hash of the key's text.
         hash: [u8; 32],
-        /// For people, at most 128 bytes.
+        /// A display name of at most 128 bytes.
         name: Name,
-        /// 1 to 64, each tenant once; one for all tenants stands alone.
+        /// The key's 1 to 64 grants, with at most one per tenant. A grant for all tenants must be the only one.
         grants: Arc<[Grant]>,
-        /// In replicated time; 0: never.
+        /// When the key expires, in replicated time, or 0 for never.
         expires_at: Timestamp,
     },
-    /// Makes a key useless. By the API, for an administrator. A success also when it is not there.
+    /// Revokes an API key. Proposed by the API on behalf of an administrator. Succeeds even if the key does not exist.
     RevokeKey {
-        /// The key.
+        /// The key to revoke.
         id: KeyId,
     },
-    /// Keys were used. By the nodes that saw them, once an hour for each.
+    /// Records that API keys were used. Proposed by the nodes that saw the keys, once per key and hour.
     UseKeys {
-        /// The keys.
+        /// The keys that were used.
         ids: Vec<KeyId>,
-        /// Beginning of the hour, in replicated time.
+        /// The start of the hour, in replicated time.
         hour: Timestamp,
     },
 }

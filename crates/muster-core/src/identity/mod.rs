@@ -16,17 +16,17 @@ use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{JobId, Name, TenantId};
 use crate::storage::rows::Rows;
 
-/// All keys.
+/// All API keys.
 #[derive(Debug, Default)]
 pub(crate) struct Identity {
     pub(crate) keys: Rows<KeyRow>,
-    /// How many keys name each tenant.
+    /// The number of keys with a grant for each tenant.
     of_tenant: BTreeMap<TenantId, usize>,
-    /// Their ids, exclusively ored: another number once a key came or went.
+    /// The XOR of all key ids, which changes whenever a key is added or removed.
     ids: u64,
 }
 
-/// The tenants that a key names.
+/// Returns the tenants that a key's grants name.
 fn tenants(row: &KeyRow) -> impl Iterator<Item = TenantId> {
     row.grants.iter().filter_map(|grant| grant.tenant)
 }
@@ -68,32 +68,32 @@ impl Core {
         }
     }
 
-    /// One key; it may have expired.
+    /// Returns the API key with this id. It may have expired.
     pub fn key(&self, id: KeyId) -> Option<&KeyRow> {
         self.identity.keys.get(&id)
     }
 
-    /// All keys by id; some may have expired.
+    /// Returns all API keys, ordered by id. Some may have expired.
     pub fn keys(&self) -> impl Iterator<Item = &KeyRow> {
         self.identity.keys.iter()
     }
 
-    /// The keys with ids above this one.
+    /// Returns the API keys whose id is greater than `id`.
     pub fn keys_after(&self, id: Option<KeyId>) -> impl Iterator<Item = &KeyRow> {
         self.identity.keys.after(id)
     }
 
-    /// Another number than before: a key came or went.
+    /// Returns a value that changes whenever an API key is added or removed.
     pub fn keys_revision(&self) -> u64 {
         self.identity.ids
     }
 
-    /// What a tenant is called.
+    /// Returns the name of a tenant.
     pub fn tenant_name(&self, id: TenantId) -> Option<&Name> {
         self.tenant_by_id(id).map(|tenant| &tenant.row.name)
     }
 
-    /// The tenant of a live job.
+    /// Returns the tenant of a live job.
     pub fn owner_of(&self, job: JobId) -> Option<TenantId> {
         let job = &self.jobs[self.live_number(job)?];
         Some(self.tenants[self.dispatch.lanes()[job.lane].tenant].row.id)

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What a caller may do; `proto/muster/v1/rights.proto` explains each, and says which one a call needs.
+/// A permission of a caller. `proto/muster/v1/rights.proto` explains each right and specifies which one each call
+/// needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(missing_docs, reason = "explained there")]
 pub enum Right {
@@ -24,12 +25,14 @@ pub enum Right {
 }
 
 impl Right {
-    /// True for what concerns all tenants together: only a role for all of them gives it.
+    /// Returns whether the right concerns the whole cluster. Only a role that is granted for all tenants confers such a
+    /// right.
     pub fn is_of_cluster(self) -> bool {
         matches!(self, Self::ReadCluster | Self::ManageTenants | Self::ManageCluster)
     }
 
-    /// True for what changes settings or ends jobs: who does it leaves a record.
+    /// Returns whether uses of the right are recorded in the audit log, which is the case for rights that change
+    /// settings or cancel jobs.
     pub fn is_audited(self) -> bool {
         match self {
             Self::Automate
@@ -53,7 +56,7 @@ impl Right {
 
 macro_rules! roles {
     ($($(#[$about:meta])* $role:ident $text:literal: $($right:ident)+;)+) => {
-        /// What somebody is to a tenant, or to all.
+        /// A set of rights that can be granted for one tenant or for all tenants.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub enum Role {
             $($(#[$about])* $role,)+
@@ -63,12 +66,12 @@ macro_rules! roles {
             /// All roles.
             pub const ALL: &[Self] = &[$(Self::$role,)+];
 
-            /// For people and programs.
+            /// Returns the role's name, as used in the API and shown to users.
             pub fn as_str(self) -> &'static str {
                 match self { $(Self::$role => $text,)+ }
             }
 
-            /// What it may do. Everything else is denied.
+            /// Returns the role's rights. Everything else is denied.
             pub fn rights(self) -> &'static [Right] {
                 match self { $(Self::$role => &[$(Right::$right,)+],)+ }
             }
@@ -77,26 +80,26 @@ macro_rules! roles {
 }
 
 roles! {
-    /// Looks, but not at payloads and results.
+    /// Has read-only access, excluding payloads and results.
     Viewer "viewer": Find Read ReadCluster;
-    /// Brings jobs, follows and cancels them.
+    /// Enqueues, reads and cancels jobs.
     Producer "producer": Find Read ReadPayloads Enqueue Automate Cancel;
     /// Runs jobs.
     Worker "worker": Find Work;
-    /// Keeps jobs going.
+    /// Inspects, cancels and manages existing jobs.
     Operator "operator": Find Read ReadPayloads Cancel Operate ReadCluster;
-    /// Everything within its tenants.
+    /// Has all rights within its tenants.
     TenantAdmin "tenant-admin": Find Read ReadPayloads Enqueue Automate Cancel Work Operate Limit ReadKeys ManageKeys ReadCluster Audit;
-    /// Everything. Only for all tenants.
+    /// Has all rights. Can only be granted for all tenants.
     ClusterAdmin "cluster-admin": Find Read ReadPayloads Enqueue Automate Cancel Work Operate Limit ReadKeys ManageKeys ReadCluster ManageTenants ManageCluster Audit;
-    /// Sees who may do what, and who did.
+    /// Reads API keys and the audit log.
     Auditor "auditor": Find ReadKeys ReadCluster Audit;
     /// Enqueues, runs, cancels and reads jobs. Keys can have this role from [`crate::THIRD_RELEASE`] on.
     Application "application": Find Read ReadPayloads Enqueue Cancel Work;
 }
 
 impl Role {
-    /// Whether it gives this right.
+    /// Returns whether the role includes `right`.
     pub fn has(self, right: Right) -> bool {
         self.rights().contains(&right)
     }

@@ -7,33 +7,33 @@ use serde::{Deserialize, Serialize};
 use super::role::Role;
 use crate::protocol::ids::{Name, TenantId, Timestamp};
 
-/// Identity of a key; stands in its text.
+/// Id of an API key. It is part of the key's text.
 pub type KeyId = u64;
 
-/// A role, and where.
+/// A role that is granted for one tenant or for all tenants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Grant {
-    /// `None`: in all tenants.
+    /// The tenant, or `None` for all tenants.
     pub tenant: Option<TenantId>,
-    /// What its holder is there.
+    /// The granted role.
     pub role: Role,
 }
 
-/// An API key. The secret is not kept, only its hash.
+/// An API key. Only the hash of the secret is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRow {
-    /// Identity.
+    /// The key's id.
     pub id: KeyId,
-    /// BLAKE3 of the key's text.
+    /// The BLAKE3 hash of the key's text.
     pub hash: [u8; 32],
-    /// For people.
+    /// The key's display name.
     pub name: Name,
-    /// What its holder may do; a tenant stands in it once.
+    /// The key's grants, with at most one per tenant.
     pub grants: Arc<[Grant]>,
-    /// When it was made, in replicated time.
+    /// When the key was created, in replicated time.
     pub created_at: Timestamp,
-    /// When it becomes useless, in replicated time; 0: never.
+    /// When the key expires, in replicated time, or 0 for never.
     pub expires_at: Timestamp,
-    /// The hour in which it was last used, by its beginning in replicated time; 0: it was not.
+    /// The start of the hour in which the key was last used, in replicated time, or 0 if it has never been used.
     pub used_at: Timestamp,
 }

@@ -6,14 +6,15 @@ use crate::jobs::job::Backoff;
 use crate::protocol::ids::Millis;
 
 impl Backoff {
-    /// Wait after the `attempt`-th failure (from 1) of a job with this seed, for those who must know it before the failure is reported.
+    /// Returns the delay after failure number `attempt` (starting at 1) of a job with this seed. It is for callers that
+    /// need the delay before the failure is reported.
     pub fn wait(&self, attempt: u32, seed: u64) -> Millis {
         wait(self, attempt, seed, true)
     }
 }
 
-/// Wait after the `attempt`-th failure (from 1) of a job with this seed. `within_cap`: jitter does not go beyond the cap, as it did in the
-/// first release.
+/// Returns the delay after failure number `attempt` (starting at 1) of a job with this seed. If `within_cap` is false,
+/// jitter can exceed the cap, which is the behaviour of release 0.1.
 pub(crate) fn wait(backoff: &Backoff, attempt: u32, seed: u64, within_cap: bool) -> Millis {
     let attempt = attempt.max(1);
     match *backoff {
@@ -106,7 +107,7 @@ mod tests {
         check(2000, true, 800..=1200);
         check(1100, true, 800..=1100);
         check(1000, true, 800..=1000);
-        // As the first release had it.
+        // The behaviour of release 0.1: jitter can exceed the cap.
         check(1000, false, 800..=1200);
         let wild = Backoff::Exponential {
             base: u64::MAX,

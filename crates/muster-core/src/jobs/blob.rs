@@ -9,46 +9,49 @@ use crate::jobs::job::JobSpec;
 use crate::protocol::ids::{JobId, Millis, TenantId, Timestamp};
 use crate::ranges::OutOfRange;
 
-/// How long after its payload was stored a job may be accepted: 12 hours of replicated time. What is older and belongs to no job is removed, after
-/// more than this.
+/// The maximum time between storing a payload and accepting its job: 12 hours of replicated time. An object that
+/// belongs to no job is removed only after more than this time.
 pub const BLOB_WAIT_MAX: Millis = 12 * 3_600_000;
 
-/// What the address of a payload takes, about.
+/// The approximate size of a blob reference, in bytes.
 pub(crate) const BLOB_BYTES: usize = 128;
 
-/// Where a large payload lies.
+/// A reference to a large payload in the object store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Blob {
-    /// The cluster that stored it. A restored one goes on to find what the old one has.
+    /// The id of the cluster that stored the payload. A restored cluster has a new id, and uses this one to find the
+    /// objects of the old cluster.
     pub cluster: u128,
-    /// Owner of the job.
+    /// The tenant that owns the job.
     pub tenant: TenantId,
-    /// The job whose payload it is.
+    /// The job that the payload belongs to.
     pub job: JobId,
-    /// BLAKE3 of its bytes.
+    /// The BLAKE3 hash of the payload.
     pub hash: [u8; 32],
-    /// How many they are.
+    /// The size of the payload in bytes.
     pub bytes: u64,
-    /// When it was stored, in replicated time.
+    /// The replicated time at which the payload was stored.
     pub stored_at: Timestamp,
-    /// [`JobSpec::fingerprint`] with the payload in its place, so that a repeat is recognised also after the inline limit was changed.
+    /// The [`JobSpec::fingerprint`] that the job has with its payload inline, so that a duplicate is recognised even if
+    /// the inline limit has changed.
     pub fingerprint: u64,
 }
 
 impl JobSpec {
-    /// Where its payload lies, if not in itself.
+    /// Returns the reference to the payload, or `None` if the payload is inline.
     pub fn blob(&self) -> Option<&Blob> {
         self.extras.as_ref()?.blob.as_deref()
     }
 
-    /// Notes where its payload lies; `None`: in itself.
+    /// Sets the reference to the payload. `None` means that the payload is inline.
     pub fn set_blob(&mut self, blob: Option<Blob>) {
         if blob.is_some() || self.blob().is_some() {
             self.extras.get_or_insert_default().blob = blob.map(Box::new);
         }
     }
 
-    /// Bytes of the payload that are to be fetched before the job can run; 0: it is here.
+    /// Returns the number of payload bytes that must be fetched before the job can run, or 0 if the payload is already
+    /// present.
     pub fn bytes_away(&self) -> u64 {
         match self.blob() {
             Some(blob) if self.payload.data.is_empty() => blob.bytes,
@@ -56,8 +59,8 @@ impl JobSpec {
         }
     }
 
-    /// A stored payload leaves with the call that brought it, so it cannot become that of another job. The policy may come from defaults,
-    /// which only `apply` knows.
+    /// Rejects a stored payload if the conflict policy would move it to another job, because the object is removed
+    /// together with the job it was stored for. The policy can come from defaults, which only `apply` knows.
     pub(crate) fn check_blob(&self) -> Result<(), OutOfRange> {
         match (self.blob(), self.unique()) {
             (Some(blob), Some(unique)) if unique.on_conflict.changes_holder() => Err(OutOfRange::new(
@@ -69,7 +72,8 @@ impl JobSpec {
         }
     }
 
-    /// Whether its payload may be gone before the job is known: it was stored too long ago, or for another job.
+    /// Returns whether the payload could be removed before the job is accepted, because it was stored too long ago or
+    /// for another job.
     pub(crate) fn may_lose_blob(&self, now: Timestamp) -> bool {
         let may = |blob: &Blob| blob.job != self.id || blob.stored_at.saturating_add(BLOB_WAIT_MAX) < now;
         self.blob().is_some_and(may)

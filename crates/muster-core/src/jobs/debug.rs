@@ -25,14 +25,15 @@ pub(crate) const DEBUG_RETENTION: Millis = 7 * DAY;
 /// Turns on debug mode.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DebugCommand {
-    /// For a live job. Its worker sees the change in the next attempt.
+    /// Turns on debug mode for a live job. The worker sees the change in the next attempt.
     Job {
         /// The tenant.
         tenant: Name,
         /// The job.
         job: JobId,
     },
-    /// For each job of a kind that starts an attempt within `duration`; 0 turns it off.
+    /// Turns on debug mode for each job of a kind that starts an attempt within `duration`. A duration of 0 turns it
+    /// off.
     Kind {
         /// The tenant.
         tenant: Name,
@@ -61,14 +62,14 @@ pub struct DebugRow {
 }
 
 impl JobSpec {
-    /// Whether the job is in debug mode.
+    /// Returns whether the job is in debug mode.
     pub fn is_debug(&self) -> bool {
         self.pair(DEBUG_KEY) == Some("true")
     }
 }
 
 impl Core {
-    /// The kinds of a tenant that are in debug mode, including those whose period ended less than a minute ago.
+    /// Returns the tenant's kinds that are in debug mode, including kinds whose period ended less than a minute ago.
     pub fn debug_kinds(&self, tenant: TenantId) -> impl Iterator<Item = &DebugRow> {
         self.debug
             .between((tenant, Name::default()), (TenantId(tenant.0 + 1), Name::default()))

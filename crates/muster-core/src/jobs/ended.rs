@@ -6,26 +6,26 @@ use crate::collections::refs::{EndedRef, Position};
 use crate::protocol::ids::{LogIndex, Millis, Timestamp};
 use crate::storage::row::{EndedJob, EndedRow};
 
-/// How long an ended job is remembered at least, unless there are too many.
+/// The minimum time for which a finished job is remembered, unless `RECENT_JOBS_MAX` is exceeded.
 pub(crate) const KEPT_FOR: Millis = 60_000;
-/// How many are remembered at most (more only until the next entry).
+/// The maximum number of finished jobs that are remembered. It can be exceeded until the next entry.
 pub(crate) const KEPT_MAX: usize = 200_000;
 
-/// As long as there are fewer, memory is not reserved for `KEPT_MAX`.
+/// The number of jobs at which the ring reserves memory for `RECENT_JOBS_MAX` jobs.
 const FEW: usize = 4_096;
 
 const NUMBERS: u32 = 0x7fff_ffff;
 
-/// Ended jobs in the order of their ends, under numbers of 31 bits that wrap.
+/// Recently finished jobs in the order in which they finished, identified by 31-bit numbers that wrap around.
 #[derive(Debug, Default)]
 pub(crate) struct Ring {
     rows: VecDeque<Head>,
     jobs: VecDeque<EndedJob>,
-    /// Number of the oldest job.
+    /// The number of the oldest job.
     base: u32,
     /// Rows up to this index have been taken for writing.
     taken: LogIndex,
-    /// Rows not yet taken, and their jobs.
+    /// The number of rows that have not been taken for writing. `fresh_jobs` counts the jobs in those rows.
     fresh: usize,
     fresh_jobs: usize,
 }
@@ -37,13 +37,13 @@ struct Head {
     jobs: usize,
 }
 
-/// The oldest row, taken out.
+/// A row that was evicted from the ring.
 #[derive(Debug)]
 pub(crate) struct Forgotten {
     pub(crate) index: LogIndex,
-    /// Jobs with their numbers.
+    /// The row's jobs and their numbers.
     pub(crate) jobs: Vec<(EndedRef, EndedJob)>,
-    /// It had been taken for writing.
+    /// Whether the row had been taken for writing.
     pub(crate) written: bool,
 }
 
@@ -53,7 +53,7 @@ fn position(base: u32, offset: usize) -> EndedRef {
 }
 
 impl Ring {
-    /// Remembers a job; returns its number.
+    /// Adds a job and returns its number.
     pub(crate) fn push(&mut self, index: LogIndex, at: Timestamp, job: EndedJob) -> EndedRef {
         match self.rows.back_mut() {
             Some(row) if row.index == index => row.jobs += 1,
@@ -64,7 +64,8 @@ impl Ring {
         }
         let number = position(self.base, self.jobs.len());
         if self.jobs.len() == FEW {
-            // Room for all at once. Growing step by step, it would copy a hundred thousand in the middle of an entry.
+            // Reserve the full capacity at once. Incremental growth would copy a hundred thousand jobs while an entry
+            // is being applied.
             self.jobs.reserve(KEPT_MAX + KEPT_MAX / 4);
         }
         self.jobs.push_back(job);
@@ -80,7 +81,7 @@ impl Ring {
         self.jobs.len()
     }
 
-    /// Whether the oldest row is to be forgotten at `now`.
+    /// Returns whether the oldest row should be evicted at `now`.
     pub(crate) fn overdue(&self, now: Timestamp) -> bool {
         self.jobs.len() > KEPT_MAX
             || self
@@ -119,17 +120,18 @@ impl Ring {
         })
     }
 
-    /// Rows not yet taken.
+    /// Returns the number of rows that have not been taken for writing.
     pub(crate) fn fresh(&self) -> usize {
         self.fresh
     }
 
-    /// Jobs of rows not yet taken.
+    /// Returns the number of jobs in the rows that have not been taken for writing.
     pub(crate) fn fresh_jobs(&self) -> usize {
         self.fresh_jobs
     }
 
-    /// The oldest rows not yet taken, until they have `max` jobs. No entry must be in progress.
+    /// Takes the oldest unwritten rows until they contain at least `max` jobs. Must not be called while an entry is
+    /// being applied.
     pub(crate) fn take_fresh(&mut self, max: usize) -> Vec<EndedRow> {
         let mut rows = Vec::new();
         let mut taken = 0;
@@ -149,7 +151,7 @@ impl Ring {
         rows
     }
 
-    /// All jobs with their numbers.
+    /// Returns all jobs with their numbers.
     pub(crate) fn numbered(&self) -> impl Iterator<Item = (EndedRef, &EndedJob)> {
         self.jobs
             .iter()
@@ -192,7 +194,7 @@ mod tests {
         assert!(ring.overdue(1_000));
     }
 
-    /// An entry forgets some thousands, and twice as many more as ended in it: so memory does not grow.
+    /// An entry evicts a few thousand jobs plus twice the number that finished in it, so memory stays bounded.
     #[test]
     fn the_more_jobs_end_the_more_are_forgotten() {
         let mut bed = Harness::new();

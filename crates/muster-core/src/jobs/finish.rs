@@ -17,7 +17,7 @@ use crate::protocol::ids::LeaseId;
 use crate::protocol::reply::Event;
 use crate::storage::row::EndedJob;
 
-/// The report with which a job succeeds.
+/// The identifying details of the report with which a job succeeded.
 pub(crate) struct LastReport {
     pub(crate) lease: LeaseId,
     pub(crate) digest: u64,
@@ -25,7 +25,8 @@ pub(crate) struct LastReport {
 }
 
 impl Core {
-    /// Ends a job: out of every index, into the memory of ended ones, and off to history.
+    /// Finishes a job: removes it from every index, adds it to the recently finished jobs, and emits its row for the
+    /// history.
     pub(crate) fn end_job(&mut self, number: JobRef, state: JobState, result: Bytes, report: Option<LastReport>) {
         let Some(mut job) = self.unload_job(number) else {
             return;
@@ -96,7 +97,8 @@ impl Core {
         }
         row.ended_at = self.meta.now;
         row.clock_offset = self.meta.clock_offset;
-        // Whoever revives it reads it there.
+        // A dead job that holds its ordering key does not expire, because a redrive must be able to read it from the
+        // history.
         if order == NO_ORDER || self.orders[order].held.is_none_or(|(by, _)| by != id) {
             row.leaves_at = self.leaves_at(tenant, &row.spec, state);
         }

@@ -9,7 +9,7 @@ use crate::protocol::reply::{Enqueued, Event};
 use crate::ranges::OutOfRange;
 
 impl JobSpec {
-    /// Whether jobs can be made of this at any later time, and more than one.
+    /// Checks that this specification can be used as a template, from which any number of jobs can be created later.
     pub fn check_template(&self) -> Result<(), OutOfRange> {
         self.options.check()?;
         let extras = self.extras.as_deref();
@@ -33,7 +33,8 @@ impl JobSpec {
         }
     }
 
-    /// Of pairs with one key the first of these counts, and then its own.
+    /// Merges `pairs` into the metadata. For a duplicate key, the first value in `pairs` takes precedence over later
+    /// ones and over the existing value.
     pub(crate) fn add_metadata(&mut self, pairs: impl IntoIterator<Item = (Name, Name)>) {
         let own = std::mem::take(&mut self.metadata);
         self.metadata = pairs.into_iter().chain(own).collect();
@@ -43,7 +44,8 @@ impl JobSpec {
 }
 
 impl Core {
-    /// A job as it was described, under an id of its own. `seed` tells it from the others of this entry.
+    /// Creates a job specification from a template, with a new id. `seed` distinguishes it from the other jobs created
+    /// in this entry.
     pub(crate) fn job_from(&self, template: &JobSpec, origin: Origin, seed: u64) -> JobSpec {
         let mut id = JobId::made_in(self.entry.index ^ self.meta.now.rotate_left(32), seed);
         while self.known_number(id).is_some() {
@@ -53,13 +55,14 @@ impl Core {
             id,
             seed,
             origin,
-            // Nobody could foresee the id, so the history need not be searched for it.
+            // No caller could have predicted the id, so the history does not need to be searched for it.
             history_searched: self.entry.index,
             ..template.clone()
         }
     }
 
-    /// Accepts a job that was promised when something else was accepted, so nothing may refuse it. Its id is free.
+    /// Accepts a job without admission checks, because an earlier accepted command guaranteed that it would be created.
+    /// Its id must be unused.
     pub(crate) fn accept_promised(&mut self, mut spec: JobSpec) {
         let Ok(tenant) = self.tenant_number(&spec.tenant) else {
             return;
@@ -70,14 +73,14 @@ impl Core {
         self.tell_made(made);
     }
 
-    /// Enqueues a job of several, of which it is known that none is refused.
+    /// Enqueues one job of a group that has already been admitted as a whole.
     pub(crate) fn enqueue_admitted(&mut self, spec: JobSpec) -> Option<Enqueued> {
         let made = self.as_admitted(|core| core.enqueue(spec));
         debug_assert!(made.is_ok(), "a job was admitted and then refused: {made:?}");
         made.ok().inspect(|made| self.tell_made(*made))
     }
 
-    /// Announces a job that no reply tells of.
+    /// Emits an event for a new job that does not appear in any reply.
     pub(crate) fn tell_made(&mut self, made: Enqueued) {
         if let Some(number) = self.live_number(made.job).filter(|_| !made.existed) {
             let spec = Arc::clone(&self.jobs[number].spec);

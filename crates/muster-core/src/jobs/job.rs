@@ -21,57 +21,58 @@ use crate::tenants::limit::JobLimits;
 use crate::unique::Unique;
 use crate::workflow::WorkflowJob;
 
-/// Where a job stands. `docs/guides/job-lifecycle.md` draws the edges.
+/// The state of a job. `docs/guides/job-lifecycle.md` shows the transitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum JobState {
-    /// Waits for its `available_at`.
+    /// The job is waiting until its `available_at`.
     Scheduled = 1,
-    /// Its time has come, but it waits for an earlier job of its ordering key, for the holder of its unique key, for jobs
-    /// of its workflow, or for an event.
+    /// The job is due, but is waiting for an earlier job with its ordering key, the holder of its unique key, its
+    /// workflow dependencies, or an event.
     Blocked = 2,
-    /// May start as soon as a worker, its tenant's share and its limits allow.
+    /// The job can start as soon as a worker is free and its tenant's share and its limits allow.
     Available = 3,
-    /// A worker holds its lease.
+    /// A worker holds the job's lease.
     Running = 4,
-    /// An attempt failed; waits for its backoff.
+    /// An attempt failed, and the job is waiting for its backoff.
     Retrying = 5,
-    /// Ended well. Terminal.
+    /// The job succeeded. This state is terminal.
     Succeeded = 6,
-    /// Ended without success and waits for an operator: the dead-letter state. Terminal until redriven.
+    /// The job failed permanently and awaits an operator. This is the dead-letter state, which is terminal unless the
+    /// job is redriven.
     Dead = 7,
-    /// Ended by request. Terminal.
+    /// The job was cancelled. This state is terminal.
     Cancelled = 8,
-    /// Never started in time. Terminal.
+    /// The job did not start in time. This state is terminal.
     Expired = 9,
 }
 
 impl JobState {
-    /// True for states that a job leaves only by redrive.
+    /// Returns whether this is the state of a finished job, which can run again only through a redrive.
     pub fn is_terminal(self) -> bool {
         self >= Self::Succeeded
     }
 
-    /// True for ends without success, after which another job may take the place of this one.
+    /// Returns whether a job in this state can be redriven, which is the case if it finished without succeeding.
     pub fn is_revivable(self) -> bool {
         matches!(self, Self::Dead | Self::Cancelled | Self::Expired)
     }
 }
 
-/// Urgency within a tenant; it never reaches across tenants.
+/// A job's priority within its tenant. It has no effect on the order between tenants.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Priority {
-    /// Served as if available now.
+    /// Scheduled by the time at which the job became available, without a penalty.
     Critical = 0,
-    /// Served as if it had become available one aging step later.
+    /// Scheduled as if the job had become available one aging step later.
     High = 1,
-    /// The default: two steps.
+    /// Scheduled two aging steps later. This is the default.
     #[default]
     Normal = 2,
-    /// Three steps.
+    /// Scheduled three aging steps later.
     Low = 3,
-    /// Four steps.
+    /// Scheduled four aging steps later.
     Bulk = 4,
 }
 
@@ -79,34 +80,36 @@ impl Priority {
     /// All levels, most urgent first.
     pub const ALL: [Self; 5] = [Self::Critical, Self::High, Self::Normal, Self::Low, Self::Bulk];
 
-    /// How many aging steps a job of this level is set back.
+    /// Returns the number of aging steps by which a job with this priority is set back.
     pub fn level(self) -> u64 {
         self as u64
     }
 }
 
-/// Wait between a failed attempt and the next. `attempt` counts failed attempts from 1.
+/// The delay between a failed attempt and the next attempt. In the formulas, `attempt` is the number of the failed
+/// attempt, starting at 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Backoff {
     /// Always `delay`.
     Fixed {
-        /// The wait.
+        /// The delay.
         delay: Millis,
     },
     /// `base × attempt`, at most `cap`.
     Linear {
-        /// Wait after the first failure.
+        /// The delay after the first failure.
         base: Millis,
-        /// Longest wait.
+        /// The maximum delay.
         cap: Millis,
     },
-    /// `base × 2^(attempt − 1)`, at most `cap`, then moved by up to ± `jitter_percent`, but not beyond `cap`.
+    /// `base × 2^(attempt − 1)`, limited to `cap`, with a jitter of up to ± `jitter_percent`. The result never exceeds
+    /// `cap`.
     Exponential {
-        /// Wait after the first failure.
+        /// The delay after the first failure.
         base: Millis,
-        /// Longest wait.
+        /// The maximum delay.
         cap: Millis,
-        /// 0–100. The direction comes from the job's seed, the attempt, and nothing else.
+        /// The maximum jitter, from 0 to 100. The actual jitter depends only on the job's seed and the attempt number.
         jitter_percent: u8,
     },
     /// One delay per failure. Accepted from [`crate::THIRD_RELEASE`] on.
@@ -126,54 +129,57 @@ impl Default for Backoff {
     }
 }
 
-/// How the payload bytes are packed.
+/// The compression of a payload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Encoding {
-    /// As they are.
+    /// Uncompressed.
     #[default]
     Identity = 0,
     /// Zstandard.
     Zstd = 1,
 }
 
-/// What the handler gets.
+/// The input that is passed to a job's handler.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Payload {
-    /// The bytes; never looked into.
+    /// The payload bytes, which the core never interprets.
     pub data: Bytes,
-    /// Media type, e.g. `application/json`; empty when not said.
+    /// The media type, such as `application/json`; empty if unspecified.
     #[serde(deserialize_with = "crate::storage::recent_names::deserialize")]
     pub content_type: Name,
-    /// Packing of `data`.
+    /// The compression of `data`.
     pub encoding: Encoding,
-    /// The caller's digest of what it encrypted; 0: `data` itself tells payloads apart.
+    /// The caller's digest of the plaintext of an encrypted payload. If it is 0, payloads are compared by `data`.
     pub digest: u64,
 }
 
-/// Options with which a job runs; alike for most jobs of a kind, so the core interns them.
+/// The options of a job. Most jobs of a kind have the same options, so the core interns them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobOptions {
-    /// Failures and timeouts allowed. Default 20.
+    /// The number of failures and timeouts after which the job is dead. The default is 20.
     pub max_attempts: u32,
-    /// Attempts that may end with a vanished worker before the job counts as poison. Default 3.
+    /// The number of attempts that can be lost with their worker before the job is considered poison. The default is 3.
     pub max_crashes: u32,
-    /// Wait between attempts.
+    /// The delay between attempts.
     pub backoff: Backoff,
-    /// Longest run of one attempt; 0 = no limit. Default 10 minutes. Running out counts as a failure.
+    /// The maximum duration of one attempt; 0 means unlimited. A timeout counts as a failure. The default is 10
+    /// minutes.
     pub attempt_timeout: Millis,
-    /// A job never started within this time of its availability expires; 0 = never. Default 0. An attempt without a result is no start.
+    /// The job expires if it has not started within this time of becoming available. An attempt that ends without a
+    /// result does not count as a start. The default is 0, which means never.
     pub expires_in: Millis,
-    /// Labels that a worker must carry, sorted by key.
+    /// The labels that a worker must have, sorted by key.
     pub required_labels: Vec<(Name, Name)>,
-    /// What its starts take of limits.
+    /// The job's cost and limit keys.
     pub limits: JobLimits,
-    /// Labels that its worker had better carry, sorted by key: of the workers that are to have it next, the one with most of
-    /// them gets it. It waits for none of them.
+    /// The labels that a worker should preferably have, sorted by key. Among the workers that are next in line, the one
+    /// with the most matching labels gets the job. The job never waits for a preferred worker.
     pub preferred_labels: Vec<(Name, Name)>,
-    /// Slots of its worker that an attempt takes. Default 1.
+    /// The number of worker slots that an attempt uses. The default is 1.
     pub slots: u32,
-    /// The name of the API key or user that enqueued the job. It is here because the jobs of one caller can then share it.
+    /// The name of the API key or user that enqueued the job. It is part of the interned options so that the jobs of
+    /// one caller share it.
     pub enqueued_by: Option<Name>,
 }
 
@@ -194,56 +200,57 @@ impl Default for JobOptions {
     }
 }
 
-/// Jobs of one key in a queue run one at a time, in the order in which they were accepted. A job that waits for its time
-/// or its backoff holds up those behind it.
+/// An ordering key and its policy. Jobs in a queue with the same key run one at a time, in the order in which they were
+/// accepted. A job that is scheduled or in backoff blocks the jobs behind it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OrderingKey {
     /// The key, e.g. `account:17`; at most 256 bytes.
     pub key: Name,
-    /// What becomes of the jobs behind it if it dies.
+    /// The policy for the jobs behind this job if it becomes dead.
     pub policy: OrderingPolicy,
 }
 
-/// What becomes of the jobs behind a job that died.
+/// The policy for the jobs behind a dead job with the same ordering key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum OrderingPolicy {
-    /// They go on.
+    /// The jobs continue.
     #[default]
     SkipDead = 0,
-    /// They wait until the dead job is redriven and ends otherwise, or an operator releases the key.
+    /// The jobs wait until the dead job is redriven and finishes in another state, or until an operator releases the
+    /// key.
     Strict = 1,
 }
 
-/// When a job is to start, as its caller put it.
+/// A job's start time, as specified by the caller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Start {
-    /// As [`JobSpec::available_at`] says.
+    /// At [`JobSpec::available_at`].
     #[default]
     Available,
-    /// So much later than it is accepted.
+    /// After this delay from the time at which the job is accepted.
     After(Millis),
-    /// At this time of day, in milliseconds since the Unix epoch.
+    /// At this wall-clock time, in milliseconds since the Unix epoch.
     At(Timestamp),
 }
 
-/// Who caused a job.
+/// The source that created a job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Origin {
-    /// A call of the public interface.
+    /// A call to the public API.
     #[default]
     Api,
     /// The redrive of a dead job.
     Redrive,
-    /// Another job that ended as cancelled, and had named it.
+    /// The cancellation of another job, which specified this job as its `on_cancel` job.
     Cancel,
     /// A schedule.
     Schedule,
     /// The handler of another job.
     Parent,
-    /// A batch whose callback it is.
+    /// A batch, as its callback.
     Callback,
-    /// A rule, for an event.
+    /// An event rule.
     Event,
     /// The replay of a finished job.
     Replay,
@@ -251,75 +258,82 @@ pub enum Origin {
     Alert,
 }
 
-/// A job as its client describes it, validated and given an id before it reaches the core.
+/// A job as specified by the client. It is validated and given an id before it reaches the core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSpec {
-    /// Identity; a second enqueue with it returns the first job.
+    /// The job's id. A second enqueue with the same id returns the original job.
     pub id: JobId,
-    /// Name of the owner.
+    /// The name of the tenant that owns the job.
     #[serde(deserialize_with = "crate::storage::recent_names::deserialize")]
     pub tenant: Name,
-    /// Line within the tenant; made by its first job.
+    /// The queue within the tenant. A queue is created by its first job.
     #[serde(deserialize_with = "crate::storage::recent_names::deserialize")]
     pub queue: Name,
-    /// Name of the handler.
+    /// The name of the handler.
     #[serde(deserialize_with = "crate::storage::recent_names::deserialize")]
     pub kind: Name,
-    /// Version of the payload's schema; a worker says which it accepts. Default 1.
+    /// The version of the payload's schema. Workers declare which versions they accept. The default is 1.
     pub schema_version: u32,
-    /// What the handler gets.
+    /// The input for the handler.
     pub payload: Payload,
-    /// Urgency within the tenant.
+    /// The job's priority within its tenant.
     pub priority: Priority,
-    /// Not to start before, in replicated time; 0 = at once. Set when the job is accepted, if `start` says more.
+    /// The earliest start, in replicated time; 0 means immediately. If `start` specifies a delay or a time, this field
+    /// is set from it when the job is accepted.
     pub available_at: Timestamp,
-    /// A second name for the job, unique in its tenant for 24 hours.
+    /// A caller-supplied key that identifies the job within its tenant for 24 hours.
     pub idempotency_key: Option<Name>,
-    /// How it runs.
+    /// The job's options.
     pub options: Shared<JobOptions>,
-    /// Its place among the jobs of a key, if their order matters.
+    /// The job's ordering key and policy, if it has one.
     pub ordering: Option<Box<OrderingKey>>,
-    /// Free pairs of the caller (trace context, correlation id), stored with the job and given to the worker.
+    /// Arbitrary key-value pairs from the caller, such as the trace context or a correlation id. They are stored with
+    /// the job and passed to the worker.
     pub metadata: Vec<(Name, Name)>,
-    /// Seed of the jitter. By it a caller also knows whether a job is its own, or was there before.
+    /// The seed for backoff jitter. A caller also uses it to determine whether its own call created the job or the job
+    /// already existed.
     pub seed: u64,
-    /// Who caused it.
+    /// The source that created the job.
     pub origin: Origin,
-    /// Applied index up to which the history of ended jobs was searched for this id and key without a find.
+    /// The applied index up to which the history was searched for this id and idempotency key without finding a match.
     ///
-    /// The core itself remembers only jobs that ended lately. A proposal whose search is older than that memory is
-    /// refused with [`crate::Refusal::SearchHistoryAgain`].
+    /// The core remembers only recently finished jobs. If the search is older than the oldest of them, the proposal is
+    /// rejected with [`crate::Refusal::SearchHistoryAgain`].
     pub history_searched: LogIndex,
-    /// When it is to start, as its caller put it.
+    /// The start time, as specified by the caller.
     pub start: Start,
-    /// What few jobs have.
+    /// Rarely used fields.
     pub extras: Option<Box<JobExtras>>,
 }
 
-/// What few jobs have besides.
+/// The fields of a job specification that most jobs do not use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobExtras {
-    /// The job that is enqueued in the log entry in which this one ends as cancelled. Of the same tenant, and without one of its own.
+    /// The job to enqueue if this job is cancelled, in the same log entry. It belongs to the same tenant and cannot
+    /// have an `on_cancel` job itself.
     pub on_cancel: Option<Box<JobSpec>>,
-    /// The job that brought this one, by its handler or by its cancel.
+    /// The job that created this one, as its child or as its `on_cancel` job.
     pub parent: Option<JobId>,
-    /// Steps that it has done before it begins. Taken out when it is accepted.
+    /// The steps that are already complete before the first attempt. They are moved out of the specification when the
+    /// job is accepted.
     pub steps: Vec<Step>,
-    /// Of its like it is the only one, or the next.
+    /// The job's unique key and conflict policy.
     pub unique: Option<Unique>,
-    /// Options that its caller named though they have their built-in values, so that no defaults take their place. Empty once it is accepted.
+    /// The options that the caller explicitly set to their built-in values, so that queue and kind defaults must not
+    /// override them. Empty once the job is accepted.
     pub named: OptionSet,
-    /// An attempt loses its lease after so long without a sign of life; 0: its session alone counts.
+    /// How long an attempt can go without a heartbeat before it loses its lease; 0 means that only the session's
+    /// liveness matters.
     pub heartbeat_timeout: Millis,
-    /// So long after its acceptance it ends, whatever becomes of it; 0: never for that.
+    /// The maximum time from acceptance until the job finishes, whatever its state; 0 means no deadline.
     pub deadline: Millis,
-    /// Its place in a workflow.
+    /// The job's membership of a workflow.
     pub member: Option<Box<WorkflowJob>>,
-    /// Where its payload lies, if it is too large for the log.
+    /// The reference to the payload, if the payload is too large for the log.
     pub blob: Option<Box<Blob>>,
-    /// Its place in a batch.
+    /// The job's membership of a batch.
     pub batch: Option<Box<BatchJob>>,
-    /// The event that it waits for, or did.
+    /// The event that the job is or was waiting for.
     pub wait: Option<Box<EventWait>>,
     /// For a redriven job with an ordering key, the sequence of the original enqueue; otherwise 0.
     pub first_sequence: u64,
@@ -340,30 +354,30 @@ impl From<Unique> for JobExtras {
     }
 }
 
-/// Key of the metadata by which jobs that belong together are found.
+/// The metadata key of the correlation id, by which related jobs are found.
 const CORRELATION: &str = "correlation_id";
-/// Key of the metadata that has a job's tags, with commas between them.
+/// The metadata key that holds a job's comma-separated tags.
 pub const TAGS: &str = "tags";
-/// Jobs are found by so many of their tags.
+/// The maximum number of a job's tags that are searchable.
 pub const TAGS_MAX: usize = 16;
 
 impl JobSpec {
-    /// Of its like it is the only one, or the next.
+    /// Returns the job's unique key and conflict policy.
     pub fn unique(&self) -> Option<&Unique> {
         self.extras.as_ref()?.unique.as_ref()
     }
 
-    /// The job that brought it.
+    /// Returns the job that created this one.
     pub fn parent(&self) -> Option<JobId> {
         self.extras.as_ref()?.parent
     }
 
-    /// What it has in common with jobs that belong to it.
+    /// Returns the job's correlation id.
     pub fn correlation(&self) -> Option<&str> {
         self.pair(CORRELATION)
     }
 
-    /// What people call it by.
+    /// Returns the job's searchable tags.
     pub fn tags(&self) -> impl Iterator<Item = &str> {
         let tags = self.pair(TAGS).unwrap_or_default().split(',').map(str::trim);
         tags.filter(|tag| !tag.is_empty()).take(TAGS_MAX)
@@ -374,30 +388,31 @@ impl JobSpec {
         found.map(|(_, value)| &**value).filter(|value| !value.is_empty())
     }
 
-    /// Hash of kind, schema version and payload: tells a retry from another job under the same id or key.
+    /// Returns a hash of the kind, schema version and payload, which distinguishes a retry from a different job with
+    /// the same id or key.
     pub fn fingerprint(&self) -> u64 {
         crate::protocol::hash::fingerprint(self)
     }
 }
 
-/// What a handler reports of a failed attempt.
+/// The error that a handler reports for a failed attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobError {
-    /// Kind of error, e.g. a type name; groups dead jobs.
+    /// The class of the error, such as a type name. Dead jobs are grouped by it.
     pub class: Name,
-    /// One line for people.
+    /// A one-line, human-readable message.
     pub message: Name,
     /// A stack trace or similar text. Always empty below [`crate::THIRD_RELEASE`].
     pub details: Name,
 }
 
 impl JobError {
-    /// The length of all of its texts.
+    /// Returns the total length of the class, message and details.
     pub fn bytes(&self) -> usize {
         self.class.len() + self.message.len() + self.details.len()
     }
 
-    /// The same error without its stack trace, for places that hold the errors of many jobs.
+    /// Returns the error without its stack trace, for structures that hold the errors of many jobs.
     #[must_use]
     pub fn without_details(self) -> Self {
         Self {
@@ -407,81 +422,90 @@ impl JobError {
     }
 }
 
-/// Everything kept of one job: the form in which jobs are persisted, queried and shown.
+/// The complete record of one job, in the form in which it is persisted, queried and displayed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobRow {
-    /// The job as it was enqueued, but for its `available_at`, raised to the time of its acceptance if that is later, and its
-    /// priority, which may have been changed. Shared, so that a row costs no copy of the payload.
+    /// The job as it was enqueued, except that `available_at` is raised to at least the time of acceptance and the
+    /// priority may have been changed. It is shared so that creating a row does not copy the payload.
     pub spec: Arc<JobSpec>,
-    /// Owner.
+    /// The tenant that owns the job.
     pub tenant: TenantId,
-    /// Hash of kind, schema version and payload; tells a retry from another job under the same key.
+    /// A hash of the kind, schema version and payload, which distinguishes a retry from a different job with the same
+    /// key.
     pub fingerprint: u64,
-    /// Where it stands.
+    /// The job's state.
     pub state: JobState,
-    /// When it was accepted.
+    /// When the job was accepted.
     pub enqueued_at: Timestamp,
-    /// When it may (or might first) start; moved by backoff and by attempts that were handed back.
+    /// The earliest time at which the job can or could start. Backoff and returned attempts move it forward.
     pub available_at: Timestamp,
-    /// Order among jobs with the same turn, and among those of one ordering key: log index and position of the enqueue.
-    /// It grows from job to job and says nothing else; a redriven job has that of the dead one if it takes its place.
+    /// A number derived from the log index and position of the enqueue, which breaks scheduling ties and orders the
+    /// jobs of an ordering key. It increases from job to job and has no other meaning. A redriven job that takes the
+    /// dead job's position inherits its sequence.
     pub sequence: u64,
-    /// Attempts begun that count: preempted ones are taken back.
+    /// The number of attempts started, excluding preempted attempts.
     pub attempts: u32,
-    /// Attempts that ended in a reported failure or timeout.
+    /// The number of attempts that failed or timed out.
     pub failures: u32,
-    /// Attempts whose worker vanished.
+    /// The number of attempts that were lost with their worker.
     pub crashes: u32,
-    /// The lease in force, while running.
+    /// The current lease, if the job is running.
     pub lease: Option<Lease>,
-    /// The last lease whose holder's report was taken: a repeat of that report is recognised and changes nothing.
+    /// The lease of the last accepted report, so that a duplicate of that report is recognised and ignored.
     pub last_report: Option<LeaseId>,
-    /// A cancel was asked for while it ran: unless the attempt succeeds, its end is the job's end.
+    /// Whether cancellation was requested while the job was running. If so, the current attempt is the last, and the
+    /// job is cancelled unless the attempt succeeds.
     pub cancel_asked: bool,
     /// Log index of the last change.
     pub changed_index: LogIndex,
-    /// When the last attempt began, whether it counts or not; 0 = never.
+    /// When the last attempt started, even if it was not counted; 0 if the job has never started.
     pub started_at: Timestamp,
-    /// When it ended; 0 = live.
+    /// When the job finished; 0 if it is live.
     pub ended_at: Timestamp,
     /// The last failure.
     pub error: Option<JobError>,
-    /// What the handler returned, at most 64 KiB.
+    /// The handler's result, at most 64 KiB.
     pub result: Bytes,
-    /// The dead job that this one revives.
+    /// The job that this one is a redrive of.
     pub redriven_from: Option<JobId>,
-    /// What `last_report` said, as a hash: another report under the same lease is refused. 0: not known.
+    /// The hash of the report for `last_report`, so that a different report for the same lease is rejected; 0 if
+    /// unknown.
     pub report_digest: u64,
-    /// It came back from its last attempt without a result.
+    /// Set if the last attempt ended without a result.
     pub returned: Option<Returned>,
-    /// What is to be added to the times of this row for the time of day. Only in rows that are shown, and in those of ended jobs.
+    /// The offset to add to this row's timestamps to get wall-clock time. Set only in query results and for finished
+    /// jobs.
     pub clock_offset: i64,
-    /// When it leaves the history, in replicated time; 0: never.
+    /// The replicated time at which the job is removed from the history; 0 means never.
     pub leaves_at: Timestamp,
-    /// How far its last attempt is, or was. Only in rows that are shown, and in those of ended jobs.
+    /// The progress of the latest attempt. Set only in query results and for finished jobs.
     pub progress: Option<Box<Progress>>,
-    /// When it was that far.
+    /// When `progress` was reported.
     pub progress_at: Timestamp,
-    /// When the running attempt may end, by its progress or by how long others of its kind took; 0: nobody knows. Only in rows that are shown.
+    /// The estimated end of the running attempt, based on its progress or on the run times of its kind; 0 if unknown.
+    /// Set only in query results.
     pub expected_end: Timestamp,
-    /// Its attempts that have ended. None if the first one succeeded: then this row says all of it.
+    /// The job's finished attempts. Empty if the first attempt succeeded, because the row's other fields then describe
+    /// it fully.
     pub past: Attempts,
-    /// When it loses its lease, since somebody cancelled it; 0: not for that.
+    /// The end of the cancellation grace period, when the job loses its lease; 0 if there is none.
     pub cancel_until: Timestamp,
-    /// What its handler has done and is not to do again; none once it has succeeded.
+    /// The saved steps, which the handler must not run again. Cleared when the job succeeds.
     pub steps: Vec<Step>,
-    /// It is the next to hold its unique key, and waits for the holder.
+    /// Whether the job is next in line for its unique key and is waiting for the current holder.
     pub awaits_key: bool,
-    /// It never was a job: this one stands for the call that brought it. Such a row is remembered by its id and key, and never shown.
+    /// Set if this row records an enqueue that was merged into the given job instead of creating one. Such a row is
+    /// used only to look up its id and idempotency key, and is never displayed.
     pub merged_into: Option<JobId>,
-    /// Of a dead job that none has revived: what it has in common with others that died of the same. 0: it is none, or died before there were
-    /// groups.
+    /// For a dead job that has not been redriven, the group of jobs that failed with the same error. It is 0 for other
+    /// jobs, and for jobs that failed before groups were introduced.
     pub group: GroupId,
-    /// Of an ended job: the one that revives it.
+    /// For a finished job that was redriven, the id of the new job.
     pub redriven_as: Option<JobId>,
-    /// What its attempts logged, oldest first. Only in rows that are shown one by one, and in those of ended jobs.
+    /// The logs of the job's attempts, oldest first. Set only when a single job is queried and for finished jobs.
     pub logs: Vec<AttemptLog>,
-    /// The worker of a first attempt that succeeded, and the node of its session. All other attempts are in `past`.
+    /// If the first attempt succeeded, its worker and the node of that worker's session. All other attempts are
+    /// recorded in `past`.
     pub sole_worker: Option<(Name, NodeId)>,
     /// The build id of that worker.
     pub sole_build: Option<Name>,
@@ -491,17 +515,17 @@ pub struct JobRow {
     pub suspect: Option<Suspect>,
 }
 
-/// Attempts that ended without a result: the worker handed the job back, put it off, or vanished.
+/// Consecutive attempts that ended without a result, because the worker returned the job, postponed it or disappeared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Returned {
-    /// How many in a row.
+    /// The number of consecutive attempts.
     pub times: u32,
-    /// Why the last one did.
+    /// The reason why the last of them ended.
     pub why: JobError,
 }
 
 impl JobRow {
-    /// Its place in lists.
+    /// Returns the job's sort key in listings.
     pub fn accepted(&self) -> Acceptance {
         Acceptance {
             at: self.enqueued_at,
@@ -515,12 +539,13 @@ impl JobRow {
 pub struct Lease {
     /// Fencing token.
     pub id: LeaseId,
-    /// Holder.
+    /// The session that holds the lease.
     pub session: SessionId,
     /// When the attempt times out; 0 = never.
     pub deadline: Timestamp,
-    /// Run time charged to the tenant's virtual time in advance, times the job's slots; corrected when the attempt ends.
+    /// The slot time (estimated run time multiplied by slots) that was charged to the tenant in advance. The charge is
+    /// corrected when the attempt ends.
     pub charged: Millis,
-    /// It began while the tenant was below its guarantee.
+    /// Whether the attempt started while the tenant was below its guarantee.
     pub guaranteed: bool,
 }

@@ -10,7 +10,7 @@ use crate::collections::table::Table;
 use crate::core::Core;
 use crate::protocol::ids::JobId;
 
-/// Numbers of jobs by the hashes of their ids.
+/// Maps the hashes of job ids to job numbers.
 #[derive(Debug, Default)]
 pub(crate) struct JobIndex {
     numbers: Table<(), KnownRef>,
@@ -21,22 +21,23 @@ fn hash(id: JobId) -> u64 {
 }
 
 impl JobIndex {
-    /// The number of a job. `is`: whether a number is that of this id, asked of few others.
+    /// Returns the number of a job. `matches` must check whether a candidate number belongs to `id`; it is rarely
+    /// called for other jobs.
     fn find(&self, id: JobId, is: impl Fn(KnownRef) -> bool) -> Option<KnownRef> {
         self.numbers.find(hash(id), |(), number| is(*number)).copied()
     }
 
-    /// The number that is most likely that of this id; nobody is asked whether it is.
+    /// Returns the number that most likely belongs to `id`, without verifying the match.
     pub(crate) fn guess(&self, id: JobId) -> Option<KnownRef> {
         self.find(id, |_| true)
     }
 
-    /// Adds an id that is not here.
+    /// Adds an id, which must not be in the index already.
     pub(crate) fn insert(&mut self, id: JobId, number: KnownRef) {
         self.numbers.add(hash(id), (), number);
     }
 
-    /// A known id has another number from now on.
+    /// Changes the number of an id that is in the index.
     pub(crate) fn renumber(&mut self, id: JobId, from: KnownRef, to: KnownRef) {
         if let Some(number) = self.numbers.find_mut(hash(id), |(), number| *number == from) {
             *number = to;

@@ -10,12 +10,12 @@ use crate::protocol::reply::Event;
 use crate::storage::row::EndedJob;
 
 impl Core {
-    /// A live job's number.
+    /// Returns the number of a live job.
     pub(crate) fn live_number(&self, id: JobId) -> Option<JobRef> {
         self.known_number(id)?.live()
     }
 
-    /// A lately ended job.
+    /// Returns a recently finished job.
     pub(crate) fn lately_ended(&self, id: JobId) -> Option<&EndedJob> {
         self.ended.get(self.known_number(id)?.ended()?)
     }
@@ -49,7 +49,7 @@ impl Core {
         self.add_deadline(number);
     }
 
-    /// Counts the job under its state and sets what waits for it.
+    /// Adds the job to the counts, indexes and timer for its current state.
     pub(crate) fn index(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         if let Some(timer) = job.timer(number) {
@@ -58,13 +58,14 @@ impl Core {
         self.enter_state(number);
     }
 
-    /// The other way round. What comes of it for others is done once the job is in its next state, or gone.
+    /// Reverses `index`. The effects on other jobs are applied later, once the job has entered its next state or has
+    /// been removed.
     pub(crate) fn unindex(&mut self, number: JobRef) {
         self.remove_timer(number);
         self.leave_state(number);
     }
 
-    /// Moves a live job to another live state; `change` sets the fields that go with it.
+    /// Moves a live job to another live state. `change` updates the fields that change with the state.
     pub(crate) fn move_job(&mut self, number: JobRef, state: JobState, change: impl FnOnce(&mut Job)) {
         let lane = self.jobs[number].lane;
         let tenant = self.dispatch.lanes()[lane].tenant;
@@ -92,8 +93,8 @@ impl Core {
         });
     }
 
-    /// Takes the attempt in progress off the job and off its session, and charges what it used.
-    /// The job is still counted as running until it moves or ends.
+    /// Removes the current attempt from the job and its session, and charges the time that it used. The job still
+    /// counts as running until it changes state or finishes.
     pub(crate) fn stop_attempt(&mut self, number: JobRef, learn: bool) {
         self.remove_timer(number);
         let job = &mut self.jobs[number];
@@ -132,12 +133,12 @@ impl Core {
         }
     }
 
-    /// Keeps the last failure with the job.
+    /// Stores the job's most recent error.
     pub(crate) fn set_error(&mut self, number: JobRef, error: JobError) {
         self.change_rare(number, |rare| rare.error = Some(error));
     }
 
-    /// Changes what few jobs have, and counts its memory anew.
+    /// Modifies the job's rarely used fields and updates the memory accounting.
     pub(crate) fn change_rare(&mut self, number: JobRef, change: impl FnOnce(&mut ColdFields)) {
         let job = &mut self.jobs[number];
         self.job_bytes -= job.memory();

@@ -14,45 +14,48 @@ use crate::workflow::UNKNOWN;
 pub const REPLAY_KEY: &str = "muster-replay-of";
 
 impl JobId {
-    /// The id of this job's copy in the replay with the id `replay`.
+    /// Returns the id of this job's copy in the replay with the id `replay`.
     #[must_use]
     pub fn replayed(self, replay: u64) -> Self {
         Self(xxhash_rust::xxh3::xxh3_128_with_seed(&self.0.to_be_bytes(), replay)).follower(1)
     }
 
-    /// The id that a job gets when it revives this one.
+    /// Returns the id that this job gets when it is redriven.
     #[must_use]
     pub fn revived(self) -> Self {
         self.follower(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835)
     }
 
-    /// The id of a job of the workflow with this id. It differs in the bits that are random, and those of one workflow follow each other.
+    /// Returns the id of the job at `position` in the workflow with this id. It differs from the workflow's id only in
+    /// the random bits, and the jobs of one workflow have consecutive ids.
     #[must_use]
     pub fn member(self, position: u32) -> Self {
         const RANDOM: u128 = (1 << 62) - 1;
-        // Not right behind it: callers may count their ids up.
+        // Do not start directly after the workflow's id, because callers may use sequential ids.
         let own = self.scattered().0.wrapping_add(position.into()) & RANDOM;
         Self((self.0 & !RANDOM) | own)
     }
 
-    /// The id that a job of a workflow gets when it runs again with it.
+    /// Returns the id that this job gets when its workflow is retried.
     #[must_use]
     pub fn retried(self) -> Self {
         self.follower(0xd6e8_feb8_6659_fd93_a5a3_5648_95b9_41cb)
     }
 
-    /// The id of a job that the core makes: by what tells its log entry from others, and the job from others of that entry.
+    /// Returns the id of a job that the core creates. `entry` identifies the log entry, and `seed` identifies the job
+    /// within that entry.
     pub(crate) fn made_in(entry: u64, seed: u64) -> Self {
         let both = u128::from(entry) << 64 | u128::from(seed);
         Self(both).scattered()
     }
 
-    /// One that has nothing in common with it, nor with those that revive it.
+    /// Returns a hashed id that is unrelated to this id and to the ids of its redrives.
     fn scattered(self) -> Self {
         Self(xxhash_rust::xxh3::xxh3_128(&self.0.to_le_bytes())).follower(1)
     }
 
-    /// Multiplied by an odd number all ids stay apart. Version 8 is for those of one's own making (RFC 9562).
+    /// Derives an id by multiplying by an odd number, which keeps distinct ids distinct. The result is a version 8
+    /// (custom) UUID (RFC 9562).
     fn follower(self, odd: u128) -> Self {
         let mixed = self.0.wrapping_mul(odd);
         let id = uuid::Builder::from_custom_bytes(mixed.to_be_bytes()).into_uuid();
@@ -61,27 +64,28 @@ impl JobId {
 }
 
 impl JobSpec {
-    /// Makes this the job that a cancel of `parent` brings.
+    /// Makes this the job that is enqueued when `parent` is cancelled.
     pub fn follow_cancel_of(&mut self, parent: JobId) {
         self.id = parent.scattered();
         self.extras.get_or_insert_default().parent = Some(parent);
     }
 
-    /// The sequence of the original enqueue if this is a redriven job with an ordering key; otherwise 0.
+    /// Returns the sequence of the original enqueue if this is a redriven job with an ordering key, and 0 otherwise.
     pub fn first_sequence(&self) -> u64 {
         self.extras.as_ref().map_or(0, |extras| extras.first_sequence)
     }
 }
 
 impl JobRow {
-    /// The workflow with which the job is to be retried, if `id` is that of an ordinary redrive. Alone it would get no results of its
-    /// parents, and the workflow's retry would run it once more.
+    /// Returns the workflow through which the job must be retried, if `id` is the id of an ordinary redrive. A job that
+    /// was redriven on its own would not receive the results of its dependencies, and a retry of the workflow would run
+    /// it again.
     pub fn retried_with(&self, id: JobId) -> Option<JobId> {
         let member = self.spec.member().filter(|_| id == self.spec.id.revived());
         member.map(|member| member.workflow)
     }
 
-    /// The position of the original enqueue within the job's ordering key. Earlier redrives do not change it.
+    /// Returns the position of the original enqueue within the job's ordering key. Earlier redrives do not change it.
     pub fn first_sequence(&self) -> u64 {
         match self.spec.first_sequence() {
             0 => self.sequence,
@@ -89,8 +93,8 @@ impl JobRow {
         }
     }
 
-    /// The start time that a redrive inherits. A job that finished while it was waiting for its time waits for the remainder. A backoff is
-    /// dropped together with the attempts that caused it.
+    /// Returns the start time that a redrive inherits. If the job finished before it was due, the redrive waits for the
+    /// remaining time. A backoff is dropped together with the attempts that caused it.
     fn remaining_wait(&self) -> (Start, Timestamp) {
         let postponed = self.state == JobState::Cancelled
             && self.spec.deadline() == 0
@@ -110,12 +114,13 @@ impl JobRow {
     #[must_use]
     pub fn revived(&self, id: JobId, seed: u64, searched: LogIndex, level: u32) -> JobSpec {
         let mut extras = self.spec.extras.clone();
-        // Its children have been decided about: it takes no place in the workflow again.
+        // The job's dependents have already been resolved, so the redrive does not rejoin the workflow.
         if let Some(extras) = &mut extras {
             extras.member = None;
             (extras.first_sequence, extras.deadline_from) = (0, 0);
             (extras.shared, extras.outside_order) = (false, false);
-            // Its batch counts one job in its place. Under other ids there may be any number.
+            // Only the redrive with the derived id replaces the job in its batch. There can be any number of redrives
+            // with other ids.
             extras.batch.take_if(|_| id != self.spec.id.revived());
             if let Some(place) = &mut extras.batch {
                 place.entrance = Entrance::Revives(self.state);
@@ -137,7 +142,7 @@ impl JobRow {
             id,
             available_at,
             start,
-            // The key stays with the first job: a repeat of its enqueue must not find the revived one.
+            // The key stays with the original job, because a retry of the original enqueue must not return the redrive.
             idempotency_key: None,
             seed,
             origin: Origin::Redrive,

@@ -26,25 +26,25 @@ pub(crate) struct Job {
     pub(crate) run: Option<Box<Run>>,
     pub(crate) rare: Option<Box<ColdFields>>,
     pub(crate) lane: LaneRef,
-    /// Number of its ordering key, or `NO_ORDER`.
+    /// The number of the job's ordering key, or `NO_ORDER`.
     pub(crate) order: OrderRef,
     pub(crate) attempts: u32,
     pub(crate) failures: u32,
     pub(crate) crashes: u32,
     pub(crate) state: JobState,
     pub(crate) cancel_asked: bool,
-    /// Changed since rows were taken.
+    /// Whether the job has changed since its row was last taken for writing.
     pub(crate) dirty: bool,
     pub(crate) kept: Persistence,
 }
 
-/// What there is of a job outside memory.
+/// Which parts of a job are stored outside memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Persistence {
     Nothing,
-    /// A row has been taken, so its end must delete one.
+    /// A row has been taken for writing, so it must be deleted when the job finishes.
     Row,
-    /// Its payload lies in a file, too.
+    /// In addition to the row, the payload has been moved to a mapped file.
     Paged,
 }
 
@@ -54,32 +54,32 @@ pub(crate) struct Run {
     pub(crate) lease: LeaseId,
     pub(crate) deadline: Timestamp,
     pub(crate) charged: Millis,
-    /// It began below the guarantee.
+    /// Whether the attempt started while the tenant was below its guarantee.
     pub(crate) guaranteed: bool,
     pub(crate) holder: SessionId,
     pub(crate) session: SessionRef,
-    /// Position among the session's leases.
+    /// The job's position in the session's `leases`.
     pub(crate) held: u32,
-    /// When the lease ends without a sign of life; 0: never for that.
+    /// When the lease expires unless a heartbeat renews it; 0 if it needs no heartbeats.
     pub(crate) until: Timestamp,
 }
 
-/// What most jobs never have.
+/// The fields that most jobs never use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ColdFields {
     pub(crate) error: Option<JobError>,
     pub(crate) last_report: Option<LeaseId>,
     pub(crate) redriven_from: Option<JobId>,
-    /// What `last_report` said, as a hash.
+    /// The hash of the report for `last_report`.
     pub(crate) report_digest: u64,
     pub(crate) returned: Option<Returned>,
-    /// Attempts that have ended.
+    /// The job's finished attempts.
     pub(crate) past: Attempts,
-    /// When it loses its lease, since somebody cancelled it; 0: not for that.
+    /// The end of the cancellation grace period, when the job loses its lease; 0 if there is none.
     pub(crate) cancel_until: Timestamp,
-    /// What its handler has done and is not to do again.
+    /// The saved steps, which the handler must not run again.
     pub(crate) steps: Vec<Step>,
-    /// It waits for the holder of its unique key.
+    /// Whether the job is waiting for the holder of its unique key.
     pub(crate) awaits_key: bool,
     /// The id of the rollout that marked it as a canary job; 0 for a stable job.
     pub(crate) canary: LogIndex,
@@ -87,7 +87,7 @@ pub(crate) struct ColdFields {
 }
 
 impl Run {
-    /// What the hash of the state tells of it: its lease and who holds it.
+    /// Returns the attempt's contribution to the state hash, which covers the lease and its holder.
     pub(crate) fn digest(&self) -> u64 {
         let holder = (self.holder.0 >> 64) as u64 ^ self.holder.0 as u64;
         self.lease.fence() ^ holder.rotate_left(32)
@@ -106,7 +106,7 @@ impl Job {
         }
     }
 
-    /// The time of day for which it waits.
+    /// Returns the wall-clock time that the job is waiting for, if any.
     pub(crate) fn waits_for(&self) -> Option<Timestamp> {
         match self.spec.start {
             Start::At(at) if self.state == JobState::Scheduled && self.started_at == 0 => Some(at),
@@ -114,7 +114,7 @@ impl Job {
         }
     }
 
-    /// When it expires if nothing of it is started by then.
+    /// Returns the time at which the job expires if it has not started.
     fn expires_at(&self) -> Option<Timestamp> {
         if self.started_at == 0 {
             let expires_in = self.spec.options.expires_in;
@@ -123,7 +123,7 @@ impl Job {
         self.returned_expires_at()
     }
 
-    /// The same of a job of which a worker had something, and no result came of it.
+    /// Returns the expiry time of a job that was assigned to a worker, but none of whose attempts produced a result.
     pub(crate) fn returned_expires_at(&self) -> Option<Timestamp> {
         let expires_in = self.spec.options.expires_in;
         let returned = self.rare.as_ref().is_some_and(|rare| rare.returned.is_some());
@@ -131,7 +131,7 @@ impl Job {
         counts.then(|| self.spec.available_at.saturating_add(expires_in))
     }
 
-    /// The one timer that its state calls for.
+    /// Returns the timer that the job needs in its current state, if any.
     pub(crate) fn timer(&self, number: JobRef) -> Option<Timer> {
         let (at, what) = match self.state {
             JobState::Scheduled | JobState::Retrying => match self.waits_for() {
@@ -143,7 +143,7 @@ impl Job {
             JobState::Running => (self.lease_ends(), What::Timeout),
             _ => return None,
         };
-        // An instant that never comes needs no timer; 0 is "never" for a deadline.
+        // A time that is never reached needs no timer. For a timeout, 0 means never.
         (at != u64::MAX && (what != What::Timeout || at != 0)).then_some(Timer {
             at,
             what,
@@ -152,14 +152,14 @@ impl Job {
         })
     }
 
-    /// When it loses its lease at the latest, unless something is heard of it; 0: never.
+    /// Returns the time at which the job loses its lease unless the lease is renewed; 0 means never.
     pub(crate) fn lease_ends(&self) -> Timestamp {
         let Some(run) = &self.run else { return 0 };
         let ends = [run.deadline, run.until, self.cancel_until().unwrap_or(0)];
         ends.into_iter().filter(|end| *end != 0).min().unwrap_or(0)
     }
 
-    /// When it loses its lease, since somebody cancelled it.
+    /// Returns the end of the cancellation grace period, when the job loses its lease.
     pub(crate) fn cancel_until(&self) -> Option<Timestamp> {
         let until = self.rare.as_ref()?.cancel_until;
         (until != 0).then_some(until)
@@ -169,13 +169,13 @@ impl Job {
         self.rare.get_or_insert_default()
     }
 
-    /// The lease of the last report that was taken, and what it said.
+    /// Returns the lease and the hash of the last accepted report.
     pub(crate) fn last_report(&self) -> Option<(LeaseId, u64)> {
         let rare = self.rare.as_ref()?;
         Some((rare.last_report?, rare.report_digest))
     }
 
-    /// As persisted and shown.
+    /// Builds the job's row for storage and queries.
     pub(crate) fn row(&self, tenant: TenantId) -> JobRow {
         let rare = self.rare.as_deref().cloned().unwrap_or_default();
         JobRow {

@@ -1,10 +1,12 @@
-//! Ordering keys: jobs of one key in a queue, one at a time, in the order in which they were accepted.
+//! Ordering keys. Jobs in a queue with the same key run one at a time, in the order in which they were accepted.
 //!
-//! Only the first job of a key may be available or running; those behind it that are due are `Blocked`. When it ends, the
-//! next one goes on in the same log entry. If it dies under the policy `Strict`, the key is *held*: nothing goes on until
-//! the dead job is redriven, which then takes its place, or until an operator releases the key.
+//! Only the first job of a key can be available or running; later jobs that are due are `Blocked`. When the first job
+//! finishes, the next one is unblocked in the same log entry. If it becomes dead under the `Strict` policy, the key is
+//! *held*: no job runs until an operator releases the key or the dead job is redriven, in which case the redrive takes
+//! its position.
 //!
-//! Nothing runs while a key is held, so other jobs that are redriven in that time also return to their original positions.
+//! Nothing runs while a key is held, so other jobs that are redriven in that time also return to their original
+//! positions.
 
 use crate::collections::fifo::{Fifo, FifoKey};
 use crate::collections::refs::{JobRef, OrderRef, Position, QueueRef, TenantRef};
@@ -15,26 +17,26 @@ use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::Event;
 use crate::storage::row::OrderRow;
 
-/// Number of the ordering key of a job that has none.
+/// The value of `Job::order` for a job without an ordering key.
 pub(crate) const NO_ORDER: OrderRef = OrderRef::LAST;
 
 #[derive(Debug)]
 pub(crate) struct Order {
     pub(crate) queue: QueueRef,
     pub(crate) key: Name,
-    /// Live jobs by sequence.
+    /// The key's live jobs, ordered by sequence.
     pub(crate) line: Fifo,
-    /// The dead job that holds it, and its place.
+    /// The dead job that holds the key, and its sequence.
     pub(crate) held: Option<(JobId, u64)>,
 }
 
-/// Place in an order.
+/// Returns the job's sort key among the jobs with its ordering key.
 pub(crate) fn place(job: &Job, number: JobRef) -> FifoKey {
     (0, job.sequence, number)
 }
 
 impl Core {
-    /// Number of a key of this queue; made if it is not there.
+    /// Returns the number of an ordering key in a queue, creating the key if necessary.
     pub(crate) fn order_number(&mut self, queue: QueueRef, key: &Name) -> OrderRef {
         if let Some(number) = self.order_of.get(&(queue, key.clone())) {
             return *number;
@@ -49,8 +51,8 @@ impl Core {
         number
     }
 
-    /// Returns the sequence under which a new job enters an order, and releases the order if the job redrives (`from`) the dead job that holds
-    /// it. `last` is the sequence at the end of the line.
+    /// Returns the sequence with which a new job joins an ordering key, and releases the key if the job is a redrive
+    /// (`from`) of the dead job that holds it. `last` is the sequence that would put the job at the back.
     pub(crate) fn sequence_in(&mut self, order: OrderRef, spec: &JobSpec, from: Option<JobId>, last: u64) -> u64 {
         let first = spec.first_sequence();
         let Some((_, place)) = self.orders[order].held.filter(|(holder, _)| Some(*holder) == from) else {
@@ -73,7 +75,8 @@ impl Core {
         sequence
     }
 
-    /// Whether a redriven job can return to its original position without overtaking a job that may have started.
+    /// Returns whether a redriven job can return to its original position without overtaking a job that may have
+    /// started.
     fn may_return_to(&self, order: OrderRef, sequence: u64) -> bool {
         let Order { line, held, .. } = &self.orders[order];
         let is_free = line.before((0, sequence, JobRef::FIRST)) == line.before((0, sequence, JobRef::LAST));
@@ -85,7 +88,7 @@ impl Core {
             }
     }
 
-    /// Whether a job that enters this order under this sequence has to wait for another job.
+    /// Returns whether a job that joins the ordering key with this sequence must wait for another job.
     pub(crate) fn must_wait(&self, order: OrderRef, sequence: u64) -> bool {
         if order == NO_ORDER {
             return false;
@@ -94,7 +97,7 @@ impl Core {
         order.held.is_some() || order.line.first().is_some_and(|(_, first, _)| first < sequence)
     }
 
-    /// The number of the job's order, if a dead job holds it, and that dead job.
+    /// If a dead job holds the ordering key of `spec`, returns the key's number and the dead job.
     pub(crate) fn held_order_of(&self, tenant: TenantRef, spec: &JobSpec) -> Option<(OrderRef, JobId)> {
         let key = spec.ordering.as_ref()?.key.clone();
         let queue = *self.tenants[tenant].queues.get(&spec.queue)?;
@@ -102,7 +105,7 @@ impl Core {
         Some((order, self.orders[order].held?.0))
     }
 
-    /// The state of a job that is due: it may start, or not yet.
+    /// Returns the state of a job that is due: `Available` or `Blocked`.
     pub(crate) fn due_state(&self, number: JobRef) -> JobState {
         let job = &self.jobs[number];
         if job.awaits_key() || job.awaits_parents() || job.awaits_event() {
@@ -111,7 +114,7 @@ impl Core {
         self.order_state(number)
     }
 
-    /// The same as far as its ordering key goes.
+    /// Like `due_state`, but considers only the ordering key.
     pub(crate) fn order_state(&self, number: JobRef) -> JobState {
         let order = self.jobs[number].order;
         if order == NO_ORDER {
@@ -126,7 +129,7 @@ impl Core {
         }
     }
 
-    /// The next job of a key goes on, if it is due and nothing holds it.
+    /// Makes the first job of an ordering key available if it is due and nothing else blocks it.
     pub(crate) fn promote(&mut self, order: OrderRef) {
         if let Some((_, _, first)) = self.orders[order].line.first()
             && self.jobs[first].state == JobState::Blocked
@@ -158,7 +161,7 @@ impl Core {
         }
     }
 
-    /// Takes away what holds a key; returns the place of the dead job.
+    /// Releases a held ordering key and returns the sequence of the dead job that held it.
     pub(crate) fn free_order(&mut self, number: OrderRef) -> Option<u64> {
         let order = &mut self.orders[number];
         let (job, sequence) = order.held.take()?;
@@ -172,7 +175,7 @@ impl Core {
         Some(sequence)
     }
 
-    /// Frees a key that nothing waits for and nothing holds.
+    /// Removes an ordering key if it has no jobs and is not held.
     pub(crate) fn drop_order_if_idle(&mut self, number: OrderRef) {
         let order = &self.orders[number];
         if order.line.len() == 0 && order.held.is_none() {
@@ -183,7 +186,7 @@ impl Core {
         }
     }
 
-    /// As persisted, if it is held.
+    /// Returns the row of an ordering key, or `None` if the key is not held.
     pub(crate) fn order_row(&self, number: OrderRef) -> Option<OrderRow> {
         let order = self.orders.get(number)?;
         let (held_by, sequence) = order.held?;

@@ -13,7 +13,7 @@ use crate::jobs::job::JobSpec;
 use crate::jobs::live::Persistence;
 
 impl JobSpec {
-    /// The same with its payload at another place, which holds the same bytes.
+    /// Returns a copy that uses `payload`, which must contain the same bytes at a different location.
     #[must_use]
     pub fn with_payload_at(&self, payload: Bytes) -> Self {
         let mut moved = self.clone();
@@ -23,18 +23,20 @@ impl JobSpec {
 }
 
 impl Core {
-    /// Bytes that live jobs brought along and that lie in memory.
+    /// Returns the bytes of live jobs that are held in memory.
     pub fn in_memory(&self) -> u64 {
         self.job_bytes - self.paged
     }
 
-    /// Bytes of payloads that lie in files.
+    /// Returns the bytes of payloads that are stored in mapped files.
     pub fn paged(&self) -> u64 {
         self.paged
     }
 
-    /// Puts `moved` in place of the description `spec` of a waiting job: the same but for where its payload lies. Made by the caller, so that
-    /// this is quick. False if the job is not any more as `spec` was taken from it, or has no row to fall back on.
+    /// Replaces the specification `spec` of a waiting job with `moved`, which differs only in the location of the
+    /// payload. The caller builds `moved` in advance to keep this call fast.
+    ///
+    /// Returns false if the job has changed since `spec` was read, or if it has no row on disk to fall back on.
     pub fn page(&mut self, spec: &Arc<JobSpec>, moved: Arc<JobSpec>) -> bool {
         let Some(number) = self.live_number(spec.id) else {
             return false;
@@ -49,7 +51,7 @@ impl Core {
         true
     }
 
-    /// After a restore: notes which payloads do not lie in memory.
+    /// Records which payloads are stored in mapped files. Called after a restore.
     pub fn note_paged(&mut self, is_paged: impl Fn(&Bytes) -> bool) {
         let paged = self.jobs.iter().filter(|(_, job)| is_paged(&job.spec.payload.data));
         let paged: Vec<JobRef> = paged.map(|(number, _)| number).collect();

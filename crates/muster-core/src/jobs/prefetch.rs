@@ -14,13 +14,14 @@ use crate::dispatch::COMMON;
 use crate::jobs::job::JobSpec;
 use crate::protocol::command::{AttemptReport, Command};
 
-/// Jobs whose memory is fetched at once: what they need has room in the caches of one core.
+/// The number of jobs that are prefetched together. Their data fits into the caches of one CPU core.
 pub(crate) const GROUP: usize = 24;
-/// For fewer it costs more than it saves.
+/// The minimum number of jobs for which prefetching saves more than it costs.
 pub(crate) const WORTH: usize = 8;
 
 impl Core {
-    /// For the jobs that the first `GROUP` of these commands bring. Commands with many of them look after themselves.
+    /// Prefetches for the jobs that the first `PREFETCH_GROUP` commands enqueue. Commands with many jobs do their own
+    /// prefetching.
     pub(crate) fn prefetch_commands(&self, commands: &[Command]) {
         if commands.len() < WORTH {
             return;
@@ -33,7 +34,7 @@ impl Core {
         self.prefetch_specs(specs);
     }
 
-    /// For jobs that are accepted next.
+    /// Prefetches for jobs that are about to be accepted.
     pub(crate) fn prefetch_specs<'a>(&self, specs: impl Iterator<Item = &'a JobSpec>) {
         let tenants: Vec<TenantRef> = specs
             .take(GROUP)
@@ -47,7 +48,7 @@ impl Core {
         }
     }
 
-    /// For the first `GROUP` of these reports.
+    /// Prefetches for the first `PREFETCH_GROUP` reports.
     pub(crate) fn prefetch_reports(&self, reports: &[AttemptReport]) {
         if reports.len() < WORTH {
             return;
@@ -61,7 +62,7 @@ impl Core {
         self.read_tenants(&tenants);
     }
 
-    /// For the next starts of a class: those of tenants that come first, each with its first job.
+    /// Prefetches for the next starts in a class, which are the first jobs of the tenants that are next in line.
     pub(crate) fn prefetch_starts(&self, class: ClassRef) {
         let number = class;
         let class = &self.dispatch.classes()[class];
@@ -79,7 +80,7 @@ impl Core {
         self.read_jobs(&jobs.map(|(_, job)| job).collect::<Vec<_>>());
     }
 
-    /// Reads jobs; returns their lanes.
+    /// Loads jobs into the cache and returns their lanes.
     fn read_jobs(&self, jobs: &[JobRef]) -> Vec<LaneRef> {
         let found: Vec<_> = jobs.iter().filter_map(|number| self.jobs.get(*number)).collect();
         let mut read = 0;
@@ -95,7 +96,7 @@ impl Core {
         found.iter().map(|job| job.lane).collect()
     }
 
-    /// Reads lanes and their queues; returns their tenants.
+    /// Loads lanes and their queues into the cache and returns their tenants.
     fn read_lanes(&self, lanes: &[LaneRef]) -> Vec<TenantRef> {
         let found: Vec<_> = lanes
             .iter()

@@ -4,8 +4,8 @@
 //! same timers in the same order. A job has at most one timer, determined by its state. Gates have separate timers,
 //! ordered by name.
 //!
-//! Timers use replicated time. Jobs that wait for a time of day are in a separate set, so a clock reset does not modify
-//! them.
+//! Timers use replicated time. Jobs that wait for a wall-clock time (the *time of day*) are in a separate set, so a
+//! clock reset does not modify them.
 
 use std::collections::BTreeSet;
 
@@ -13,25 +13,25 @@ use crate::collections::refs::{JobRef, Position};
 use crate::dispatch::FleetId;
 use crate::protocol::ids::Timestamp;
 
-/// What a timer does.
+/// The action that a timer triggers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum What {
     /// A scheduled or retrying job becomes available.
     Due,
-    /// A job becomes available that waits for a time of day.
+    /// A job that is waiting for a wall-clock time becomes available.
     TimeOfDay,
     /// A job that never started expires.
     Expiry,
-    /// An attempt runs out of time.
+    /// An attempt times out.
     Timeout,
-    /// A fleet without sessions is forgotten.
+    /// A fleet without sessions is removed.
     Fleet,
-    /// A job has waited long enough for its event.
+    /// A job's wait for an event times out.
     Event,
 }
 
-/// A timer. `order` is the job's sequence or the fleet's id and unique among timers of its kind; `target` the job's
-/// number. `at` is a time of day for [`What::TimeOfDay`].
+/// A timer. `order` is the job's sequence or the fleet's id, and is unique among timers of the same kind. `target` is
+/// the job's number. For [`TimerKind::TimeOfDay`], `at` is a wall-clock time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Timer {
     pub(crate) at: Timestamp,
@@ -55,7 +55,7 @@ impl Timer {
 pub(crate) struct Timers {
     set: BTreeSet<Timer>,
     of_day: BTreeSet<Timer>,
-    /// What is added to replicated time for the time of day.
+    /// The offset to add to replicated time to get wall-clock time.
     offset: i64,
 }
 
@@ -72,12 +72,12 @@ impl Timers {
         self.set_of(timer.what).remove(timer);
     }
 
-    /// When the next one fires.
+    /// Returns the time at which the next timer fires.
     pub(crate) fn first(&self) -> Option<Timestamp> {
         Some(self.next()?.at)
     }
 
-    /// Takes the oldest timer if it is due at `now`.
+    /// Removes and returns the earliest timer if it is due at `now`.
     pub(crate) fn pop_due(&mut self, now: Timestamp) -> Option<Timer> {
         let next = self.next().filter(|next| next.at <= now)?;
         self.set_of(next.what).pop_first()
@@ -91,7 +91,7 @@ impl Timers {
         self.set.contains(timer) || self.of_day.contains(timer)
     }
 
-    /// The oldest one, its time as replicated time.
+    /// Returns the earliest timer, with `at` converted to replicated time.
     fn next(&self) -> Option<Timer> {
         let of_day = self.of_day.first().map(|timer| Timer {
             at: replicated(timer.at, self.offset),
@@ -108,7 +108,7 @@ impl Timers {
     }
 }
 
-/// Replicated time at a time of day.
+/// Converts a wall-clock time to replicated time.
 pub(crate) fn replicated(time_of_day: Timestamp, offset: i64) -> Timestamp {
     time_of_day.saturating_add_signed(offset.saturating_neg())
 }

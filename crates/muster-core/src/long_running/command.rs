@@ -1,11 +1,11 @@
-//! Commands about leases that no worker stream holds.
+//! Commands for leases that are not held by a worker stream.
 
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::command::{Command, SessionSpec};
 use crate::protocol::ids::{JobId, LeaseId, LogIndex, Millis, Name, SessionId};
 
-/// Commands about leases, from `THIRD_RELEASE` on.
+/// A command that manages leases. Requires `THIRD_RELEASE`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseCommand {
     /// Leases jobs to a polling worker: opens the session, fills its slots and detaches it. Proposed by the node that serves
@@ -13,7 +13,7 @@ pub enum LeaseCommand {
     Fetch {
         /// A new session. The slots of its class are the worker's free slots.
         session: SessionSpec,
-        /// How long the leases last without a heartbeat; 0: until the attempts time out.
+        /// How long the leases last without a heartbeat, or 0 if they last until the attempts time out.
         lease_for: Millis,
     },
     /// Returns the jobs of a fetch whose caller never received them, without counting the attempts.

@@ -13,11 +13,12 @@ use crate::protocol::ids::{JobId, Millis, Timestamp};
 use crate::protocol::reply::Refusal;
 use crate::storage::stored_text::worded;
 
-/// How long a running job has after its deadline, and one that was cancelled before, unless its kind or queue gives another grace.
+/// How long a running job may continue after its deadline, unless its kind or queue sets another grace period. It also
+/// bounds a job that was cancelled before its deadline.
 const GRACE: Millis = 10_000;
 
 impl Job {
-    /// When it ends whatever becomes of it, unless it is to stop already.
+    /// Returns the job's absolute deadline, or `None` if it has none or has already been asked to stop.
     pub(super) fn ends_by(&self) -> Option<Timestamp> {
         let extras = self.spec.extras.as_ref()?;
         let from = self.enqueued_at.max(extras.deadline_from);
@@ -40,7 +41,7 @@ impl Core {
         Err(out_of_range("deadline", format!("{deadline} ms"), &allowed))
     }
 
-    /// A job came that may have a deadline.
+    /// Indexes the deadline of a new job, if it has one.
     pub(crate) fn add_deadline(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         if let Some(at) = job.ends_by() {
@@ -48,7 +49,8 @@ impl Core {
         }
     }
 
-    /// It goes, or is to stop. Returns until when it may run at the latest, if its deadline has not passed.
+    /// Removes a job's deadline from the index when the job is removed or asked to stop. If the deadline was still
+    /// pending, returns the latest time until which the job may run.
     pub(crate) fn take_deadline(&mut self, number: JobRef) -> Option<Timestamp> {
         let job = &self.jobs[number];
         let at = job.ends_by()?;
@@ -56,7 +58,8 @@ impl Core {
         was_there.then(|| at.saturating_add(GRACE))
     }
 
-    /// Ends a job whose deadline has passed, if there is one. One that runs is told, and loses its lease after a grace.
+    /// Handles the earliest deadline that has passed, and returns whether there was one. A waiting job expires. A
+    /// running job is asked to stop, and loses its lease after a grace period.
     pub(crate) fn end_overdue(&mut self) -> bool {
         let first = self.long.deadlines.first().copied();
         let Some((_, _, number)) = first.filter(|(at, ..)| *at <= self.meta.now) else {
@@ -92,7 +95,8 @@ impl Core {
         self.long.leases.get(&job).is_some_and(|row| row.overdue)
     }
 
-    /// How a job ends that was told to stop and did not succeed: as expired if its deadline told it, else as cancelled.
+    /// Returns the final state of a job that was asked to stop and did not succeed: expired if its deadline caused the
+    /// request, or else cancelled. Also sets the error of an expired job.
     pub(crate) fn stopped_state(&mut self, number: JobRef) -> JobState {
         let spec = &self.jobs[number].spec;
         if !self.is_overdue(spec.id) {

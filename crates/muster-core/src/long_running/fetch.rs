@@ -17,11 +17,12 @@ use crate::protocol::reply::{Assignment, Refusal};
 use crate::storage::row::SessionRow;
 use crate::workflow::ParentEnd;
 
-/// A poller is removed this long after its last fetch command. A worker without jobs renews it after half of that time.
+/// How long a poller is retained after its last fetch command. A worker without jobs renews its poller after half of
+/// this time.
 const POLLER_TTL: Millis = 60_000;
-/// Above this much memory for all pollers, the oldest ones are removed early.
+/// The memory limit for all pollers. Above it, the oldest pollers are removed early.
 const POLLERS_BYTES_MAX: usize = 16 << 20;
-/// Bytes of the jobs of one fetch, unless the first job alone is larger.
+/// The maximum total size of the jobs in one fetch. The first job is returned even if it is larger.
 const FETCH_BYTES_MAX: u64 = 1 << 20;
 
 /// An index of the sessions that are pollers.
@@ -51,12 +52,12 @@ impl Pollers {
     }
 }
 
-/// The row, the class and the fleet each have a list of the worker's kinds.
+/// Estimates a poller's memory usage. The row, the class and the fleet each have a list of the worker's kinds.
 fn memory(row: &SessionRow) -> usize {
     1_024 + 4 * session_bytes(&row.spec)
 }
 
-/// The session id of a worker's poller. It ignores the number of slots, which changes from call to call.
+/// Returns the session id of a worker's poller. The id ignores the number of slots, which changes from call to call.
 pub fn poller_id(worker: &Name, class: &WorkerClass) -> SessionId {
     let identity = (worker, &class.tenants, &class.queues, &class.kinds, &class.labels);
     SessionId(u128::from(digest(&(0_u8, identity))) << 64 | u128::from(digest(&(1_u8, identity))))
@@ -131,7 +132,7 @@ impl Core {
         fetch.class.slots
     }
 
-    /// Removes the oldest poller if it expires by `now`.
+    /// Removes the oldest poller if it expires by `now`. Returns whether a poller was removed.
     pub(crate) fn expire_poller(&mut self, now: Timestamp) -> bool {
         let due = self.long.pollers.by_expiry.first().filter(|(at, _)| *at <= now);
         let number = due.and_then(|(_, id)| self.session_of.get(id).copied());
@@ -151,15 +152,15 @@ impl Core {
         }
     }
 
-    /// A lower bound on the jobs that a fetch with this many slots could try to start. `None`: the worker's poller has to be created
-    /// or renewed, which a fetch does.
+    /// Returns a lower bound on the jobs that a fetch with `slots` slots could try to start. Returns `None` if the
+    /// worker's poller must first be created or renewed by a fetch.
     pub fn fetchable(&self, poller: SessionId, slots: u32, now: Timestamp) -> Option<u64> {
         let session = &self.sessions[*self.session_of.get(&poller)?];
         let is_current = now < session.row.vouched_at + POLLER_TTL / 2 && session.row.spec.class.slots >= slots;
         is_current.then(|| self.startable(session.class, slots))
     }
 
-    /// The jobs that a session holds, in the order in which they were leased.
+    /// Returns the jobs that a session holds, in the order in which they were leased.
     pub fn assignments(&self, session: SessionId) -> Vec<Assignment> {
         let leases = self.session_of.get(&session).map(|number| self.leases_of(*number));
         let jobs = leases.unwrap_or_default().into_iter();

@@ -41,7 +41,7 @@ fn a_poller_outlasts_its_calls_by_a_minute() {
     let mut bed = Harness::new();
     assert!(fetch(&mut bed, 1, 1).is_empty());
     assert_eq!(fetchable(&bed, 1), Some(0));
-    // More slots replace the poller's class.
+    // A fetch with more slots replaces the poller's class.
     assert!(fetch(&mut bed, 2, 4).is_empty());
     bed.enqueue(job(1));
     assert_eq!((fetchable(&bed, 1), bed.state(1)), (Some(1), Some(JobState::Available)));

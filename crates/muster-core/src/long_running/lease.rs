@@ -14,22 +14,25 @@ use crate::protocol::reply::{Event, Refusal, Reply};
 use crate::ranges::{DETACHED_MAX, LEASE_FOR};
 use crate::storage::stored_text::worded;
 
-/// How long a lease holds that would hold for ever otherwise, with nobody to end it.
+/// The heartbeat timeout of a detached lease that has no other timeout, and would otherwise never end.
 const HOLDS: Millis = 600_000;
 
-/// A worker without a stream took jobs through a session that ends now: they keep their leases.
+/// Detaches a session through which a worker without a stream received jobs. The session ends, but the jobs keep their
+/// leases.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Detachment {
-    /// The session.
+    /// The session to detach.
     pub session: SessionId,
-    /// Leases that the worker is told of. What else the session got waits again, as if it had not started.
+    /// The leases that are delivered to the worker. The session's other jobs become available again, as if they had
+    /// never started.
     pub leases: Vec<LeaseId>,
-    /// After so long without a sign of life they end; 0: when their attempts time out.
+    /// How long the leases last without a heartbeat, or 0 if they last until the attempts time out.
     pub lease_for: Millis,
 }
 
 impl Core {
-    /// The number of the tenant's job that runs under `lease`. Another tenant's job is reported as a lost lease.
+    /// Returns the number of the tenant's job that runs under `lease`. Another tenant's job is reported as a lost
+    /// lease.
     pub(crate) fn leased_job(&self, tenant: &Name, job: JobId, lease: LeaseId) -> Result<JobRef, Refusal> {
         let owner = self.tenant_number(tenant)?;
         let is_held = |number: &JobRef| {
@@ -40,7 +43,7 @@ impl Core {
         number.ok_or(Refusal::LeaseLost { job, lease })
     }
 
-    /// The lease of an attempt that begins.
+    /// Starts the heartbeat timeout of a new attempt, if the job has one.
     pub(crate) fn begin_lease(&mut self, number: JobRef) {
         let silence = self.jobs[number].spec.heartbeat_timeout();
         if silence != 0 {
@@ -48,7 +51,7 @@ impl Core {
         }
     }
 
-    /// The lease of a running job ends after so long without a sign of life.
+    /// Makes the lease of a running job expire after `silence` without a heartbeat.
     fn hold_for(&mut self, number: JobRef, silence: Millis) {
         let until = self.meta.now.saturating_add(silence);
         let job = self.jobs[number].spec.id;
@@ -63,7 +66,7 @@ impl Core {
         });
     }
 
-    /// Sets when the lease of a running job ends without a sign of life.
+    /// Sets the time at which a running job's lease expires unless a heartbeat arrives.
     pub(crate) fn set_lease_end(&mut self, number: JobRef, until: Timestamp) {
         if let Some(timer) = self.jobs[number].timer(number) {
             self.timers.remove(&timer);
@@ -76,7 +79,7 @@ impl Core {
         }
     }
 
-    /// A running job gave a sign of life.
+    /// Restarts the heartbeat timeout of a running job, if it has one.
     pub(crate) fn extend_lease(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         if job.run.as_ref().is_none_or(|run| run.until == 0) {
@@ -88,20 +91,21 @@ impl Core {
         }
     }
 
-    /// The attempt is over, or the job.
+    /// Removes a job's lease row when the attempt or the job has finished.
     pub(crate) fn forget_lease(&mut self, job: JobId) {
         if self.long.leases.len() > 0 {
             self.long.leases.remove(&job);
         }
     }
 
-    /// When the lease of a running job ends, unless something is heard of it; 0: never.
+    /// Returns when a running job's lease expires unless a heartbeat or report arrives, or 0 for never.
     pub fn lease_ends(&self, job: JobId) -> Timestamp {
         let number = self.live_number(job);
         number.map_or(0, |number| self.jobs[number].lease_ends())
     }
 
-    /// The session has gone and left its leases: who would end it otherwise has nothing to end.
+    /// Returns whether the session is detached. Commands that close or lose a session have no effect on a detached one,
+    /// so its leases remain valid.
     pub(crate) fn is_detached(&self, session: SessionId) -> bool {
         let number = self.session_of.get(&session);
         number.is_some_and(|number| self.sessions[*number].row.detached)
@@ -167,7 +171,7 @@ impl Core {
         self.take_back(number);
     }
 
-    /// No worker ever heard of this attempt: the job waits again in its old place.
+    /// Undoes an attempt that no worker received, and returns the job to its previous position in its lane.
     fn take_back(&mut self, number: JobRef) {
         let id = self.jobs[number].spec.id;
         self.stop_attempt(number, false);
@@ -176,7 +180,7 @@ impl Core {
             self.end_job(number, state, bytes::Bytes::new(), None);
             return;
         }
-        // It keeps its start, so it expires like one that a worker handed back.
+        // A unique job keeps its start time, so it expires like a job that a worker handed back.
         if self.jobs[number].spec.unique().is_some() {
             let why = JobError {
                 class: "preempted".into(),
@@ -187,7 +191,8 @@ impl Core {
         }
         self.move_job(number, JobState::Available, |job| {
             job.attempts = job.attempts.saturating_sub(1);
-            // A start frees some unique keys, whatever came of it.
+            // Starting a job releases some unique keys regardless of the outcome, so a unique job must keep its start
+            // time.
             if job.attempts == 0 && job.spec.unique().is_none() {
                 job.started_at = 0;
             }
@@ -196,7 +201,7 @@ impl Core {
         self.unless_expired(number, JobState::Available);
     }
 
-    /// Detached sessions whose last lease has ended are gone.
+    /// Removes the detached sessions whose last lease has ended.
     pub(crate) fn drop_detached(&mut self) {
         for number in std::mem::take(&mut self.entry.detached) {
             let session = self.sessions.get(number);

@@ -39,18 +39,19 @@ use crate::protocol::reply::{Refusal, Reply};
 use crate::storage::restore::{RestoreError, wrong};
 use crate::storage::rows::Rows;
 
-/// What there is of long jobs besides the jobs.
+/// The state for long-running jobs that is not stored in the jobs themselves.
 #[derive(Debug, Default)]
 pub(crate) struct Long {
-    /// Of running jobs with more to their leases than a session and a timeout.
+    /// The extra lease state of running jobs that have a heartbeat timeout or are past their deadline.
     pub(crate) leases: Rows<LeaseRow>,
-    /// When jobs end whatever becomes of them; with their place and their number. Without those that are to stop already.
+    /// The deadline, sequence and number of each job that has a deadline, excluding jobs that have already been asked
+    /// to stop.
     deadlines: BTreeSet<(Timestamp, u64, JobRef)>,
     pub(crate) pollers: Pollers,
 }
 
 impl Long {
-    /// When the first deadline passes or the first poller expires.
+    /// Returns when the next deadline passes or the next poller expires.
     pub(crate) fn first_timer(&self) -> Option<Timestamp> {
         let deadline = self.deadlines.first().map(|(at, ..)| *at);
         deadline.into_iter().chain(self.pollers.first_expiry()).min()
@@ -58,12 +59,13 @@ impl Long {
 }
 
 impl JobSpec {
-    /// After so long without a sign of life an attempt loses its lease; 0: its session alone counts.
+    /// Returns how long an attempt may go without a heartbeat before it loses its lease, or 0 if it does not need
+    /// heartbeats.
     pub fn heartbeat_timeout(&self) -> Millis {
         self.extras.as_ref().map_or(0, |extras| extras.heartbeat_timeout)
     }
 
-    /// So long after its acceptance the job ends, whatever becomes of it; 0: never for that.
+    /// Returns the job's maximum lifetime, measured from its acceptance, or 0 if it has no deadline.
     pub fn deadline(&self) -> Millis {
         self.extras.as_ref().map_or(0, |extras| extras.deadline)
     }
@@ -93,7 +95,7 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// Lets restored jobs know how they hold their leases.
+    /// Applies the restored lease rows to their running jobs.
     pub(crate) fn restore_leases(&mut self) -> Result<(), RestoreError> {
         let rows: Vec<LeaseRow> = self.long.leases.iter().cloned().collect();
         for row in rows {

@@ -5,11 +5,12 @@ use crate::core::Core;
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::Millis;
 
-/// After an outage, an attempt times out no sooner than this, or than its own timeout if that is shorter.
+/// The minimum time that an attempt has left after an outage, unless its own timeout is shorter.
 pub const OUTAGE_GRACE: Millis = 10_000;
 
 impl Core {
-    /// Restarts every heartbeat timeout, and postpones the attempt timeouts and cancellation graces that the outage used up.
+    /// Restarts every heartbeat timeout, and postpones the attempt timeouts and cancellation grace periods that ran out
+    /// during the outage.
     pub(super) fn extend_after_outage(&mut self) {
         let mut running: Vec<JobRef> = self.running_jobs().collect();
         // Job numbers differ between replicas, and effects are hashed in order.
@@ -39,7 +40,7 @@ impl Core {
         self.mark_job(number);
     }
 
-    /// The numbers of all running jobs, in an order that differs between replicas.
+    /// Returns the numbers of all running jobs, in an order that differs between replicas.
     pub(crate) fn running_jobs(&self) -> impl Iterator<Item = JobRef> {
         self.sessions
             .iter()

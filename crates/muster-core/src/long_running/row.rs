@@ -4,15 +4,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::protocol::ids::{JobId, Millis, Timestamp};
 
-/// How a running job holds its lease, if its session and its timeout do not say all of it.
+/// The lease state of a running job, if there is more to it than the session and the attempt timeout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRow {
     /// The job.
     pub job: JobId,
-    /// After so long without a sign of life the lease ends; 0: it needs none.
+    /// How long the lease lasts without a heartbeat, or 0 if it does not need heartbeats.
     pub silence: Millis,
-    /// When that is unless something more is heard; 0: never for that.
+    /// When the lease expires unless another heartbeat arrives, or 0 if it does not need heartbeats.
     pub until: Timestamp,
-    /// The job's deadline has passed, so it was told to stop. Unless it succeeds, it ends as expired.
+    /// Whether the job was asked to stop because its deadline has passed. Unless it succeeds, it finishes as expired.
     pub overdue: bool,
 }

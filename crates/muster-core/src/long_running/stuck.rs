@@ -4,13 +4,14 @@ use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::protocol::ids::{JobId, Millis, Timestamp};
 
-/// An attempt may be stuck after so many times the mean run time of its kind,
+/// An attempt may be stuck once it has run this many times as long as the mean run time of its kind.
 const TIMES: u64 = 10;
-/// but not before it has run for so long.
+/// The minimum run time before an attempt can be considered stuck.
 const LEAST: Millis = 60_000;
 
 impl Core {
-    /// Whether a running job has run for so long by this time that it may be stuck. Of a kind whose run time is not known, nobody can tell.
+    /// Returns whether a job has been running for so long at `now` that it may be stuck. Always false if the kind's
+    /// mean run time is unknown.
     pub fn is_stuck(&self, job: JobId, now: Timestamp) -> bool {
         self.live_number(job)
             .is_some_and(|number| self.may_be_stuck(number, now))

@@ -3,7 +3,7 @@ use crate::*;
 
 const SECOND: u64 = 1_000;
 
-/// A job with a heartbeat timeout and a deadline, in seconds; 0: without.
+/// Returns a job with a heartbeat timeout and a deadline, both in seconds. 0 disables either.
 fn long(id: u128, heartbeat_timeout: u64, deadline: u64) -> JobSpec {
     let mut spec = job(id);
     spec.extras = Some(Box::new(JobExtras {
@@ -100,7 +100,7 @@ fn leases_outlive_the_session_that_took_them() {
         node: 1,
     };
     assert!(bed.events.contains(&closed), "for its node it is over");
-    // Nobody heard of the third: as if it had not started.
+    // The third job was never delivered, so its attempt is undone.
     let row = bed.row(3);
     assert_eq!((row.state, row.attempts, row.started_at), (JobState::Available, 0, 0));
     assert_eq!((row.returned, row.past.is_empty()), (None, true));
@@ -110,7 +110,7 @@ fn leases_outlive_the_session_that_took_them() {
         outcome: succeeded(),
     };
     assert_eq!(bed.report(99, vec![late], 0), [ReportReply::LeaseLost]);
-    // Repeats and the end of the stream change nothing.
+    // Repeating the command or closing the stream has no effect.
     for command in [
         detach(1, vec![], 0),
         Command::LoseSession { session: SessionId(1) },
@@ -121,7 +121,7 @@ fn leases_outlive_the_session_that_took_them() {
     }
     assert!(bed.core.sessions()[0].row.detached);
     assert_eq!(bed.core.sessions_on(1), 0);
-    // Any node takes the report.
+    // The report is accepted without the original session.
     let done = AttemptReport {
         job: JobId(1),
         lease: kept[0],
@@ -146,11 +146,11 @@ fn without_a_time_of_its_own_a_lease_holds_until_the_attempt_times_out() {
     bed.one(detach(1, leases, 0));
     assert_eq!(bed.tick(), 600 * SECOND);
     assert_eq!(ends(&bed.row(1)), [AttemptEnd::TimedOut]);
-    // One that took nothing leaves nothing.
+    // A detached session without leases is removed immediately.
     bed.open(2, 0);
     bed.one(detach(2, vec![], 0));
     assert!(bed.core.sessions().is_empty());
-    // What is out of range is refused before anything happens.
+    // Out-of-range values are rejected before anything changes.
     bed.open(3, 0);
     for command in [
         detach(3, vec![], 3_000_000),
@@ -198,7 +198,7 @@ fn past_its_deadline_a_job_ends_wherever_it_stands() {
         );
         assert_eq!(row.started_at != 0, started);
     }
-    // The others are told, and have some time.
+    // The running jobs are asked to stop, and get a grace period.
     let told = bed
         .events
         .iter()

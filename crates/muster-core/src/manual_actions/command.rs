@@ -5,22 +5,24 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::command::Command;
 use crate::protocol::ids::{JobId, Name, SessionId};
 
-/// What an operator does by hand.
+/// A manual operation by an operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperateCommand {
-    /// Ends the wait of jobs for their time: for a delay, an instant or a backoff. Limits, order and pauses hold. By the API. Each job is
-    /// answered with the state in which it was met; those that wait for something else, run or have ended stay as they are. Refused for more
-    /// than 1,000 jobs.
+    /// Makes jobs due immediately if they are waiting for a delay, a scheduled time or a backoff. Limits, ordering keys
+    /// and pauses still apply. Proposed by the API.
+    ///
+    /// The reply contains the state that each job had before the command. Jobs that are waiting for something else,
+    /// running or finished are unchanged. Rejected if there are more than 1,000 jobs.
     RunNow {
-        /// Owner, as the caller's credential has it.
+        /// The caller's tenant, taken from its credentials.
         tenant: Name,
-        /// The jobs.
+        /// The jobs to run.
         jobs: Vec<JobId>,
     },
-    /// No new leases for a worker's session, whose worker is told; those that it holds stay. By the API. Refused
-    /// ([`crate::Refusal::SessionClosed`]) if the session is not open.
+    /// Stops granting leases to a session and notifies its worker. Existing leases remain valid. Proposed by the API.
+    /// Rejected with [`crate::Refusal::SessionClosed`] if the session is not open.
     DrainWorker {
-        /// The session.
+        /// The session to drain.
         session: SessionId,
     },
 }

@@ -17,7 +17,7 @@ use crate::protocol::hash::Effect;
 use crate::protocol::ids::{JobId, Name, SessionId};
 use crate::protocol::reply::{Event, Refusal, Reply};
 
-/// Most jobs of one command.
+/// The maximum number of jobs in one command.
 const JOBS_MAX: usize = 1_000;
 
 impl Core {
@@ -36,7 +36,8 @@ impl Core {
         }
     }
 
-    /// Returns the state in which the job was met. `None`: the tenant has no such job, or it ended long ago.
+    /// Makes a job due now and returns its previous state. Returns `None` if the tenant has no such job, or if the job
+    /// finished too long ago to be in memory.
     fn run_now(&mut self, tenant: TenantRef, id: JobId) -> Option<JobState> {
         let (owner, met, _) = self.known(id)?;
         if owner != tenant || self.merged_into(id).is_some() {
@@ -50,12 +51,12 @@ impl Core {
         Some(met)
     }
 
-    /// The time of a job has come, whatever it waited for.
+    /// Makes a scheduled or retrying job due now.
     fn end_wait(&mut self, number: JobRef) {
         let (now, state) = (self.meta.now, self.due_state(number));
         self.move_job(number, state, |job| {
             job.available_at = now;
-            // The time in which it must start counts from here.
+            // The job's expiry is measured from now.
             if job.started_at == 0 {
                 Arc::make_mut(&mut job.spec).available_at = now;
             }
@@ -63,12 +64,13 @@ impl Core {
         self.unless_expired(number, state);
     }
 
-    /// Drains the workers that name a tenant: their right to its jobs was not one to those of the next tenant of that name.
+    /// Drains the workers that subscribe to a tenant by name, because their authorisation must not carry over to a
+    /// later tenant with the same name.
     pub(crate) fn drain_workers_of(&mut self, tenant: &Name) {
         let names = |number: &SessionRef| self.sessions[*number].row.spec.class.tenants.contains(tenant);
         let named = self.session_of.iter().filter(|(_, number)| names(number));
         for id in named.map(|(id, _)| *id).collect::<Vec<_>>() {
-            // It is open, so this cannot be refused.
+            // The session is open, so this cannot fail.
             let _ = self.drain_worker(id);
         }
     }

@@ -1,7 +1,8 @@
-//! Admission by memory: the one check that everything a command creates must pass.
+//! Memory admission: the single check that everything a command creates must pass.
 //!
-//! Only `apply` knows what a command expands to, because that depends on stored events, rules and schedules. Memory is a property
-//! of machines, so the leader records a [`MemoryBudget`] in each log entry, and all replicas decide by that.
+//! Only `apply` knows what a command expands to, because that depends on stored events, rules and schedules. Available
+//! memory differs between machines, so the leader records a [`MemoryBudget`] in each log entry, and all replicas use
+//! that budget.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,8 +12,9 @@ use crate::level::Feature;
 use crate::protocol::ids::{Name, TenantId};
 use crate::protocol::reply::Refusal;
 
-/// Once half of the memory is in use, a tenant may hold at most this many times what remains free (dynamic thresholds, as in switch
-/// buffers). One greedy tenant gets four fifths, ten get 98 % together, and small tenants are admitted until almost nothing is left.
+/// Once half of the memory is in use, a tenant may hold at most this multiple of the remaining free memory (dynamic
+/// thresholds, as in network switch buffers). One greedy tenant gets four fifths, ten get 98 % together, and small
+/// tenants are admitted until almost nothing is left.
 const SHARE: u64 = 4;
 /// Jobs share a copied payload in memory, but a checkpoint encodes it once per job and buffers it again in the store. Until it is
 /// written, a copy is charged this many extra times. Payloads that a command carries are paced by the log instead.
@@ -21,13 +23,13 @@ const COPY_SURCHARGE: u64 = 2;
 /// How much memory the commands of a log entry may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemoryBudget {
-    /// Bytes that live jobs may take on the smallest node.
+    /// The number of bytes that live jobs may use on the smallest node.
     pub limit: u64,
     /// The replicated memory count at which the leader would reach that limit.
     pub ceiling: u64,
 }
 
-/// Why a tenant may not use more memory. All numbers are bytes.
+/// The reason why a tenant may not use more memory. All numbers are in bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error(
     "{free} of the {limit} bytes that memory_limit leaves for live jobs are free, so a tenant may hold {allowed}; tenant {tenant:?} \
@@ -36,15 +38,15 @@ pub struct MemoryBudget {
 pub struct MemoryShortage {
     /// The tenant.
     pub tenant: Name,
-    /// What the tenant holds.
+    /// The memory that the tenant is using.
     pub held: u64,
-    /// What the request needs.
+    /// The additional memory that the request needs.
     pub wanted: u64,
-    /// What the tenant may hold in total.
+    /// The total memory that the tenant may use.
     pub allowed: u64,
-    /// What is free.
+    /// The memory that is free.
     pub free: u64,
-    /// What all live jobs may take.
+    /// The memory limit for all live jobs.
     pub limit: u64,
 }
 
@@ -53,17 +55,17 @@ pub struct MemoryShortage {
 pub(crate) struct Demand(u64);
 
 impl Demand {
-    /// `bytes` that the command itself carries.
+    /// Returns the demand for `bytes` that the command itself carries.
     pub(crate) fn carried(bytes: u64) -> Self {
         Self(bytes)
     }
 
-    /// `bytes` that `apply` copies into jobs from an event or a schedule.
+    /// Returns the demand for `bytes` that `apply` copies into jobs from an event or a schedule.
     pub(crate) fn copied(bytes: u64) -> Self {
         Self(bytes * (1 + COPY_SURCHARGE))
     }
 
-    /// What remains if the command also frees `bytes`.
+    /// Returns the remaining demand if the command also frees `bytes`.
     pub(crate) fn less(self, bytes: u64) -> Self {
         Self(self.0.saturating_sub(bytes))
     }
@@ -78,7 +80,7 @@ impl std::ops::Add for Demand {
 }
 
 impl JobSpec {
-    /// Payload bytes that `apply` copied into this job.
+    /// Returns the number of payload bytes that `apply` copied into this job.
     fn copied_bytes(&self) -> u64 {
         let is_copy = matches!(self.origin, Origin::Schedule | Origin::Event);
         let event = self.wait().and_then(|wait| wait.event.as_ref());
@@ -87,20 +89,22 @@ impl JobSpec {
 }
 
 impl Core {
-    /// The budget as this node sees it, given the cluster's `limit` for live jobs; `None` if that is 0, which means unlimited.
+    /// Returns the budget as this node sees it, given the cluster's `limit` for live jobs. Returns `None` if `limit` is
+    /// 0, which means unlimited.
     pub fn memory_budget(&self, limit: u64) -> Option<MemoryBudget> {
         let used = self.memory() + self.dirty.copied * COPY_SURCHARGE;
         let ceiling = (limit + self.replicated_memory()).saturating_sub(used);
         (limit != 0).then_some(MemoryBudget { limit, ceiling })
     }
 
-    /// The budget that a leader records in its next entry. Release 0.2 cannot decode one.
+    /// Returns the budget that a leader records in its next entry, or `None` below `THIRD_RELEASE`, because release 0.2
+    /// cannot decode a budget.
     pub fn memory_budget_for_entry(&self, limit: u64) -> Option<MemoryBudget> {
         self.memory_budget(limit)
             .filter(|_| self.has(Feature::ReplicatedMemoryBudget))
     }
 
-    /// Bytes that accepting this job requires, including a stored event that it would receive.
+    /// Returns the bytes that accepting this job requires, including a stored event that it would receive.
     pub fn memory_needed(&self, tenant: TenantId, spec: &JobSpec) -> u64 {
         let event = self.waits.kept_for(tenant, spec, self.meta.now);
         let event = Demand::copied(event.map_or(0, |event| event.bytes() as u64));
@@ -111,7 +115,7 @@ impl Core {
         Demand(self.memory_needed(tenant, spec))
     }
 
-    /// Whether the tenant may use `wanted` more bytes.
+    /// Checks whether the tenant may use `wanted` more bytes.
     pub fn admit_memory(&self, budget: MemoryBudget, tenant: TenantId, wanted: u64) -> Result<(), Refusal> {
         let MemoryBudget { limit, ceiling } = budget;
         let free = ceiling.saturating_sub(self.replicated_memory());
@@ -119,7 +123,7 @@ impl Core {
             return Ok(());
         }
         let held = self.memory_of(tenant);
-        // The most that satisfies `held + more <= SHARE * (free - more)`.
+        // `held + more` for the largest `more` that satisfies `held + more <= SHARE * (free - more)`.
         let allowed = (held + free) / (SHARE + 1) * SHARE;
         if held + wanted <= allowed {
             return Ok(());
@@ -150,7 +154,7 @@ impl Core {
         created
     }
 
-    /// Charges the copies in a job that is being accepted.
+    /// Charges the budget for the payloads that were copied into a job that is being accepted.
     pub(crate) fn charge_copies_in(&mut self, spec: &JobSpec) {
         self.charge_copies(spec.copied_bytes());
     }
@@ -162,7 +166,8 @@ impl Core {
         }
     }
 
-    /// Whether no memory is left at all. Reports are never rejected, because they finish jobs, but they then store less.
+    /// Returns whether no memory is left at all. Reports are still accepted, because they finish jobs, but less of
+    /// their data is stored.
     pub(crate) fn is_memory_exhausted(&self) -> bool {
         self.entry
             .memory

@@ -1,7 +1,8 @@
-//! Memory accounting. Memory is counted from the state, not measured, and every total is a running total.
+//! Memory accounting. Usage is computed from the state instead of being measured, and every total is maintained
+//! incrementally.
 //!
-//! From `THIRD_RELEASE` on, `apply` rejects commands by [`Core::replicated_memory`]. Changing what it counts therefore changes how
-//! log entries replay, and needs a new feature level.
+//! From `THIRD_RELEASE` on, `apply` rejects commands based on [`Core::replicated_memory`]. Changing what it counts
+//! therefore changes how log entries replay, and needs a new feature level.
 
 mod budget;
 #[cfg(test)]
@@ -19,30 +20,32 @@ use crate::jobs::live::Job;
 use crate::protocol::ids::TenantId;
 use crate::step::Step;
 
-/// Memory of a live job besides its own bytes: the job and its places in the indexes, as `examples/core_speed` measures it.
+/// The overhead of a live job, excluding its variable-length data: the job itself and its index entries, as measured by
+/// `examples/core_speed`.
 const JOB_MEMORY: u64 = 448;
-/// Of an idempotency key: its place in the index.
+/// The overhead of an idempotency key's index entry.
 const KEY_MEMORY: u64 = 128;
-/// Of a unique key: who has it.
+/// The overhead of recording the holder of a unique key.
 const UNIQUE_KEY_MEMORY: u64 = 192;
-/// Of a place in a workflow: its name, and its parents and children if there are about two.
+/// The overhead of a workflow step: its name, and its parents and children, assuming about two of them.
 const MEMBER_MEMORY: u64 = 256;
-/// Of a place in a batch, or a parent.
+/// The overhead of belonging to a batch or having a parent.
 const RELATED_MEMORY: u64 = 256;
-/// Of the wait for an event, with its place in the index.
+/// The overhead of waiting for an event, including the index entry.
 const WAIT_MEMORY: u64 = 576;
-/// Of an ordering key that live jobs have, or that a dead one holds: its line, and its place in the index.
+/// The overhead of an ordering key that has live jobs or is held by a dead job: its list of jobs and its index entry.
 const ORDER_MEMORY: u64 = 288;
-/// Of a lane: each combination of queue, kind, limit keys and the like that live jobs have.
+/// The overhead of a lane. There is one for each combination of queue, kind, limit keys and so on among the live jobs.
 const LANE_MEMORY: u64 = 320;
-/// Overhead of a metadata pair or a label, in addition to its text.
+/// The overhead of a metadata pair or a label, in addition to its text.
 const PAIR_MEMORY: u64 = 80;
-/// Of a queue in use.
+/// The overhead of a queue that is in use.
 const QUEUE_MEMORY: u64 = 256;
-/// Of a limiter: each limit key in use, and each queue and kind that has a limit.
+/// The overhead of a gate. There is one for each limit key in use, and for each queue and kind that has a limit.
 const GATE_MEMORY: u64 = 384;
 
-// With the counters of its `Arc` it takes 256 bytes; the allocator's next piece has 320. What few jobs have belongs into its `extras`.
+// With the reference counts of its `Arc`, a `JobSpec` takes 256 bytes, and the allocator's next size class is 320
+// bytes. Fields that few jobs use belong in `extras`.
 const _: () = assert!(size_of::<JobSpec>() <= 240, "each job would take more memory");
 
 /// A running total, overall and per tenant.
@@ -77,13 +80,14 @@ impl TenantTotals {
 }
 
 impl Core {
-    /// Approximate bytes that live jobs and their related rows take on this node.
+    /// Returns the approximate number of bytes that live jobs and their related rows use on this node.
     pub fn memory(&self) -> u64 {
-        // Paging is local, and a restored node lacks the limiters whose limit was deleted.
+        // These terms are not replicated: paging is local, and a restored node lacks the gates whose limit was deleted.
         self.replicated_memory() - self.paged + self.dispatch.gates().of_jobs() as u64 * GATE_MEMORY
     }
 
-    /// The part of the count that is identical on all replicas at the same log index. It includes paged payloads.
+    /// Returns the part of the count that is identical on all replicas at the same log index. It includes paged
+    /// payloads.
     pub(crate) fn replicated_memory(&self) -> u64 {
         self.live.total() * JOB_MEMORY
             + self.job_bytes
@@ -99,7 +103,8 @@ impl Core {
             + self.queues.len() as u64 * QUEUE_MEMORY
     }
 
-    /// Approximate bytes of one tenant, without its queues, limiters, key indexes and what its attempts reported.
+    /// Returns the approximate memory usage of one tenant, excluding its queues, gates and key indexes, and the data
+    /// that its attempts reported.
     pub fn memory_of(&self, tenant: TenantId) -> u64 {
         let Some(tenant) = self.tenant_by_id(tenant) else {
             return 0;
@@ -116,7 +121,8 @@ impl Core {
             + self.unique.memory.of(id)
     }
 
-    /// Memory of a lane with its labels and limit keys. A job with labels of its own has a lane of its own.
+    /// Returns the memory usage of a lane, including its labels and limit keys. A job with distinct labels has its own
+    /// lane.
     pub(crate) fn memory_of_lane(&self, lane: &Lane) -> u64 {
         let route = &self.dispatch.routes().get(lane.route).key;
         let labels = route.labels.iter().chain(&route.preferred);
@@ -129,13 +135,14 @@ impl Core {
 }
 
 impl JobSpec {
-    /// Bytes of memory that the job takes while it lives, about, if others have the same names, but not the same ordering key.
+    /// Returns the approximate memory usage of the job while it is live, assuming that it shares its names with other
+    /// jobs but not its ordering key.
     pub fn memory(&self) -> u64 {
         let order = if self.ordering.is_some() { ORDER_MEMORY } else { 0 };
         JOB_MEMORY + order + self.own_memory()
     }
 
-    /// What only this job takes, whatever else there is.
+    /// Returns the memory that this job does not share with any other job.
     fn own_memory(&self) -> u64 {
         let key = if self.idempotency_key.is_some() { KEY_MEMORY } else { 0 };
         let plain = self.bytes() + key + self.metadata.len() as u64 * PAIR_MEMORY;
@@ -150,7 +157,8 @@ impl JobSpec {
         plain + on_cancel + unique + member + related + wait
     }
 
-    /// The memory of an equal job that has a parent. A job can always be replaced with such a child.
+    /// Returns the memory usage that this job would have if it had a parent. A job can always be replaced with a child
+    /// of this size.
     pub(crate) fn memory_as_child(&self) -> u64 {
         self.memory() + if self.is_related() { 0 } else { RELATED_MEMORY }
     }
@@ -161,7 +169,8 @@ impl JobSpec {
 }
 
 impl Job {
-    /// Memory for itself alone: for what it came with, and what went wrong last.
+    /// Returns the memory that this job does not share with other jobs: its spec, its latest errors, its past attempts
+    /// and its steps.
     pub(crate) fn memory(&self) -> u64 {
         let rare = self.rare.as_deref();
         let failure = rare.and_then(|rare| rare.error.as_ref());

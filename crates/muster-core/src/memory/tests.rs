@@ -1,4 +1,4 @@
-//! The memory limit covers everything that a command expands to.
+//! Tests that the memory limit covers everything that a command expands to.
 
 use std::sync::Arc;
 
@@ -51,7 +51,7 @@ fn is_memory_full(reply: &Reply) -> bool {
     }
 }
 
-/// The first tenant holds at most four fifths of the limit, and a second one can still enqueue.
+/// Asserts that the first tenant holds at most four fifths of the limit, and that a second tenant can still enqueue.
 fn assert_others_are_admitted(bed: &mut Harness) {
     assert!(bed.core.memory() <= LIMIT * 81 / 100, "{}", bed.core.memory());
     bed.set_tenant("other", TenantSettings::default());

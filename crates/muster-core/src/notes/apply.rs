@@ -11,7 +11,8 @@ use crate::protocol::ids::{JobId, LeaseId, Timestamp};
 use crate::protocol::reply::{Event, Reply};
 
 impl Core {
-    /// `said_at`: by the clock of the node that carries them, growing from one command to its next.
+    /// Applies notes. `said_at` is the time at which the proposing node sent them, by its own clock, and increases with
+    /// each command from that node.
     pub(crate) fn take_notes(&mut self, said_at: Timestamp, notes: Vec<Note>) -> Reply {
         let taken = notes.into_iter().map(|note| self.take_note(said_at, note));
         Reply::Noted(taken.collect())
@@ -34,7 +35,7 @@ impl Core {
         self.note_answer(number)
     }
 
-    /// The number of a job that runs under this lease.
+    /// Returns the number of the job if it is running under this lease.
     fn number_under(&self, job: JobId, lease: LeaseId) -> Option<JobRef> {
         let number = self.live_number(job)?;
         let run = self.jobs[number].run.as_ref()?;
@@ -49,7 +50,8 @@ impl Core {
         }
     }
 
-    /// The answer to a note that would change nothing, so that the log need not hear of it. A lease that this node does not know may be new.
+    /// Returns the reply to a note that would change nothing, so that the note does not have to be written to the log.
+    /// Returns `None` for a lease that this node does not know, because the lease may be new.
     pub fn answer_idle_note(&self, note: &Note) -> Option<NoteReply> {
         let number = self.number_under(note.job, note.lease)?;
         let changes = self.jobs[number].run.as_ref().is_some_and(|run| run.until != 0);
@@ -60,7 +62,7 @@ impl Core {
         let job = self.jobs[number].spec.id;
         let before = self.notes.checkpoints.get(&job);
         let grows = data.len() > before.map_or(0, |before| before.data.len());
-        // Without memory the job keeps its earlier checkpoint, as it would if the note had been lost.
+        // If memory is exhausted, the job keeps its earlier checkpoint, as if the note had been lost.
         if before.is_some_and(|before| before.said_at > said_at) || (grows && self.is_memory_exhausted()) {
             return;
         }
@@ -78,7 +80,8 @@ impl Core {
         }
         let (first_done, first_at) = match before {
             Some(before) => (before.first_done, before.first_at),
-            // Who goes on from a checkpoint had that part done before.
+            // An attempt that resumes from a checkpoint did not do the work so far itself, so measure its rate from
+            // here.
             None if !self.notes.checkpoint(job).is_empty() => (progress.done, now),
             None => (0, self.jobs[number].started_at),
         };

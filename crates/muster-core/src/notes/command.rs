@@ -6,50 +6,50 @@ use serde::{Deserialize, Serialize};
 use super::log::NewLines;
 use crate::protocol::ids::{JobId, LeaseId, Name, Timestamp};
 
-/// What an attempt says of itself. One that says nothing more is a sign of life.
+/// A status update from a running attempt. A note without a checkpoint, progress or log lines is a plain heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
     /// The job.
     pub job: JobId,
-    /// The lease under which it runs. Without it in force the note changes nothing.
+    /// The attempt's lease. If the lease is no longer valid, the note has no effect.
     pub lease: LeaseId,
-    /// What the next attempt is to receive, at most 64 KiB; `None`: as before.
+    /// The job checkpoint for the next attempt, at most 64 KiB. `None` keeps the previous checkpoint.
     pub checkpoint: Option<Bytes>,
-    /// How far it is; `None`: as before.
+    /// The attempt's progress. `None` keeps the previous value.
     pub progress: Option<Progress>,
-    /// What it logged; `None`: nothing more.
+    /// New log lines, if any.
     pub lines: Option<Box<NewLines>>,
 }
 
-/// How far an attempt is.
+/// The progress of an attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// Parts that are done. Never less than before in the same attempt: a note that says so is late.
+    /// The number of completed units. It never decreases within an attempt: a lower value is ignored as stale.
     pub done: u64,
-    /// Of so many; 0: nobody knows.
+    /// The total number of units, or 0 if it is unknown.
     pub total: u64,
-    /// What is counted, e.g. `rows`; at most 32 bytes.
+    /// The name of the unit, such as `rows`. At most 32 bytes.
     pub unit: Name,
-    /// One line for people, at most 256 bytes.
+    /// A one-line status message for users. At most 256 bytes.
     pub message: Name,
 }
 
-/// Answer to one note.
+/// The reply to a note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NoteReply {
-    /// The lease is in force.
+    /// The lease is valid.
     Taken {
-        /// Somebody wants the job cancelled: the attempt is to stop.
+        /// Whether cancellation of the job was requested, in which case the attempt should stop.
         cancel_asked: bool,
-        /// When the lease ends if nothing more is heard, in replicated time; 0: never.
+        /// When the lease expires unless another note arrives, in replicated time, or 0 for never.
         until: Timestamp,
     },
-    /// The lease is not in force any more; nothing changed.
+    /// The lease is no longer valid, so the note had no effect.
     LeaseLost,
 }
 
 impl Note {
-    /// A sign of life.
+    /// Creates a plain heartbeat.
     pub fn heartbeat(job: JobId, lease: LeaseId) -> Self {
         Self {
             job,
@@ -60,12 +60,12 @@ impl Note {
         }
     }
 
-    /// It says nothing but that the attempt lives.
+    /// Returns whether the note is a plain heartbeat.
     pub fn is_heartbeat(&self) -> bool {
         self.checkpoint.is_none() && self.progress.is_none() && self.lines.is_none()
     }
 
-    /// Adds what the same attempt said later: one note then says all that counts.
+    /// Merges a later note from the same attempt into this one, so that one note has the effect of both.
     pub fn add(&mut self, later: Self) {
         if later.checkpoint.is_some() {
             self.checkpoint = later.checkpoint;
@@ -81,7 +81,7 @@ impl Note {
         }
     }
 
-    /// About how many bytes it takes.
+    /// Returns the approximate size of the note in bytes.
     pub fn bytes(&self) -> usize {
         const FIXED: usize = 64;
         let progress = self.progress.as_ref();

@@ -10,28 +10,28 @@ use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{JobId, LeaseId, LogIndex, Name, Timestamp};
 use crate::protocol::reply::Event;
 
-/// What the lines that are kept of an attempt may take.
+/// The maximum size of the retained log lines of one attempt.
 pub const LOG_BYTES_MAX: usize = 16 << 10;
-/// What those of all attempts of a job may take.
+/// The maximum size of the retained log lines of all attempts of a job.
 const JOB_BYTES_MAX: usize = 64 << 10;
-/// Attempts of a job whose lines are kept.
+/// The maximum number of attempts per job whose log lines are retained.
 const ATTEMPTS_MAX: usize = 20;
-/// Memory of a line besides its text.
+/// The memory overhead of a log line, excluding its text.
 const LINE_MEMORY: usize = 48;
 
 /// A line that a handler logged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLine {
-    /// When, by the clock of its worker.
+    /// When the line was logged, by the worker's clock.
     pub at: Timestamp,
-    /// The line.
+    /// The text of the line.
     pub text: Name,
 }
 
-/// The latest lines of an attempt. They follow each other without a gap.
+/// The most recent log lines of an attempt, without gaps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Log {
-    /// So many lines before them were left out.
+    /// The number of earlier lines that were dropped.
     pub before: u64,
     /// The lines, oldest first.
     pub lines: Vec<LogLine>,
@@ -40,10 +40,11 @@ pub struct Log {
 /// Lines that an attempt adds to its log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewLines {
-    /// The worker counts its lines: `log.before` is how many the attempt logged before these, and a repeat adds nothing. Otherwise these follow
-    /// what is there, and `log.before` were left out in between.
+    /// Whether the worker numbers its lines. If so, `log.before` is the number of lines that the attempt logged before
+    /// these, and a retry adds nothing. Otherwise these lines follow the stored ones, and `log.before` is the number of
+    /// lines that were dropped in between.
     pub counted: bool,
-    /// The lines.
+    /// The new lines.
     pub log: Log,
 }
 
@@ -52,7 +53,7 @@ pub struct NewLines {
 pub struct AttemptLog {
     /// The lease of the attempt.
     pub lease: LeaseId,
-    /// Its lines.
+    /// The attempt's log lines.
     pub log: Log,
 }
 
@@ -63,16 +64,16 @@ pub struct JobLogRow {
     pub job: JobId,
     /// The lease of the attempt.
     pub lease: LeaseId,
-    /// Log index of the last change.
+    /// The log index of the last change.
     pub changed_index: LogIndex,
-    /// When its node sent the last lines on, by which a repeat of lines that are not counted is known.
+    /// When the proposing node sent the latest lines. Used to detect a retry of lines that are not numbered.
     pub said_at: Timestamp,
-    /// The lines.
+    /// The attempt's log lines.
     pub log: Log,
 }
 
 impl LogLine {
-    /// What a line counts besides its text, so that many short ones have a bound, too.
+    /// The size that each line counts in addition to its text, so that the number of short lines is limited too.
     pub const BASE: usize = 16;
 
     fn bytes(&self) -> usize {
@@ -81,17 +82,18 @@ impl LogLine {
 }
 
 impl Log {
-    /// What its lines take of [`LOG_BYTES_MAX`].
+    /// Returns the size that counts towards [`LOG_BYTES_MAX`].
     pub fn bytes(&self) -> usize {
         self.lines.iter().map(LogLine::bytes).sum()
     }
 
-    /// How many lines there were.
+    /// Returns the total number of lines, including dropped ones.
     pub fn end(&self) -> u64 {
         self.before.saturating_add(self.lines.len() as u64)
     }
 
-    /// Adds lines; `later.before` counts from the first line of all. Those that are there already are passed over, and those before a gap leave.
+    /// Appends lines, where `later.before` counts from the attempt's first line. Lines that are already present are
+    /// skipped. If there is a gap, the lines before it are dropped.
     fn join(&mut self, later: Self) {
         if later.end() <= self.end() {
             return;
@@ -103,7 +105,7 @@ impl Log {
         self.trim(LOG_BYTES_MAX);
     }
 
-    /// Leaves out the oldest lines until the others take no more than this.
+    /// Drops the oldest lines until the rest fit in `bytes_max`.
     fn trim(&mut self, bytes_max: usize) {
         let mut bytes = self.bytes();
         let over = |line: &&LogLine| {
@@ -116,7 +118,7 @@ impl Log {
         self.before = self.before.saturating_add(gone as u64);
     }
 
-    /// Bytes of memory, about.
+    /// Returns the approximate memory usage in bytes.
     fn memory(&self) -> u64 {
         let lines = self.lines.iter().map(|line| LINE_MEMORY + line.text.len());
         lines.sum::<usize>() as u64
@@ -124,17 +126,18 @@ impl Log {
 }
 
 impl NewLines {
-    /// Adds what the same attempt logged later.
+    /// Appends lines that the same attempt logged later.
     pub fn add(&mut self, later: Self) {
         if later.counted && !self.counted {
-            // No worker counts now and then.
+            // A worker numbers either all of its lines or none, so this case is not expected.
             *self = later;
             return;
         }
         self.log.join(later.after(self.log.end()));
     }
 
-    /// The lines, counted from the first of the attempt, of which `known` are known.
+    /// Returns the lines with `before` counted from the attempt's first line, given that `known` lines have already
+    /// been received.
     fn after(self, known: u64) -> Log {
         let before = if self.counted { 0 } else { known };
         Log {
@@ -163,14 +166,14 @@ impl Notes {
         Some(row)
     }
 
-    /// Of a job, oldest attempt first.
+    /// Returns the logs of a job, oldest attempt first.
     fn logs_of(&self, job: JobId) -> impl Iterator<Item = &JobLogRow> {
-        // No lease has the token 0.
+        // No lease has the fencing token 0.
         let rows = self.logs.after(Some((job, 0)));
         rows.take_while(move |row| row.job == job)
     }
 
-    /// Makes room for the latest lines of a job.
+    /// Drops a job's oldest lines and attempts until its logs are within the limits.
     fn trim_logs(&mut self, job: JobId) {
         let rows: Vec<(LeaseId, usize)> = self.logs_of(job).map(|row| (row.lease, row.log.bytes())).collect();
         let mut over = rows.iter().map(|(_, bytes)| bytes).sum::<usize>();
@@ -193,7 +196,7 @@ impl Notes {
         }
     }
 
-    /// The job has ended: returns what its attempts logged.
+    /// Removes and returns the logs of a job that has finished.
     pub(crate) fn take_logs(&mut self, job: JobId) -> Vec<AttemptLog> {
         let leases: Vec<LeaseId> = self.logs_of(job).map(|row| row.lease).collect();
         let rows = leases.into_iter().filter_map(|lease| self.forget_log(job, lease));
@@ -239,7 +242,7 @@ impl Core {
         self.entry.events.push(Event::ProgressMade { job });
     }
 
-    /// Adds to a row that is shown what its attempts logged.
+    /// Adds the logs of a live job's attempts to a row that is returned to a reader.
     pub(crate) fn show_logs(&self, number: JobRef, row: &mut JobRow) {
         if self.jobs[number].rare.is_some() {
             for log in self.notes.logs_of(row.spec.id) {

@@ -24,18 +24,19 @@ use crate::storage::restore::{RestoreError, wrong};
 use crate::storage::row::{Changes, Row};
 use crate::storage::rows::Rows;
 
-/// What live jobs said. A job of which there is something here has its `ColdFields`, so that the others need not be looked for.
+/// The progress, checkpoints and logs of live jobs. Every job that has any of them also has `ColdFields`, so no lookup
+/// is needed for other jobs.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     said: Rows<SaidRow>,
     checkpoints: Rows<JobCheckpointRow>,
     logs: Rows<JobLogRow>,
-    /// Of all checkpoints and texts.
+    /// The total size of all checkpoints, progress texts and log lines.
     bytes: u64,
 }
 
 impl Notes {
-    /// Memory that they take, about.
+    /// Returns the approximate memory usage of all notes.
     pub(crate) fn memory(&self) -> u64 {
         const ROW: u64 = 192;
         self.bytes + (self.said.len() + self.checkpoints.len() + self.logs.len()) as u64 * ROW
@@ -62,7 +63,8 @@ impl Notes {
         self.said.insert(row);
     }
 
-    /// The next attempt begins anew, but for its checkpoint. What it says is later than that, also by way of a node whose clock is behind.
+    /// Clears a job's progress for a new attempt, but keeps its checkpoint. The checkpoint's timestamp is reset, so
+    /// that the new attempt can replace it even through a node whose clock is behind.
     pub(crate) fn begin_attempt(&mut self, job: JobId) {
         self.forget_said(job);
         self.checkpoints.change(&job, |row| row.said_at = 0);
@@ -86,13 +88,13 @@ impl Notes {
         }
     }
 
-    /// The job has ended: returns what it said last.
+    /// Removes the checkpoint and progress of a job that has finished, and returns its last progress.
     pub(crate) fn forget(&mut self, job: JobId) -> Option<SaidRow> {
         self.forget_checkpoint(job);
         self.forget_said(job)
     }
 
-    /// What the next attempt of a job receives; empty: nothing.
+    /// Returns the checkpoint that the job's next attempt receives, which is empty if there is none.
     pub(crate) fn checkpoint(&self, job: JobId) -> Bytes {
         self.checkpoints
             .get(&job)
@@ -117,7 +119,7 @@ impl Notes {
 }
 
 impl Core {
-    /// Lets restored jobs know that they said something.
+    /// Allocates the rarely used fields of the restored jobs that have notes.
     pub(crate) fn restore_notes(&mut self) -> Result<(), RestoreError> {
         let said = self.notes.said.iter().map(|row| row.job);
         let kept = self.notes.checkpoints.iter().map(|row| row.job);

@@ -6,22 +6,22 @@ use serde::{Deserialize, Serialize};
 use super::command::Progress;
 use crate::protocol::ids::{JobId, LogIndex, Timestamp};
 
-/// What the last attempt of a live job said of itself, but for its checkpoint.
+/// The progress that the latest attempt of a live job has reported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SaidRow {
     /// The job.
     pub job: JobId,
-    /// Log index of the last change.
+    /// The log index of the last change.
     pub changed_index: LogIndex,
-    /// When its node sent it on, by which what comes late is known.
+    /// When the proposing node sent the note. Used to ignore notes that arrive out of order.
     pub said_at: Timestamp,
-    /// How far it is.
+    /// The latest progress.
     pub progress: Progress,
-    /// When it was that far, in replicated time.
+    /// When that progress was recorded, in replicated time.
     pub progress_at: Timestamp,
-    /// What was done when the attempt began to count, and when that was: how fast it goes follows from here.
+    /// The number of units that were done at `first_at`. It is the baseline for the rate of progress.
     pub first_done: u64,
-    /// See there.
+    /// The time from which the rate of progress is measured.
     pub first_at: Timestamp,
 }
 
@@ -30,19 +30,20 @@ impl SaidRow {
         (self.progress.unit.len() + self.progress.message.len()) as u64
     }
 
-    /// Progress never goes back.
+    /// Returns whether progress has not moved backwards from its baseline.
     pub(super) fn is_sound(&self) -> bool {
         self.progress.done >= self.first_done && self.progress_at >= self.first_at
     }
 }
 
-/// What an attempt left for the next one.
+/// The checkpoint that an attempt saved for the next attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobCheckpointRow {
     /// The job.
     pub job: JobId,
-    /// When its node sent it on, by which what comes late is known; 0: an earlier attempt left it.
+    /// When the proposing node sent the note, or 0 if an earlier attempt saved the checkpoint. Used to ignore notes
+    /// that arrive out of order.
     pub said_at: Timestamp,
-    /// At most 64 KiB; empty: nothing.
+    /// The checkpoint data, at most 64 KiB. Empty means that there is no checkpoint.
     pub data: Bytes,
 }

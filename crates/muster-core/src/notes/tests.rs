@@ -148,7 +148,7 @@ fn lines(counted: bool, before: u64, texts: &[&str]) -> Option<Box<NewLines>> {
     }))
 }
 
-/// Of each attempt: how many lines were left out, and the others.
+/// Returns the number of dropped lines and the retained lines of each attempt.
 fn logs(row: &JobRow) -> Vec<(u64, Vec<String>)> {
     let log = |log: &AttemptLog| {
         let lines = log.log.lines.iter().map(|line| line.text.to_string());
@@ -175,7 +175,7 @@ fn lines_are_kept_once_with_their_attempt_and_go_with_the_job() {
     assert_eq!(logs(&bed.row(1)), [(0, strings(&["a", "b", "c"]))]);
     bed.end(1, AttemptOutcome::Preempted);
     bed.report(1, vec![], 2);
-    // This one does not count its lines. The same command may come twice.
+    // This attempt does not number its lines, and the same command can arrive twice.
     for said_at in [4, 4, 5] {
         log(&mut bed, said_at, lines(false, 0, &["d"]));
     }
@@ -202,15 +202,15 @@ fn the_oldest_lines_leave_first_and_are_counted() {
         logs.map(|(before, lines)| (before, lines.len())).collect::<Vec<_>>()
     };
     assert_eq!(kept(&bed), [(24, 16)]);
-    // What was lost on its way takes along what came before it.
+    // If lines are lost in transit, the lines before the gap are dropped too.
     log(&mut bed, 50, lines(true, 90, &["last"]));
     assert_eq!(kept(&bed), [(90, 1)]);
-    // All attempts of a job share a bound.
+    // All attempts of a job share one limit.
     let most: Vec<&str> = vec![&long; 16];
     for attempt in 1..30 {
         bed.end(1, AttemptOutcome::Preempted);
         bed.report(1, vec![], attempt + 1);
-        // After some of them it waits, up to a minute.
+        // After several preemptions, the job is delayed for up to a minute.
         if bed.row(1).lease.is_none() {
             bed.now += 61_000;
             bed.tick();

@@ -10,12 +10,12 @@ use crate::protocol::ids::{JobId, Timestamp};
 use super::row::SaidRow;
 
 impl Core {
-    /// What the next attempt of a live job receives; empty: nothing.
+    /// Returns the checkpoint that a live job's next attempt receives, which is empty if there is none.
     pub fn checkpoint_of(&self, job: JobId) -> Bytes {
         self.notes.checkpoint(job)
     }
 
-    /// Adds to a row that is shown what its job said, and when it is expected to end.
+    /// Adds a job's progress and its estimated completion time to a row that is returned to a reader.
     pub(crate) fn show_notes(&self, number: JobRef, row: &mut JobRow) {
         let job = &self.jobs[number];
         let said = job.rare.as_ref().and_then(|_| self.notes.said.get(&row.spec.id));
@@ -25,7 +25,7 @@ impl Core {
         if job.run.is_some() {
             let lane = &self.dispatch.lanes()[job.lane];
             let mean = self.tenants[lane.tenant].kinds.mean_run(lane.kind);
-            // One that is late already tells nothing.
+            // The mean run time is no basis for an estimate once the job has exceeded it.
             let usual = mean.map(|mean| job.started_at.saturating_add(mean));
             let usual = usual.filter(|at| *at > self.meta.now);
             row.expected_end = said.and_then(SaidRow::expected_end).or(usual).unwrap_or(0);
@@ -34,14 +34,14 @@ impl Core {
 }
 
 impl SaidRow {
-    /// Adds how far the job is.
+    /// Copies the progress into a job's row.
     pub(crate) fn tell(&self, row: &mut JobRow) {
         row.progress = Some(Box::new(self.progress.clone()));
         row.progress_at = self.progress_at;
         row.changed_index = row.changed_index.max(self.changed_index);
     }
 
-    /// When all is done if it goes on as fast as until now.
+    /// Returns the estimated completion time, assuming that progress continues at its average rate so far.
     fn expected_end(&self) -> Option<Timestamp> {
         let done = self.progress.done - self.first_done;
         let left = self.progress.total.checked_sub(self.progress.done)?;

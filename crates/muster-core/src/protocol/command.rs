@@ -32,148 +32,155 @@ use crate::tenants::limit::{LimitRule, LimitSelector, RateLimit};
 use crate::tenants::quota::Quota;
 use crate::workflow::WorkflowCommand;
 
-/// Commands of many callers that share one log entry.
+/// The commands of one log entry, which can come from many callers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-// The reader of format 1 knows types by their names.
+// The reader for format 1 looks up types by name.
 #[serde(rename = "Batch")]
 pub struct CommandBatch {
     /// The leader's clock when it built the entry.
     pub stamped_at: Timestamp,
-    /// In order. Each gets its own reply.
+    /// The commands, in the order in which they are applied. Each gets its own reply.
     pub commands: Vec<Command>,
-    /// The memory that the commands may use; `None`: unlimited.
+    /// The memory that the commands may use; `None` means unlimited.
     pub memory: Option<MemoryBudget>,
 }
 
-/// One command.
+/// One change to the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// First command of a cluster's life, proposed by its first leader: binds the log to a cluster id.
-    /// Refused ([`crate::Refusal::OtherCluster`]) when another id is already set; the same id again is a success.
+    /// Binds the log to a cluster id. The first leader proposes this as the cluster's first command. It is rejected
+    /// with [`crate::Refusal::OtherCluster`] if a different id is already set, and succeeds if the id is the same.
     Bootstrap {
-        /// Random id that no other cluster has.
+        /// A random id that is unique to the cluster.
         cluster: u128,
-        /// How long the new cluster keeps ended jobs; `None`: for ever.
+        /// The new cluster's retention of finished jobs; `None` retains them forever.
         history: Option<Box<SetHistory>>,
     },
 
     // ---- jobs ----
-    /// Accepts a job. By the API, for a client.
-    /// A known id or idempotency key returns the first job, or is refused if kind, version or payload differ.
+    /// Enqueues a job. Proposed by the API for a client. If the id or idempotency key is already known, the command
+    /// returns the original job, or is rejected if the kind, version or payload differs.
     Enqueue(Box<JobSpec>),
-    /// Accepts many jobs. By the API, for a client.
-    /// `all_or_nothing`: if any would be refused, none is accepted and every item's reply says why.
+    /// Enqueues several jobs. Proposed by the API for a client. With `all_or_nothing`, one rejected job causes all jobs
+    /// to be rejected, and each job's reply gives the reason.
     EnqueueMany {
-        /// The jobs, all of one tenant.
+        /// The jobs, which must all belong to the same tenant.
         jobs: Vec<JobSpec>,
-        /// Accept all or none.
+        /// Whether to reject all jobs if any of them is rejected.
         all_or_nothing: bool,
     },
-    /// Ends a job that waits; tells the worker of one that runs, whose report then ends it as cancelled (a success
-    /// reported all the same stays a success) unless its kind or queue sets a grace: then it loses its lease after that. By the API. A job
-    /// that already ended is answered with its state.
+    /// Cancels a job. Proposed by the API.
+    ///
+    /// A waiting job is cancelled immediately. For a running job, the worker is notified, and the job is cancelled when
+    /// the worker reports, unless it reports success. If the job's kind or queue has a grace period, the job loses its
+    /// lease at the end of that period. For a finished job, the reply contains its state.
     Cancel {
-        /// Owner, as the caller's credential has it.
+        /// The tenant that owns the job, according to the caller's credential.
         tenant: Name,
         /// The job.
         job: JobId,
     },
-    /// Makes a job that ended without success available again as a new job with fresh budgets that names the old one. By the API, which
-    /// reads the old job from memory or history. `spec.id` is the new id, minted once per request, so a repeat
-    /// returns the same job. Refused if the tenant does not own it.
+    /// Runs a dead, cancelled or expired job again, as a new job that refers to the old one and has its full number of
+    /// attempts. Proposed by the API, which reads the old job from memory or the history. The new id, `spec.id`, is
+    /// generated once per request, so a retry returns the same job. Rejected if the tenant does not own the old job.
     Redrive {
         /// The old job.
         from: JobId,
         /// The new job.
         spec: Box<JobSpec>,
-        /// The redrive of many jobs that asks for it, which must be under way; 0: a caller.
+        /// The bulk redrive that this command is part of, which must still be in progress; 0 for a direct call.
         by: RedriveId,
     },
 
     // ---- sessions and their reports ----
-    /// A worker connected. By the node that holds the stream.
+    /// Opens a session for a worker that has connected. Proposed by the node that holds the stream.
     OpenSession(Box<SessionSpec>),
-    /// What a worker says in one frame: results of attempts and room for new ones. By the node that holds the stream.
-    /// Each result is judged alone by its lease id, also when the session is closed by now; a late one is answered
-    /// [`crate::ReportReply::LeaseLost`]. Refused ([`crate::Refusal::SessionClosed`]) only if the session is not open and
-    /// there are no results.
+    /// One frame from a worker, containing attempt results and credits. Proposed by the node that holds the stream.
+    ///
+    /// Each result is checked separately against its lease id, even if the session has since closed. A late result gets
+    /// the reply [`crate::ReportReply::LeaseLost`]. The command is rejected with [`crate::Refusal::SessionClosed`] only
+    /// if the session is not open and there are no results.
     Report {
         /// The session.
         session: SessionId,
-        /// Ended attempts.
+        /// The results of finished attempts.
         results: Vec<AttemptReport>,
-        /// Slots that the session has made free since it opened, in total, never counted back: the leases ever granted to it
-        /// take at most `credit_total` slots. A total, not a difference, so that a repeat adds nothing.
+        /// The cumulative number of free slots that the session has announced since it opened. It never decreases, and
+        /// all leases ever granted to the session use at most `credit_total` slots. It is a total instead of a delta so
+        /// that a duplicate command has no effect.
         credit_total: u64,
     },
-    /// No new leases for this session; those it holds stay. By the node (worker drains) or the leader (node silent).
+    /// Stops granting leases to a session, which keeps the leases that it holds. Proposed by the session's node when
+    /// the worker drains, or by the leader when that node is unresponsive.
     QuietSession {
         /// The session.
         session: SessionId,
     },
-    /// The worker went away in order: its leases are taken back without counting the attempts (preempted).
+    /// Closes the session of a worker that disconnected cleanly. Its leases are revoked, and the attempts are treated
+    /// as preempted and do not count.
     CloseSession {
         /// The session.
         session: SessionId,
     },
-    /// The worker vanished: its leases are reclaimed and the attempts count as crashes. By the leader after the TTL,
-    /// or by the node whose stream broke for good.
+    /// Closes the session of a worker that has disappeared. Its leases are revoked, and the attempts count as crashes.
+    /// Proposed by the leader when the TTL expires, or by the session's node when the stream fails permanently.
     LoseSession {
         /// The session.
         session: SessionId,
     },
-    /// The leader's record of when sessions were last heard of, at most once a TTL each.
+    /// Records that sessions are still alive. The leader proposes this at most once per TTL for each session.
     Vouch {
-        /// Sessions heard of since the last record.
+        /// The sessions that have been seen since they were last recorded.
         sessions: Vec<SessionId>,
     },
 
     // ---- administration ----
-    /// Creates a tenant, or changes the settings of one. By the API.
+    /// Creates a tenant or replaces its settings. Proposed by the API.
     SetTenant {
-        /// Name.
+        /// The tenant's name.
         name: Name,
-        /// All of its settings.
+        /// The tenant's complete settings.
         settings: TenantSettings,
-        /// Refuse instead of changing one that exists.
+        /// Whether to reject the command if the tenant already exists.
         create_only: bool,
     },
-    /// Stops or resumes the start of a queue's jobs. By the API. What runs goes on. Refused when 10,000 queues of the tenant are
-    /// paused.
+    /// Pauses or resumes a queue. Running jobs are not affected. Proposed by the API. Rejected if the tenant already
+    /// has 10,000 paused queues.
     PauseQueue {
-        /// Owner.
+        /// The tenant.
         tenant: Name,
-        /// Queue; need not have jobs.
+        /// The queue, which does not need to contain jobs.
         queue: Name,
-        /// Pause or resume.
+        /// `true` to pause the queue, `false` to resume it.
         paused: bool,
-        /// Why, for the next operator.
+        /// The reason, for other operators.
         note: Name,
     },
 
     // ---- time ----
-    /// Lets due timers fire: at most a batch of them, oldest first. By the leader when [`crate::Core::next_due`] has
-    /// come. Carries nothing: `stamped_at` of the batch is the time.
+    /// Fires a limited number of due timers, oldest first. The leader proposes this at the time returned by
+    /// [`crate::Core::next_due`]. It has no fields, because the batch's `stamped_at` supplies the time.
     Tick,
 
     // ---- limits and order ----
-    /// Sets a rule of the rule book, or replaces the one with the same selector. By the API. What was used of the old
-    /// limit counts for the new one. Refused when a number is out of its range, when an exact tenant does not exist, or
-    /// when the book is full.
+    /// Adds a limit rule, or replaces the rule with the same selector. Usage of the old limit carries over to the new
+    /// one. Proposed by the API. Rejected if a value is out of range, if the selector names a tenant that does not
+    /// exist, or if the maximum number of rules is reached.
     SetLimit(Box<LimitRule>),
-    /// Takes a rule out of the rule book; a success also when it is not there. By the API.
+    /// Deletes a limit rule. Succeeds even if the rule does not exist. Proposed by the API.
     DeleteLimit(LimitSelector),
-    /// Forgets that a worker reported a key as throttled, so that its jobs may start again. By the API.
+    /// Clears the throttle that a worker reported for a limit key, so that the key's jobs can start again. Proposed by
+    /// the API.
     OpenKey {
-        /// Owner.
+        /// The tenant.
         tenant: Name,
         /// The limit key.
         key: Name,
     },
-    /// Lets the jobs go on that wait behind a dead job of their ordering key. By the API, for an operator who does not
-    /// want to redrive it. A success also when nothing is held.
+    /// Unblocks the jobs that wait behind a dead job with the same ordering key. Proposed by the API for an operator
+    /// who does not want to redrive the dead job. Succeeds even if the key is not held.
     ReleaseOrder {
-        /// Owner.
+        /// The tenant.
         tenant: Name,
         /// The queue.
         queue: Name,
@@ -182,117 +189,123 @@ pub enum Command {
     },
 
     // ---- administration, continued ----
-    /// An administrative command that is done once: a repeat under the same id is answered as the first time and changes
-    /// nothing, so it cannot undo what somebody else did in between. By the API, around each administrative command.
-    /// The last 4,096 are remembered. Refused ([`crate::Refusal::RequestReused`]) for another command under a known
-    /// id, and ([`crate::Refusal::RequestForgotten`]) when it cannot be told any more whether it is a repeat.
+    /// Applies an administrative command at most once. The API wraps every administrative command in this one.
+    ///
+    /// A retry with the same id gets the original reply and changes nothing, so it cannot undo a change that another
+    /// caller made in between. The last 4,096 requests are remembered. The command is rejected with
+    /// [`crate::Refusal::RequestReused`] if the id was used for a different command, and with
+    /// [`crate::Refusal::RequestForgotten`] if it is too old to determine whether it is a retry.
     Once {
-        /// Identity of the request.
+        /// The id of the request.
         request: RequestId,
-        /// [`Command::fingerprint`] of the command.
+        /// The [`Command::fingerprint`] of the wrapped command.
         fingerprint: u64,
-        /// Index up to which the node had applied when it first saw the request.
+        /// The node's applied index when it first received the request.
         proposed_after: LogIndex,
-        /// What is to be done.
+        /// The wrapped command.
         command: Box<Command>,
     },
-    /// About nodes and the membership.
+    /// A command for nodes and the membership.
     Cluster(Box<ClusterCommand>),
 
-    /// Brings a feature level into force, for all replicas at this entry. By the API for an operator, once every member says that
-    /// it understands the level; by the first leader of a new cluster. The level in force again is a success; a lower one is
-    /// refused ([`crate::Refusal::LevelFalls`]).
+    /// Activates a feature level on all replicas at this entry. Proposed by the first leader of a new cluster, or by
+    /// the API for an operator once every member supports the level. Setting the current level again succeeds; a lower
+    /// level is rejected with [`crate::Refusal::LevelFalls`].
     SetLevel {
-        /// From [`crate::LEVEL_MIN`].
+        /// The new level, at least [`crate::LEVEL_MIN`].
         level: u32,
     },
 
-    /// Stops or resumes the start of a kind's jobs. By the API. What runs goes on. Refused when 1,024 kinds of the tenant are
-    /// paused.
+    /// Pauses or resumes a kind. Running jobs are not affected. Proposed by the API. Rejected if the tenant already has
+    /// 1,024 paused kinds.
     PauseKind {
-        /// Owner.
+        /// The tenant.
         tenant: Name,
-        /// Kind; need not have jobs.
+        /// The kind, which does not need to have jobs.
         kind: Name,
-        /// Pause or resume.
+        /// `true` to pause the kind, `false` to resume it.
         paused: bool,
-        /// Why, for the next operator.
+        /// The reason, for other operators.
         note: Name,
     },
-    /// Changes the priority of live jobs; those that have ended, or are not the tenant's, are passed over. By the API. What runs
-    /// goes on; the priority counts when it starts again. Refused for more than 10,000 jobs.
+    /// Changes the priority of live jobs, skipping jobs that have finished or belong to another tenant. For a running
+    /// job, the new priority applies to its next attempt. Proposed by the API. Rejected for more than 10,000 jobs.
     SetPriority {
-        /// Owner, as the caller's credential has it.
+        /// The tenant that owns the jobs, according to the caller's credential.
         tenant: Name,
         /// The jobs.
         jobs: Vec<JobId>,
-        /// What they get.
+        /// The new priority.
         priority: Priority,
     },
-    /// Gives a queue a weight within its tenant, or takes it away. By the API. Refused when 64 queues of the tenant have weights.
+    /// Sets or removes a queue's weight within its tenant. Proposed by the API. Rejected if the tenant already has 64
+    /// weighted queues.
     SetQueueWeight {
-        /// Owner.
+        /// The tenant.
         tenant: Name,
-        /// Queue; need not have jobs.
+        /// The queue, which does not need to contain jobs.
         queue: Name,
-        /// 0: none any more.
+        /// The new weight; 0 removes it.
         weight: u32,
     },
-    /// Changes settings of a tenant; the others stay as they are, whoever changes them at the same time. By the API. Refused for a tenant
-    /// that is not there.
+    /// Changes some of a tenant's settings, without overwriting concurrent changes to the others. Proposed by the API.
+    /// Rejected if the tenant does not exist.
     ChangeTenant {
-        /// Name.
+        /// The tenant's name.
         name: Name,
-        /// What changes.
+        /// The settings to change.
         changes: Box<TenantChanges>,
     },
-    /// About callers and their keys.
+    /// A command for callers and their API keys.
     Identity(Box<IdentityCommand>),
-    /// About ended jobs.
+    /// A command for the history of finished jobs.
     History(Box<HistoryCommand>),
-    /// What running attempts say of themselves. By the node that heard it, once a second for all its jobs; each note is judged alone by its lease.
+    /// Records notes from running attempts. The node that received them proposes one command per second for all of its
+    /// jobs. Each note is checked separately against its lease.
     Notes {
-        /// By the node's clock, growing from one such command to its next: what comes late changes nothing.
+        /// A timestamp from the node's clock. It increases with each of these commands, so a command that arrives out
+        /// of order has no effect.
         said_at: Timestamp,
-        /// One for each attempt.
+        /// The notes, one per attempt.
         notes: Vec<Note>,
     },
-    /// About cancelling.
+    /// A command for bulk cancellation and grace periods.
     Cancelling(Box<CancelCommand>),
-    /// Keeps what a step of an attempt gave. By the API for the attempt's handler, which goes on once it is durable. A repeat is a success. Refused
-    /// when the lease is not in force, when the step was kept with another result, and when there is no room for it.
+    /// Saves the result of a step. Proposed by the API for the attempt's handler, which continues once the result is
+    /// durable. A duplicate succeeds. Rejected if the lease is no longer valid, if the step was already saved with a
+    /// different result, or if there is no space for it.
     KeepStep(Box<StepReport>),
-    /// About dead jobs.
+    /// A command for dead jobs.
     Dead(Box<DeadCommand>),
-    /// About schedules.
+    /// A command for schedules.
     Schedule(Box<ScheduleCommand>),
-    /// A command with the one who asked for it: it leaves a record, in the same entry. By the API, around each command of a call that is
-    /// audited. What is refused leaves a record, too.
+    /// Applies a command and writes an audit record in the same entry, even if the command is rejected. The API wraps
+    /// every command of an audited call in this one.
     Audited {
-        /// Who asked for what.
+        /// The caller and the request.
         call: Box<AuditedCall>,
-        /// What is to be done.
+        /// The wrapped command.
         command: Box<Command>,
     },
-    /// About the audit log.
+    /// A command for the audit log.
     Audit(Box<AuditCommand>),
-    /// Stops and ends tenants.
+    /// A command for suspending and purging tenants.
     Tenancy(Box<TenancyCommand>),
-    /// Changes what a queue or kind gives to jobs that leave options open. See there.
+    /// Changes the default job options of a queue or kind.
     SetDefaults(Box<SetDefaults>),
-    /// A worker without a stream has got its jobs: the session that took them ends, and they keep their leases. By the node that holds the
-    /// session, before it answers. A repeat is a success. Refused ([`crate::Refusal::SessionClosed`]) when the session is gone, and its jobs
-    /// with it.
+    /// Ends a session but keeps its leases valid, after a worker without a stream has been assigned its jobs. The
+    /// session's node proposes this before it responds to the worker. A duplicate succeeds. Rejected with
+    /// [`crate::Refusal::SessionClosed`] if the session and its leases no longer exist.
     Detach(Box<Detachment>),
-    /// What operators do by hand to single jobs and workers.
+    /// A manual operation on individual jobs or workers.
     Operate(Box<OperateCommand>),
-    /// About workflows.
+    /// A command for workflows.
     Workflow(Box<WorkflowCommand>),
-    /// About batches of jobs.
+    /// A command for batches of jobs.
     Batch(Box<BatchCommand>),
-    /// About events of applications.
+    /// A command for application events.
     Event(Box<EventCommand>),
-    /// About leases that no worker stream holds.
+    /// A command for leases that are not tied to a worker stream.
     Lease(Box<LeaseCommand>),
     /// Changes an alert rule or its state.
     Alert(Box<AlertCommand>),
@@ -305,12 +318,12 @@ pub enum Command {
 }
 
 impl Command {
-    /// A number that tells this command from others, for [`Command::Once`].
+    /// Returns a hash that distinguishes this command from others, for use in [`Command::Once`].
     pub fn fingerprint(&self) -> u64 {
         hash::digest(self)
     }
 
-    /// True for what an operator does, and what [`Command::Once`] may carry.
+    /// Returns whether this is an operator's command. Only these can be wrapped in [`Command::Once`].
     pub fn is_administrative(&self) -> bool {
         matches!(
             self,
@@ -345,116 +358,120 @@ impl Command {
     }
 }
 
-/// How one attempt ended, by the worker's word.
+/// A worker's report of a finished attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttemptReport {
     /// The job.
     pub job: JobId,
-    /// The lease under which it ran.
+    /// The lease under which the attempt ran.
     pub lease: LeaseId,
-    /// The end.
+    /// The outcome of the attempt.
     pub outcome: AttemptOutcome,
 }
 
-/// The end of an attempt.
+/// The outcome of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AttemptOutcome {
-    /// Done; the result is kept with the job.
+    /// The attempt succeeded. The result is stored with the job.
     Succeeded {
-        /// At most 64 KiB.
+        /// The handler's result, at most 64 KiB.
         result: Bytes,
     },
-    /// Failed.
+    /// The attempt failed.
     Failed {
-        /// What went wrong.
+        /// The error.
         error: JobError,
-        /// False: straight to dead.
+        /// If false, the job becomes dead without further attempts.
         retryable: bool,
-        /// Overrides the backoff when not 0.
+        /// The delay before the next attempt; 0 uses the job's backoff.
         retry_after: Millis,
     },
-    /// Handed back by a draining worker: available at once, the attempt not counted. If that happens again and again, the job waits
-    /// between its starts.
+    /// A draining worker returned the job. The attempt does not count, and the job is available immediately, unless it
+    /// is preempted repeatedly, in which case its next start is delayed.
     Preempted,
-    /// Not now (e.g. the handler's own service throttles): available again after `delay`, the attempt not counted.
+    /// The handler postponed the job, for example because a service that it calls is throttling. The attempt does not
+    /// count, and the job is available again after `delay`.
     Snoozed {
-        /// The wait, a second at least. 0: the job's backoff decides.
+        /// The delay, which is at least one second; 0 uses the job's backoff.
         delay: Millis,
-        /// Why.
+        /// The reason.
         why: JobError,
     },
-    /// Stopped at the handler after a cancel was asked for. Of a job nobody asked to cancel: a failure.
+    /// The handler stopped after cancellation was requested. If no cancellation was requested, this counts as a
+    /// failure.
     Cancelled,
-    /// A service behind the handler is throttling (an HTTP 429): no job with this limit key starts for `retry_after`.
-    /// The job itself is available again, behind those that wait, the attempt not counted. If the job does not carry
-    /// the key, no key is closed and the job alone waits.
+    /// A service that the handler calls is throttling, for example with HTTP 429, so no job with this limit key starts
+    /// for `retry_after`. The attempt does not count, and the job becomes available again behind the waiting jobs. If
+    /// the job does not have the key, only this job is delayed.
     Throttled {
         /// One of the job's limit keys.
         key: Name,
-        /// How long, a second at least. 0: the job's backoff decides.
+        /// The duration of the throttle, which is at least one second; 0 uses the job's backoff.
         retry_after: Millis,
-        /// What the service said.
+        /// The error that the service returned.
         why: JobError,
     },
-    /// Done, and these jobs are enqueued with that. If one of them is refused, none is enqueued and the attempt has failed
-    /// ([`crate::CHILD_REFUSED`]).
+    /// The attempt succeeded, and its child jobs are enqueued atomically. If any child is rejected, none is enqueued
+    /// and the attempt fails with [`crate::CHILD_REFUSED`].
     SucceededWith {
-        /// At most 64 KiB.
+        /// The handler's result, at most 64 KiB.
         result: Bytes,
-        /// Under ids that were minted for this report. They get the tenant of the job, and its batch unless they name one.
+        /// The child jobs, with ids that were generated for this report. They inherit the parent's tenant, and also its
+        /// batch unless they specify one.
         children: Vec<JobSpec>,
     },
     /// The process that ran the handler exited or was killed, possibly because of another job. Counts as a crash and makes
     /// the job a suspect. Requires [`crate::Feature::Suspects`].
     Crashed {
-        /// What happened to the process.
+        /// A description of how the process terminated.
         error: JobError,
     },
 }
 
-/// A worker's session as it is replicated.
+/// The replicated description of a worker session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionSpec {
-    /// Identity.
+    /// The session's id.
     pub session: SessionId,
-    /// Node that holds the stream.
+    /// The node that holds the stream.
     pub node: NodeId,
-    /// The worker's name for people, e.g. host and process id.
+    /// The worker's display name, such as its host and process id.
     pub worker: Name,
-    /// What it takes.
+    /// The jobs that the worker accepts.
     pub class: WorkerClass,
-    /// Silence after which the leader declares it lost. Default 10 s.
+    /// How long the session can be silent before the leader declares it lost. The default is 10 s.
     pub ttl: Millis,
-    /// Index up to which the node had applied when it proposed this: an open that arrives for a session already
-    /// closed is refused, since sessions are never reused.
+    /// The node's applied index when it proposed the session. Sessions are never reused, and this index is used to
+    /// reject an open that arrives after the session was closed.
     pub proposed_after: LogIndex,
     /// Whether the worker confirms the start of every suspect. Requires [`crate::Feature::Suspects`].
     pub confirms_starts: bool,
 }
 
-/// What a fleet of like workers subscribes to. Interned: sessions with equal classes share one.
+/// The subscription, labels and slots that identical workers have in common. Classes are interned, so sessions with
+/// equal classes share one copy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct WorkerClass {
     /// Tenants served, sorted; empty = all.
     pub tenants: Vec<Name>,
     /// Queues served, sorted; a trailing `*` matches any ending; empty = all.
     pub queues: Vec<Name>,
-    /// Job kinds with the schema versions accepted, sorted.
+    /// The accepted job kinds and their schema versions, sorted.
     pub kinds: Vec<KindVersions>,
-    /// What the worker is, sorted by key; a job's required labels must all be here.
+    /// The worker's labels, sorted by key. They must include all of a job's required labels.
     pub labels: Vec<(Name, Name)>,
-    /// Slots that it has in all; a job that takes more does not go to it.
+    /// The worker's total number of slots. It does not receive jobs that need more.
     pub slots: u32,
 }
 
 impl WorkerClass {
-    /// Whether these workers serve the tenant.
+    /// Returns whether workers of this class serve the tenant.
     pub(crate) fn accepts(&self, tenant: &str) -> bool {
         self.tenants.is_empty() || self.tenants.iter().any(|name| &**name == tenant)
     }
 }
 
-/// Name of the kind of a worker that takes every kind. No job has it.
+/// The wildcard with which a worker accepts every kind. No job has this kind.
 pub const ANY_KIND: &str = "*";
 
 /// One job kind that a worker handles, or [`ANY_KIND`].
@@ -469,7 +486,7 @@ pub struct KindVersions {
 }
 
 impl KindVersions {
-    /// Every kind and version.
+    /// Returns a subscription to every kind and version.
     pub fn any() -> Self {
         Self {
             kind: ANY_KIND.into(),
@@ -478,60 +495,60 @@ impl KindVersions {
         }
     }
 
-    /// Whether it speaks of jobs of this kind.
+    /// Returns whether this subscription matches `kind`.
     pub fn names(&self, kind: &str) -> bool {
         &*self.kind == kind || &*self.kind == ANY_KIND
     }
 }
 
-/// Aging of a tenant whose jobs of a level start before all of the next one, however long those wait. No other aging is as
-/// large, and no job waits that long.
+/// The aging value for strict priority order, in which a job starts before all jobs of lower priority, however long
+/// they have waited. It exceeds every other aging value and every possible wait.
 pub const AGING_STRICT: Millis = 1 << 56;
 
 /// Settings of a tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantSettings {
-    /// Share relative to other tenants. Default 100.
+    /// The tenant's share relative to other tenants. The default is 100.
     pub weight: u32,
-    /// One priority level is worth this much waiting: 0 to 31 days, or [`AGING_STRICT`]. With 0 priorities do not count. Default
-    /// 30 s.
+    /// The waiting time that is equivalent to one priority level: 0 to 31 days, or [`AGING_STRICT`]. With 0, priorities
+    /// are ignored. The default is 30 s.
     pub aging: Millis,
-    /// Largest payload in bytes. Default 1 MiB. Checked before a job is proposed.
+    /// The maximum payload size in bytes, which is checked before a job is proposed. The default is 1 MiB.
     pub payload_bytes_max: u32,
-    /// Bounds on the jobs that it brings in. Default: none.
+    /// The quota on the jobs that the tenant enqueues. By default there is none.
     pub quota: Quota,
-    /// Slots that it has for sure while it has jobs for them, over all fleets. Others use what it does not.
-    /// Default: 0.
+    /// The number of slots, across all fleets, that the tenant is guaranteed while it has jobs to fill them. Other
+    /// tenants can use the unused slots. The default is 0.
     pub guaranteed_slots: u32,
-    /// How long its ended jobs are kept; those that no rule fits, as the cluster's rules say.
+    /// The retention rules for the tenant's finished jobs. Jobs that match no rule use the cluster's rules.
     pub retention: Vec<Keep>,
 }
 
-/// Changes of [`TenantSettings`]; `None`: it stays as it is.
+/// A partial update of [`TenantSettings`]. Fields that are `None` are left unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantChanges {
-    /// Share relative to other tenants.
+    /// The tenant's share relative to other tenants.
     pub weight: Option<u32>,
-    /// What one priority level is worth.
+    /// The waiting time that is equivalent to one priority level.
     pub aging: Option<Millis>,
-    /// Largest payload in bytes.
+    /// The maximum payload size in bytes.
     pub payload_bytes_max: Option<u32>,
-    /// Quota of live jobs; 0: none.
+    /// The quota on the number of live jobs; 0 removes it.
     pub jobs_max: Option<u64>,
-    /// Quota of their bytes; 0: none.
+    /// The quota on the bytes of live jobs; 0 removes it.
     pub bytes_max: Option<u64>,
-    /// Quota of accepted jobs; `Some(None)`: none.
+    /// The quota on the enqueue rate; `Some(None)` removes it.
     pub enqueue_rate: Option<Option<RateLimit>>,
-    /// Slots that it has for sure.
+    /// The number of guaranteed slots.
     pub guaranteed_slots: Option<u32>,
-    /// All rules of retention.
+    /// The complete list of retention rules.
     pub retention: Option<Vec<Keep>>,
-    /// Quota of schedules; 0: the default.
+    /// The quota on the number of schedules; 0 restores the default.
     pub schedules_max: Option<u32>,
 }
 
 impl TenantChanges {
-    /// The settings with these changes.
+    /// Returns `settings` with these changes applied.
     #[must_use]
     pub fn on(&self, settings: &TenantSettings) -> TenantSettings {
         let quota = &settings.quota;

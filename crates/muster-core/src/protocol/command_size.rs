@@ -12,19 +12,21 @@ use crate::protocol::command::{AttemptOutcome, Command, SessionSpec};
 use crate::protocol::ids::Name;
 use crate::step::Step;
 
-/// Of a command, and of each outcome in a report.
+/// The estimated fixed size of a command, and of each outcome in a report.
 const BASE: usize = 48;
-/// Of an identity in a list.
+/// The encoded size of an id in a list.
 const ID: usize = 17;
 
 impl Command {
-    /// The jobs that it adds, all of one tenant. Other commands end what is there, or are few. A report is never
-    /// refused, since it frees room: the API asks whether there is some for its children.
+    /// Returns the jobs that the command creates, which all belong to one tenant.
+    ///
+    /// The other commands either remove state or are infrequent. A report frees capacity and is therefore never
+    /// rejected; the API checks separately whether there is capacity for its child jobs.
     pub fn new_jobs(&self) -> &[JobSpec] {
         match self {
             Self::Enqueue(spec) | Self::Redrive { spec, .. } => std::slice::from_ref(&**spec),
             Self::EnqueueMany { jobs, .. } => jobs,
-            // What it describes will come.
+            // The template stands for the jobs that the schedule will create.
             Self::Schedule(command) => command.template(),
             Self::Workflow(command) => command.jobs(),
             Self::Batch(command) => command.jobs(),
@@ -70,7 +72,7 @@ impl Command {
         }
     }
 
-    /// Estimated encoded size in bytes, before packing.
+    /// Returns the estimated encoded size in bytes, before compression.
     pub fn encoded_bytes(&self) -> usize {
         BASE + match self {
             Self::Enqueue(_) | Self::Redrive { .. } | Self::EnqueueMany { .. } | Self::Batch(_) | Self::Event(_) => {
@@ -113,7 +115,7 @@ impl Command {
             },
             Self::Alert(command) => 4 * BASE + command.specs().into_iter().map(spec_bytes).sum::<usize>(),
             Self::Rollout(command) => 2 * BASE + command.bytes(),
-            // Names and numbers.
+            // These commands contain only names and numbers.
             Self::Bootstrap { .. }
             | Self::Cancel { .. }
             | Self::QuietSession { .. }
@@ -140,7 +142,7 @@ impl Command {
 }
 
 impl AttemptOutcome {
-    /// Estimated encoded size in bytes, before packing.
+    /// Returns the estimated encoded size in bytes, before compression.
     pub fn encoded_bytes(&self) -> usize {
         BASE + match self {
             Self::SucceededWith { result, children } => result.len() + children.iter().map(spec_bytes).sum::<usize>(),

@@ -8,31 +8,32 @@ use crate::protocol::ids::{JobId, Millis, Name, NodeId, SessionId, Timestamp};
 use crate::rollout::RolloutKey;
 use crate::tenants::limit::{LimitLevel, LimitRule};
 
-/// Why a live job does not run, as far as the state tells.
+/// The reasons why a live job is not running, as far as the replicated state shows them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
     /// The job.
     pub job: Arc<JobRow>,
-    /// Replicated time at which all of this holds.
+    /// The replicated time of this explanation.
     pub now: Timestamp,
-    /// Everything that keeps it from starting, what decides first. None: it runs, or it starts with one of the next log
-    /// entries. What passes by itself (used-up rates, full limits, busy workers) is told only of a job that may start
-    /// otherwise.
+    /// Everything that prevents the job from starting, with the decisive reason first. It is empty if the job is
+    /// running or will start in one of the next log entries. Transient reasons (exhausted rates, full concurrency
+    /// limits and busy workers) are listed only if the job could otherwise start.
     pub reasons: Vec<WaitReason>,
-    /// Who runs it.
+    /// The worker that is running the job.
     pub holder: Option<Holder>,
-    /// Its place among its like, while it is available.
+    /// The job's position in its lane, if the job is available.
     pub position: Option<LanePosition>,
-    /// What of its tenant comes before it, while it is available; `None` also if nobody accepts it, or if there is too much to look at.
+    /// The tenant's jobs that are ahead of this one. `None` if the job is not available, if no worker accepts it, or if
+    /// there is too much to scan.
     pub backlog: Option<Backlog>,
-    /// Where its tenant stands before the workers that accept the job; `None` if there are none.
+    /// The tenant's fair share of the workers that accept the job; `None` if there are no such workers.
     pub share: Option<ShareView>,
-    /// How far the open sessions match the job.
+    /// How closely the open sessions match the job.
     pub workers: WorkerMatch,
-    /// The worker that gathers free slots for the tenant's next job that takes as many as this one.
+    /// The worker that is reserving free slots for the tenant's next job with the same number of slots.
     pub gatherer: Option<Holder>,
-    /// When it starts if nothing else happens than what is known now: no job with an earlier turn comes, and workers keep
-    /// room. `None`: unknown, or it runs.
+    /// The expected start time, assuming that no job is enqueued ahead of this one and that workers still have free
+    /// slots. `None` if the time is unknown or the job is running.
     pub expected_start: Option<Timestamp>,
     /// Why the connected workers for its kind do not receive it.
     pub routing: Option<RoutingProblem>,
@@ -81,65 +82,66 @@ pub enum RolloutRule {
     AwaitsStableBuild(Timestamp),
 }
 
-/// One thing that keeps a job from starting.
+/// A reason why a job cannot start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WaitReason {
-    /// Its time has not come.
+    /// The job is not due yet.
     NotDue {
-        /// When it comes.
+        /// The time at which the job is due.
         at: Timestamp,
-        /// It waits for the backoff after an attempt, not for a delay that was asked for.
+        /// Whether the job is waiting for its backoff after an attempt, as opposed to a requested delay.
         backoff: bool,
     },
-    /// An earlier job of its ordering key has not ended.
+    /// An earlier job with the same ordering key has not finished.
     Ordering(OrderWait),
-    /// No open session accepts it: it is unroutable. [`Explanation::workers`] tells what is missing.
+    /// The job is unroutable, because no open session accepts it. [`Explanation::workers`] shows which requirement is
+    /// not met.
     NoWorker,
-    /// Its queue or kind is paused, or its tenant suspended.
+    /// The job's queue or kind is paused, or its tenant is suspended.
     Paused {
-        /// What is paused.
+        /// Whether the tenant, the queue or the kind is paused.
         level: LimitLevel,
-        /// Its name.
+        /// The name of the paused object.
         name: Name,
-        /// Why, by the operator.
+        /// The operator's reason.
         note: Name,
     },
-    /// A limit refuses its start.
+    /// A limit prevents the job from starting.
     Limit(LimitWait),
-    /// Workers accept it, and none of them has as many slots free as it takes.
+    /// Workers accept the job, but none of them has enough free slots.
     NoSlot,
-    /// Another job holds its unique key.
+    /// Another job holds the unique key.
     UniqueKey(KeyWait),
-    /// Jobs of its workflow have not ended.
+    /// Some of the job's dependencies in its workflow have not finished.
     Parents {
-        /// How many.
+        /// The number of unfinished dependencies.
         count: u32,
-        /// The first of them, and their states.
+        /// The first few unfinished dependencies and their states.
         first: Vec<(JobId, JobState)>,
     },
-    /// Its event has not come.
+    /// The job is waiting for an event.
     Event {
-        /// Which.
+        /// The awaited event.
         wait: EventWait,
-        /// When it stops waiting; 0: never, or nobody knows yet.
+        /// The time at which the wait times out; 0 if it never does or the time is not known yet.
         until: Timestamp,
     },
 }
 
-/// Whom a job waits for that is to hold its unique key next.
+/// The holder of a unique key that a job is next in line to acquire.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyWait {
     /// The key.
     pub key: Name,
-    /// The holder.
+    /// The job that holds the key.
     pub holder: JobId,
-    /// Its state; `None`: it has succeeded, and the key is taken for a time.
+    /// The holder's state. `None` if the holder has succeeded but keeps the key for a fixed period.
     pub state: Option<JobState>,
-    /// When the key is free at the latest; 0: when the holder ends.
+    /// The latest time at which the key is released; 0 if it is released when the holder finishes.
     pub until: Timestamp,
 }
 
-/// Whom a job waits for within its ordering key.
+/// The jobs that are ahead of a job with the same ordering key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OrderWait {
     /// The key.
@@ -148,126 +150,131 @@ pub struct OrderWait {
     pub held_by: Option<JobId>,
     /// The first live job of the key, and its state.
     pub first: Option<(JobId, JobState)>,
-    /// Live jobs of the key before this one.
+    /// The number of live jobs with this key that are ahead of the job.
     pub before: u64,
 }
 
-/// How a limit refuses.
+/// The reason why a limit prevents a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LimitCause {
-    /// As many run as may.
+    /// The concurrency limit has been reached.
     Full,
-    /// There are not tokens enough.
+    /// The rate limit does not have enough tokens.
     Rate,
-    /// A worker reported that a service throttles.
+    /// A worker reported that a service is throttling.
     Throttled,
-    /// The job costs more than the burst: it never starts under this rule.
+    /// The job's cost exceeds the burst, so the job can never start under this rule.
     TooCostly,
 }
 
-/// A limit that refuses the start of a job.
+/// A limit that prevents a job from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimitWait {
-    /// Level.
+    /// The level of the limit.
     pub level: LimitLevel,
-    /// Queue, kind or key; empty for cluster and tenant.
+    /// The queue, kind or key; empty at the cluster and tenant levels.
     pub name: Name,
-    /// How it refuses.
+    /// The reason why the limit prevents the start.
     pub cause: LimitCause,
-    /// When it admits the next start; 0: when a running job ends, or never.
+    /// The time at which the limit admits the next start; 0 if that depends on a running job finishing, or will never
+    /// happen.
     pub opens_at: Timestamp,
-    /// The rule in force; `None` for a key that is throttled without one.
+    /// The rule that applies; `None` for a throttled key that has no rule.
     pub rule: Option<LimitRule>,
-    /// Tokens that a start of the job takes of its rate.
+    /// The number of rate tokens that a start of the job consumes.
     pub cost: u32,
-    /// Tokens that can be taken now; `None` if no rate applies.
+    /// The number of tokens available now; `None` if there is no rate limit.
     pub tokens: Option<u32>,
-    /// Running jobs behind it.
+    /// The number of running jobs that are subject to the limit.
     pub running: u64,
-    /// Available jobs behind it, whatever they wait for.
+    /// The number of available jobs that are subject to the limit, whatever they are waiting for.
     pub waiting: u64,
-    /// The job's lane waits in the room of this very limit; others refuse it besides.
+    /// Whether the job's lane is parked in this limit's wait list. If false, the limit is an additional obstacle.
     pub parked: bool,
 }
 
-/// Who runs a job.
+/// The worker that runs a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
     /// The session.
     pub session: SessionId,
     /// The worker's name.
     pub worker: Name,
-    /// The node that holds its stream.
+    /// The node that holds the worker's stream.
     pub node: NodeId,
     /// The worker's build id.
     pub build: Option<Name>,
 }
 
-/// A job's place among the available jobs of its lane: those alike in queue, kind, schema version, labels, cost and limit
-/// keys.
+/// A job's position among the available jobs of its lane, which have the same queue, kind, schema version, labels, cost
+/// and limit keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LanePosition {
-    /// Jobs before it.
+    /// The number of jobs ahead of it.
     pub before: u64,
-    /// All of the lane.
+    /// The number of available jobs in the lane.
     pub available: u64,
 }
 
-/// What of its own tenant, or of its queue if that has a weight, comes before a job at the workers that accept it.
+/// The jobs that are ahead of a job for the workers that accept it. It covers the job's queue if the queue has a
+/// weight, and otherwise its tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backlog {
-    /// Available jobs before it, of all kinds. Those that wait at a limit do not count, unless they are like it.
+    /// The number of available jobs of any kind that are ahead. Jobs that are waiting for a limit are counted only if
+    /// they are in the same lane.
     pub before: u64,
-    /// About how long until it starts, by mean run times and the tenant's present share of the workers, or the number that a full limit
-    /// lets run at once. `None` if something else than busy workers or one full limit holds it up, or if the run time of a kind is not
-    /// known yet.
+    /// The estimated time until the job starts, based on mean run times and on either the tenant's current share of the
+    /// workers or the concurrency of a full limit. `None` if the job is delayed by anything other than busy workers or
+    /// a single full limit, or if a kind's run time is not known yet.
     pub wait: Option<Millis>,
 }
 
-/// Where a tenant stands in fair sharing, before the most numerous class of workers that accept the job.
+/// A tenant's position in fair sharing, for the class with the most workers that accept the job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareView {
     /// The tenant's weight.
     pub weight: u32,
-    /// Tenants that compete, this one included.
+    /// The number of competing tenants, including this one.
     pub tenants: u64,
-    /// Sum of their weights; `None` if there are too many to look at.
+    /// The sum of their weights; `None` if there are too many tenants to scan.
     pub weights: Option<u64>,
-    /// Tenants served before it; `None` if there are too many to look at.
+    /// The number of tenants that are served before this one; `None` if there are too many tenants to scan.
     pub before: Option<u64>,
-    /// Of those before it: they run in fewer slots than they are guaranteed, which it does not. `None` if there are too many to
-    /// look at.
+    /// The number of tenants that are served first because they are below their guarantees and this tenant is not;
+    /// `None` if there are too many tenants to scan.
     pub before_by_guarantee: Option<u64>,
-    /// If slots are guaranteed to the tenant: how many, and in how many its jobs run.
+    /// The tenant's guaranteed slots and the slots that its running jobs use, if it has a guarantee.
     pub guarantee: Option<(u32, u64)>,
-    /// If queues of the tenant have weights: that of the job's line, and the sum of those of lines with available jobs.
+    /// The weight of the job's line and the total weight of the lines with available jobs, if the tenant has weighted
+    /// queues.
     pub line: Option<(u32, u64)>,
 }
 
-/// How far open sessions match a job: each count is of those that the count before has, and that match one thing more.
+/// How closely the open sessions match a job. From `open` to `accept`, each count narrows the previous one by one more
+/// requirement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WorkerMatch {
-    /// Open sessions.
+    /// The number of open sessions.
     pub open: u64,
-    /// They serve its tenant.
+    /// Sessions that also serve the job's tenant.
     pub tenant: u64,
-    /// They serve its queue.
+    /// Sessions that also serve the job's queue.
     pub queue: u64,
-    /// They run its kind.
+    /// Sessions that also handle the job's kind.
     pub kind: u64,
-    /// They accept its schema version.
+    /// Sessions that also accept the job's schema version.
     pub version: u64,
-    /// They carry its required labels.
+    /// Sessions that also have the job's required labels.
     pub labels: u64,
-    /// They have as many slots as it takes, and so accept it.
+    /// Sessions that also have enough slots in total, and therefore accept the job.
     pub accept: u64,
-    /// Of those that accept it: they take no new jobs, since they drain.
+    /// Accepting sessions that take no new jobs because they are draining.
     pub quiet: u64,
-    /// Jobs that those that accept it run.
+    /// The number of jobs that the accepting sessions are running.
     pub running: u64,
-    /// Slots that those that accept it have free, in all.
+    /// The total number of free slots in the accepting sessions.
     pub free: u64,
-    /// Most slots that one of them has free.
+    /// The largest number of free slots in any one accepting session.
     pub most_free: u64,
     /// Workers that meet every requirement, but whose build a rollout excludes. They are not counted in `accept`.
     pub other_build: u64,

@@ -10,7 +10,7 @@ use crate::jobs::job::{JobError, JobSpec, JobState};
 use crate::protocol::command::AttemptOutcome;
 use crate::protocol::ids::{JobId, Millis};
 
-/// Hash of kind, schema version and payload.
+/// Hashes a job's kind, schema version and payload.
 pub(crate) fn fingerprint(spec: &JobSpec) -> u64 {
     if let Some(blob) = spec.blob() {
         return blob.fingerprint;
@@ -26,14 +26,15 @@ pub(crate) fn fingerprint(spec: &JobSpec) -> u64 {
     xxh3_64_with_seed(&spec.payload.data, form)
 }
 
-/// Hash of what a report says, never 0.
+/// Hashes the contents of a report. The result is never 0.
 pub(crate) fn report(outcome: &AttemptOutcome) -> u64 {
     let failure = |kind: u64, error: &JobError, wait: Millis| {
         let class = xxh3_64_with_seed(error.class.as_bytes(), kind);
         xxh3_64_with_seed(error.message.as_bytes(), class ^ wait)
     };
     let digest = match outcome {
-        // A repeat has children with other ids, or none if the job has ended.
+        // Children are not hashed, because a retried report has children with different ids, or none if the job has
+        // finished.
         AttemptOutcome::Succeeded { result } | AttemptOutcome::SucceededWith { result, .. } => {
             xxh3_64_with_seed(result, 1)
         }
@@ -51,13 +52,14 @@ pub(crate) fn report(outcome: &AttemptOutcome) -> u64 {
     digest.max(1)
 }
 
-/// Effects of the entry being applied, as words; folded into the rolling hash at its end.
+/// The effects of the entry that is being applied, encoded as 64-bit words. They are folded into the rolling state hash
+/// at the end of the entry.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     words: Vec<u8>,
 }
 
-/// Kinds of effect that are not job states.
+/// The kinds of effect other than job state changes.
 #[derive(Clone, Copy)]
 #[repr(u64)]
 pub(crate) enum Effect {
@@ -135,7 +137,7 @@ impl Effects {
         self.push(&[effect as u64, a, b]);
     }
 
-    /// A job entered a state.
+    /// Records that a job entered a state.
     pub(crate) fn job(&mut self, id: JobId, state: JobState, attempts: u32, detail: u64) {
         self.push(&[
             (state as u64) | u64::from(attempts) << 16,
@@ -151,7 +153,8 @@ impl Effects {
         }
     }
 
-    /// The hash after this entry; leaves the buffer empty, its room kept unless it was an unusually large entry.
+    /// Returns the state hash after this entry and clears the buffer. The buffer keeps its capacity unless the entry
+    /// was unusually large.
     pub(crate) fn fold(&mut self, before: u64) -> u64 {
         let after = xxh3_64_with_seed(&self.words, before);
         self.words.clear();
@@ -160,22 +163,23 @@ impl Effects {
     }
 }
 
-/// Hash of a value as an effect's detail. It covers the fields as they are stored, so a field that was added since and is not used
-/// changes nothing.
+/// Hashes a value for use as the detail of an effect. The hash covers the stored encoding, so adding a field does not
+/// change it as long as the field is unused.
 pub(crate) fn digest<T: Serialize>(value: &T) -> u64 {
     let mut bytes = Vec::new();
-    // What cannot be encoded cannot be in the log either.
+    // A value that cannot be encoded could not have been in the log.
     let encoded = muster_encoding::encode_into(value, &mut bytes);
     debug_assert_eq!(encoded, Ok(()));
     xxh3_64(&bytes)
 }
 
-/// Hash of some text as an effect's detail.
+/// Hashes a string for use as the detail of an effect.
 pub(crate) fn text(text: &str) -> u64 {
     xxh3_64(text.as_bytes())
 }
 
-/// A fixed hasher for lookup tables whose order is never looked at: the same on every node and cheap for small keys.
+/// An unseeded hasher for lookup tables whose iteration order is never used. It gives the same results on every node
+/// and is fast for small keys.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Fold(u64);
 

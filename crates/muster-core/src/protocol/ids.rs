@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// A name given by people: tenant, queue, job kind, label. Cheap to clone.
+/// A user-supplied name of a tenant, queue, job kind or label. It is cheap to clone.
 pub type Name = Arc<str>;
 
-/// Characters of the name of a tenant, queue or kind.
+/// The maximum length of the name of a tenant, queue or kind.
 const NAME_LENGTH_MAX: usize = 128;
 
-/// True if `text` may name a tenant, queue or kind: 1 to 128 of `A-Z a-z 0-9 . _ -`.
+/// Returns whether `text` is a valid name for a tenant, queue or kind: 1 to 128 characters from `A-Z a-z 0-9 . _ -`.
 pub fn is_name(text: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     (1..=NAME_LENGTH_MAX).contains(&text.len()) && text.bytes().all(plain)
@@ -27,12 +27,13 @@ pub type Millis = u64;
 /// Index of an entry in the Raft log.
 pub type LogIndex = u64;
 
-/// Identity of a job: a UUID (version 7 when minted by Muster), ordered as its bytes.
+/// The id of a job: a UUID, ordered by its bytes. Ids that Muster generates are version 7.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct JobId(pub u128);
 
 impl JobId {
-    /// When it was minted, by the clock of whoever did so. `None` unless it is of version 7 (RFC 9562).
+    /// Returns the id's creation time according to the clock that generated it, or `None` if it is not a version 7 UUID
+    /// (RFC 9562).
     pub fn minted_at(self) -> Option<Timestamp> {
         let version = (self.0 >> 76) & 0xf;
         (version == 7).then_some((self.0 >> 80) as u64)
@@ -59,15 +60,16 @@ impl FromStr for JobId {
     }
 }
 
-/// Identity of a tenant: never reused, so a tenant deleted and made again under its old name is another one.
+/// The id of a tenant. Ids are never reused, so a tenant that is deleted and recreated with the same name is a
+/// different tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TenantId(pub u64);
 
-/// Identity of a worker session, minted at random by the node that accepted the stream. Never reused.
+/// The id of a worker session, generated randomly by the node that accepted the stream. Ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId(pub u128);
 
-/// Identity of an administrative request: a repeat carries the same.
+/// The id of an administrative request. A retry uses the same id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId(pub u128);
 
@@ -77,13 +79,14 @@ impl fmt::Display for RequestId {
     }
 }
 
-/// Identity of a node. Never reused, also not after its disk was lost.
+/// The id of a node. Ids are never reused, even after a node loses its disk.
 pub type NodeId = u64;
 
-/// The right to run one attempt, and its fencing token.
+/// The id of a lease, which is the right to run one attempt. It also serves as the fencing token.
 ///
-/// Index of the log entry that granted it and the position of the grant within that entry: unique in the cluster's
-/// life and strictly increasing, at no cost. Ordered as (index, position).
+/// It consists of the index of the log entry that granted the lease and the position of the grant within that entry,
+/// and is ordered in that way. Ids are therefore unique within a cluster and strictly increasing, without the need for
+/// a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LeaseId {
     /// Log index of the entry in which the lease was granted.
@@ -93,10 +96,11 @@ pub struct LeaseId {
 }
 
 impl LeaseId {
-    /// As one integer that keeps the order (index · 2^24 + position); the form that workers and user code see.
+    /// Returns the id as one order-preserving integer (index · 2^24 + position), which is the form that workers and
+    /// user code see.
     ///
-    /// An entry grants fewer than 2^24 leases, and an index stays below 2^40 for as long as 10,000 entries a
-    /// second are written for three years; both are checked where entries are built and applied.
+    /// An entry grants fewer than 2^24 leases, and the index stays below 2^40 for three years at 10,000 entries per
+    /// second. Both bounds are checked where entries are built and applied.
     pub fn fence(self) -> u64 {
         (self.index << 24) | u64::from(self.position)
     }

@@ -12,69 +12,70 @@ use crate::storage::row::{SessionRow, Totals};
 use crate::tenants::limit::{LimitRule, LimitSelector};
 use crate::tenants::quota::QuotaUse;
 
-/// Live jobs by state.
+/// The number of live jobs in each state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LiveCounts {
-    /// Waiting for their time.
+    /// Jobs that are not due yet.
     pub scheduled: u64,
-    /// Waiting for an earlier job of their ordering key.
+    /// Jobs that are waiting for an ordering key, a unique key, a dependency or an event.
     pub blocked: u64,
-    /// May start.
+    /// Jobs that are ready to start.
     pub available: u64,
-    /// Leased.
+    /// Jobs that are leased to a worker.
     pub running: u64,
-    /// Waiting for their backoff.
+    /// Jobs that are waiting for their backoff.
     pub retrying: u64,
 }
 
 impl LiveCounts {
-    /// All live jobs.
+    /// Returns the total number of live jobs.
     pub fn total(&self) -> u64 {
         self.scheduled + self.blocked + self.available + self.running + self.retrying
     }
 }
 
-/// A tenant as shown.
+/// A tenant, as returned by queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TenantView {
-    /// Identity.
+    /// The tenant's id.
     pub id: TenantId,
-    /// Name.
+    /// The tenant's name.
     pub name: Name,
-    /// Settings.
+    /// The tenant's settings.
     pub settings: TenantSettings,
-    /// Counts since creation.
+    /// The totals since the tenant was created.
     pub totals: Totals,
-    /// Live jobs.
+    /// The number of live jobs in each state.
     pub live: LiveCounts,
-    /// What it uses of its quota.
+    /// The tenant's quota usage.
     pub quota_use: QuotaUse,
-    /// Jobs that may run at once, by the rule of the level tenant that applies to it; 0 = not limited.
+    /// The concurrency limit from the tenant-level rule that applies; 0 means unlimited.
     pub concurrency: u32,
-    /// Slots that its running jobs take.
+    /// The number of slots that the tenant's running jobs use.
     pub running_slots: u64,
-    /// Why nothing is accepted or started for it; `None`: it goes on.
+    /// The reason for the suspension, if the tenant is suspended. No jobs are accepted or started for a suspended
+    /// tenant.
     pub suspended: Option<Name>,
 }
 
-/// A queue as shown.
+/// A queue, as returned by queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueView {
-    /// Name.
+    /// The queue's name.
     pub name: Name,
-    /// No job of it starts.
+    /// Whether the queue is paused.
     pub paused: bool,
-    /// Why.
+    /// The reason for the pause.
     pub note: Name,
-    /// Its weight among the lines of its tenant; 0: it stands in the common one.
+    /// The queue's weight among its tenant's lines; 0 if it is in the common line.
     pub weight: u32,
-    /// Live jobs.
+    /// The number of live jobs in each state.
     pub live: LiveCounts,
-    /// Since when the oldest available job waits; 0 = none waits.
+    /// When the oldest available job became available; 0 if there is none.
     pub oldest_available_at: Timestamp,
-    /// Available jobs that no open session accepts.
+    /// The number of available jobs that no open session accepts.
     pub unroutable: u64,
-    /// What it gives to jobs that leave options open.
+    /// The queue's default job options.
     pub defaults: JobDefaults,
 }
 
@@ -87,103 +88,106 @@ pub struct QueueListing {
     pub(crate) next_lane: Option<usize>,
 }
 
-/// What goes on behind a rule of the rule book, summed over the names that it applies to.
+/// The usage of a limit rule, summed over the names that it applies to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LimitUse {
-    /// Names with live jobs, or with something to remember, that it applies to.
+    /// The number of matching names that have live jobs or retained limiter state.
     pub names: u64,
-    /// Running jobs.
+    /// The number of running jobs.
     pub running: u64,
-    /// Available jobs.
+    /// The number of available jobs.
     pub waiting: u64,
-    /// Names at which nothing can start now.
+    /// The number of names whose limiter currently admits no start.
     pub closed: u64,
 }
 
 /// The limiter of one name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimiterView {
-    /// Rules that match the name, most specific first: the first one applies. None: it is not limited.
+    /// The rules that match the name, most specific first. Only the first rule applies. If the list is empty, the name
+    /// is not limited.
     pub rules: Vec<LimitRule>,
-    /// Tokens that can be taken now; `None` if no rate applies.
+    /// The number of tokens available now; `None` if there is no rate limit.
     pub tokens: Option<u32>,
-    /// Running jobs.
+    /// The number of running jobs.
     pub running: u64,
-    /// Available jobs.
+    /// The number of available jobs.
     pub waiting: u64,
-    /// As many run as may: the next one starts when one of them ends.
+    /// Whether the concurrency limit has been reached, so that the next start must wait for a running job to finish.
     pub full: bool,
-    /// About when that is, by mean run times; 0 = not full, or the run time of a kind is not known yet.
+    /// The estimated time at which the first running job finishes, based on mean run times; 0 if the limiter is not
+    /// full or a kind's run time is not known yet.
     pub ends_about: Timestamp,
-    /// The queue or kind is paused.
+    /// Whether the queue or kind is paused.
     pub paused: bool,
-    /// Nothing starts before, since there is no token; 0 = not so.
+    /// The time until which no job starts because there are not enough tokens; 0 if not applicable.
     pub shut_until: Timestamp,
-    /// Nothing starts before, by a worker's word; 0 = not so.
+    /// The time until which no job starts because a worker reported throttling; 0 if not applicable.
     pub throttled_until: Timestamp,
-    /// Jobs that wait for this limiter and not for another one, in their turn; the first few.
+    /// The first few jobs that are waiting for this limiter and not for another, in scheduling order.
     pub waiters: Vec<JobId>,
-    /// Jobs that cost more than the burst and never start under this rule; the first few.
+    /// The first few jobs whose cost exceeds the burst, and which can therefore never start under this rule.
     pub too_costly: Vec<JobId>,
 }
 
-/// Rules and what goes on behind them, from a look at some limiters.
+/// The usage of limit rules, computed from one page of limiters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LimitUses {
-    /// By rule; those without limiters among the ones looked at are left out.
+    /// The usage of each rule. Rules that have no limiter in this page are omitted.
     pub uses: Vec<(LimitSelector, LimitUse)>,
-    /// Where to look on; `None`: all were looked at.
+    /// The cursor for the next page; `None` if all limiters have been scanned.
     pub next: Option<u32>,
 }
 
-/// A kind of a tenant's jobs.
+/// One of a tenant's job kinds, as returned by queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KindView {
-    /// Name.
+    /// The kind's name.
     pub name: Name,
-    /// No job of it starts: why, by who paused it.
+    /// The operator's reason, if the kind is paused.
     pub paused: Option<Name>,
-    /// Available jobs.
+    /// The number of available jobs.
     pub available: u64,
-    /// Running jobs.
+    /// The number of running jobs.
     pub running: u64,
-    /// Mean run time of its attempts; `None`: none has ended.
+    /// The mean run time of the kind's attempts; `None` if no attempt has finished.
     pub mean_run: Option<Millis>,
-    /// Open sessions that serve the tenant and run the kind.
+    /// The number of open sessions that serve the tenant and handle the kind.
     pub sessions: u64,
-    /// What it gives to jobs that leave options open.
+    /// The kind's default job options.
     pub defaults: JobDefaults,
 }
 
-/// Available jobs that are alike, and that no open session accepts.
+/// A group of available jobs that have the same requirements and that no open session accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnroutableView {
-    /// What they are.
+    /// The jobs' requirements.
     pub what: UnroutableKey,
-    /// How many.
+    /// The number of jobs.
     pub jobs: u64,
-    /// Since when the oldest of them waits.
+    /// When the oldest of the jobs became available.
     pub oldest_available_at: Timestamp,
-    /// How far the open sessions match them.
+    /// How closely the open sessions match the jobs.
     pub workers: WorkerMatch,
     /// Why the connected workers for their kind do not receive them.
     pub routing: Option<RoutingProblem>,
-    /// When an attempt of such a job ended last that a worker had fetched; 0: none is known. That worker has no session until it asks again.
+    /// The last time at which a polling worker finished an attempt of such a job; 0 if unknown. A polling worker has no
+    /// session until it fetches again.
     pub fetcher_seen_at: Timestamp,
 }
 
-/// What a worker must accept.
+/// The requirements that a worker must meet to receive a job.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct UnroutableKey {
-    /// Queue.
+    /// The queue.
     pub queue: Name,
-    /// Kind.
+    /// The kind.
     pub kind: Name,
-    /// Schema version.
+    /// The schema version.
     pub schema_version: u32,
-    /// Required labels.
+    /// The required labels.
     pub labels: Vec<(Name, Name)>,
-    /// Slots that a job takes.
+    /// The number of slots that each job needs.
     pub slots: u32,
 }
 
@@ -192,24 +196,24 @@ pub struct UnroutableKey {
 pub struct OrderView {
     /// The key.
     pub key: Name,
-    /// The dead job for which the others wait.
+    /// The dead job that blocks the other jobs.
     pub held_by: Option<JobId>,
     /// The first live job.
     pub first: Option<JobId>,
-    /// Live jobs.
+    /// The number of live jobs.
     pub jobs: u64,
 }
 
-/// A session as shown.
+/// A session, as returned by queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionView {
-    /// Its row.
+    /// The session's row.
     pub row: SessionRow,
-    /// Leases held.
+    /// The number of leases that the session holds.
     pub running: u32,
 }
 
-/// When a job was accepted, by which lists are ordered: time, then place among the jobs of that time.
+/// The sort key of a job in listings: the time at which it was accepted, with ties broken by its sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Acceptance {
     /// `JobRow::enqueued_at`.
@@ -218,34 +222,34 @@ pub struct Acceptance {
     pub sequence: u64,
 }
 
-/// Filter over jobs of one tenant; what is empty matches all.
+/// A filter for the jobs of one tenant. An empty field matches all jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobFilter {
-    /// Queue.
+    /// Only jobs in this queue.
     pub queue: Option<Name>,
-    /// Kind.
+    /// Only jobs of this kind.
     pub kind: Option<Name>,
-    /// States.
+    /// Only jobs in one of these states.
     pub states: Vec<JobState>,
-    /// A tag that they have.
+    /// Only jobs with this tag.
     pub tag: Option<Name>,
-    /// What they have in common.
+    /// Only jobs with this correlation id.
     pub correlation: Option<Name>,
-    /// Those that ended at this time or later, in replicated time; 0: whenever.
+    /// Only jobs that finished at or after this replicated time; 0 means no limit.
     pub ended_from: Timestamp,
-    /// Those that ended before this time; 0: whenever.
+    /// Only jobs that finished before this replicated time; 0 means no limit.
     pub ended_before: Timestamp,
-    /// Dead ones of this group that none has revived; 0: all.
+    /// Only dead jobs in this group that have not been redriven; 0 matches all jobs.
     pub group: GroupId,
-    /// Without those that another job revives.
+    /// Whether to exclude jobs that have been redriven.
     pub unrevived: bool,
-    /// Live ones that have run for so long by this time that they may be stuck; 0: all.
+    /// Only live jobs that, as of this time, have been running for so long that they may be stuck; 0 matches all jobs.
     pub stuck_at: Timestamp,
-    /// Of this batch, or of one within it.
+    /// Only jobs in this batch or in a batch nested in it.
     pub batch: Option<JobId>,
-    /// Brought by this job.
+    /// Only jobs that this job created.
     pub parent: Option<JobId>,
-    /// What made them.
+    /// Only jobs with this origin.
     pub origin: Option<Origin>,
     /// Only jobs that finished at or before this log index; 0 means no limit.
     pub as_of: LogIndex,
@@ -258,7 +262,7 @@ pub struct JobFilter {
 }
 
 impl JobFilter {
-    /// Whether a job fits, whenever it ended.
+    /// Returns whether a job matches, ignoring the conditions that apply only to finished jobs.
     pub fn fits(&self, spec: &JobSpec, state: JobState) -> bool {
         self.queue.as_ref().is_none_or(|queue| *queue == spec.queue)
             && self.kind.as_ref().is_none_or(|kind| *kind == spec.kind)
@@ -278,7 +282,7 @@ impl JobFilter {
                 .is_none_or(|(digits, bits)| (spec.id.0 as u64 ^ digits).trailing_zeros() >= bits)
     }
 
-    /// Whether an ended job fits.
+    /// Returns whether a finished job matches.
     pub fn fits_ended(&self, row: &JobRow) -> bool {
         self.fits(&row.spec, row.state)
             && row.ended_at >= self.ended_from

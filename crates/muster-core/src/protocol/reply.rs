@@ -24,92 +24,97 @@ use crate::tenants::limit::LimitLevel;
 use crate::tenants::quota::Excess;
 use crate::workflow::ParentEnd;
 
-/// Everything one log entry brought about.
+/// The results of applying one log entry.
 #[derive(Debug, Default)]
 pub struct Applied {
-    /// One per command, in order.
+    /// The replies, one per command and in the same order.
     pub replies: Vec<Reply>,
-    /// For the shell on every node; each acts on what concerns it.
+    /// The events. Every node receives all events and handles only those relevant to it.
     pub events: Vec<Event>,
-    /// One per command, in order: how many of the events had come up to its end. Those after the last mark come from
-    /// the entry's end, where waiting jobs are given to sessions.
+    /// For each command, the number of events that had been emitted when it completed. Events after the last mark come
+    /// from the end of the entry, when available jobs are assigned to sessions.
     pub marks: Vec<u32>,
-    /// Positions of administrative requests that were done before, so that nothing was done.
+    /// The positions of duplicate administrative requests, which had no effect.
     pub repeated: Vec<u32>,
 }
 
-/// Answer to one command.
+/// The reply to one command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// Done, nothing to add (`Bootstrap`, `QuietSession`, `CloseSession`, `LoseSession`, `Vouch`, `Tick`, `OpenSession`,
-    /// `PauseQueue`, `PauseKind`, `SetLimit`, `DeleteLimit`, `OpenKey`, `ReleaseOrder`, and most commands about nodes).
+    /// The command succeeded and returns no data. This is the reply to `Bootstrap`, `QuietSession`, `CloseSession`,
+    /// `LoseSession`, `Vouch`, `Tick`, `OpenSession`, `PauseQueue`, `PauseKind`, `SetLimit`, `DeleteLimit`, `OpenKey`,
+    /// `ReleaseOrder` and most membership commands.
     Done,
-    /// To `Enqueue` and `Redrive`.
+    /// The reply to `Enqueue` and `Redrive`.
     Enqueued(Enqueued),
-    /// To `EnqueueMany`, one per job in order.
+    /// The reply to `EnqueueMany`, with one result per job in the same order.
     EnqueuedMany(Vec<Result<Enqueued, Refusal>>),
-    /// To `Cancel`: the state after it. `Running` means the worker is being told.
+    /// The reply to `Cancel`, with the job's resulting state. `Running` means that the worker is being notified.
     Cancelled(JobState),
-    /// To `Report`, one per result in order.
+    /// The reply to `Report`, with one item per result in the same order.
     Reported(Vec<ReportReply>),
-    /// To `SetTenant`.
+    /// The reply to `SetTenant`.
     Tenant(TenantId),
-    /// A rule said no; nothing changed.
+    /// The command was rejected and changed nothing.
     Refused(Refusal),
-    /// To `CreateJoinToken`: when the token becomes useless.
+    /// The reply to `CreateJoinToken`.
     JoinToken {
-        /// In replicated time.
+        /// The replicated time at which the token expires.
         expires_at: Timestamp,
     },
-    /// To `Join` and `Change`: the change that began, or 0 when there was nothing to change.
+    /// The reply to `Join` and `Change`.
     ChangeBegun {
-        /// Its id.
+        /// The id of the membership change that started, or 0 if no change was needed.
         id: LogIndex,
     },
-    /// To `SetPriority`.
+    /// The reply to `SetPriority`.
     Prioritised {
-        /// Jobs that have another priority now.
+        /// The number of jobs whose priority changed.
         changed: u32,
     },
-    /// To `ChangeTenant`: its settings from now on.
+    /// The reply to `ChangeTenant`, with the tenant's new settings.
     TenantChanged(Box<TenantSettings>),
-    /// To `Notes`, one per note in order.
+    /// The reply to `Notes`, with one item per note in the same order.
     Noted(Vec<NoteReply>),
-    /// To `CancelCommand::Jobs`, one per job in order: as to `Cancel`. `None`: the tenant has no such job, or it ended long ago.
+    /// The reply to `CancelCommand::Jobs`, with each job's resulting state as for `Cancel`. `None` means that the
+    /// tenant has no such live or recently finished job.
     CancelledEach(Vec<Option<JobState>>),
-    /// To a step of many: what is left to do.
+    /// The reply to one step of an operation that takes several commands.
     Left {
-        /// How much.
+        /// The number of items that remain.
         count: u64,
     },
-    /// To `Remove`: what a purge removed.
+    /// The reply to `Remove`, which describes what the purge removed.
     Purged(Box<PurgeReceipt>),
-    /// To `SetDefaults`: all that the queue or kind has now.
+    /// The reply to `SetDefaults`, with the complete new defaults of the queue or kind.
     DefaultsSet(Box<JobDefaults>),
-    /// To `OperateCommand::RunNow`, one per job in order: the state in which it was met. `None`: the tenant has no such job, or it ended long ago.
+    /// The reply to `OperateCommand::RunNow`, with each job's state before the command. `None` means that the tenant
+    /// has no such live or recently finished job.
     RunNow(Vec<Option<JobState>>),
-    /// To `WorkflowCommand::Run`. One that is refused for its jobs is answered like `EnqueueMany`.
+    /// The reply to `WorkflowCommand::Run`. If any of the workflow's jobs is rejected, the reply is the same as for
+    /// `EnqueueMany` instead.
     WorkflowRun {
-        /// It had been accepted before.
+        /// Whether the workflow had already been accepted.
         existed: bool,
     },
-    /// To `WorkflowCommand::Cancel`.
+    /// The reply to `WorkflowCommand::Cancel`.
     WorkflowCancelled {
-        /// Jobs that waited and are cancelled.
+        /// The number of waiting jobs that were cancelled.
         cancelled: u32,
-        /// Jobs that run: their workers are being told.
+        /// The number of running jobs, whose workers are being notified.
         running: u32,
     },
-    /// To `WorkflowCommand::Retry`. One that is refused for its jobs is answered like `EnqueueMany`.
+    /// The reply to `WorkflowCommand::Retry`. If any of the workflow's jobs is rejected, the reply is the same as for
+    /// `EnqueueMany` instead.
     WorkflowRetried {
-        /// Jobs that run again.
+        /// The number of jobs that run again.
         jobs: u32,
     },
-    /// To `EventCommand::Publish`. `None`: it had been published before.
+    /// The reply to `EventCommand::Publish`. `None` means that the event had already been published.
     Published(Option<Arc<Published>>),
-    /// To `LeaseCommand::Fetch`.
+    /// The reply to `LeaseCommand::Fetch`.
     Fetched {
-        /// The session holds its leases on every node that has applied this entry.
+        /// The log index of the fetch. A node knows the session's leases once it has applied this index.
         index: LogIndex,
     },
     /// The reply to `LeaseCommand::ConfirmStart`.
@@ -119,62 +124,62 @@ pub enum Reply {
     },
 }
 
-/// A job was accepted, or had been before.
+/// The result of a successful or duplicate enqueue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Enqueued {
-    /// Its id: that of the first job when this was a repeat.
+    /// The job's id. For a duplicate, this is the id of the original job.
     pub job: JobId,
-    /// Its state now.
+    /// The job's current state.
     pub state: JobState,
-    /// True when it had been accepted before.
+    /// Whether the job had already been accepted.
     pub existed: bool,
 }
 
-/// Answer to one reported attempt.
+/// The reply to the report of one attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReportReply {
-    /// Taken; the job's state after it.
+    /// The report was accepted. Contains the job's resulting state.
     Accepted(JobState),
-    /// This report had been taken already (a repeat after an unknown outcome).
+    /// The report had already been accepted; this is a retry after an unknown outcome.
     Repeated,
-    /// The lease is not in force any more; nothing changed.
+    /// The lease is no longer valid, and nothing changed.
     LeaseLost,
 }
 
-/// Why a rule said no. Refusals change nothing.
+/// The reason why a command was rejected. A rejected command changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    /// No tenant of that name.
+    /// The tenant does not exist.
     #[error("tenant {0:?} does not exist")]
     UnknownTenant(Name),
-    /// `create_only` met an existing one.
+    /// `create_only` was set, but the tenant already exists.
     #[error("tenant {0:?} already exists")]
     TenantExists(Name),
-    /// No such job in this tenant, live or lately ended.
+    /// The tenant has no such live or recently finished job.
     #[error("job {0} does not exist")]
     UnknownJob(JobId),
-    /// The id or idempotency key belongs to a job with another kind, schema version or payload.
+    /// The id or idempotency key belongs to a job with a different kind, schema version or payload.
     #[error(
         "job {first} was already enqueued with the same {what}, but with a different kind, schema version or payload"
     )]
     Conflict {
-        /// The job accepted first.
+        /// The original job.
         first: JobId,
-        /// `id` or `idempotency_key`.
+        /// The conflicting field: `id` or `idempotency_key`.
         what: Name,
     },
-    /// The search of the history is too old to be relied on; search again and repeat.
+    /// The history search is too old to rule out a duplicate. The caller must search again and retry.
     #[error("the history search covered log index {searched}, but must cover {needed}; retry the call")]
     SearchHistoryAgain {
-        /// How far it reached.
+        /// The log index that the search covered.
         searched: LogIndex,
-        /// How far it must reach.
+        /// The log index that the search must cover.
         needed: LogIndex,
     },
-    /// Another item of an all-or-nothing call was refused.
+    /// Another item of an all-or-nothing call was rejected.
     #[error("not accepted because item {item} of the same call was rejected")]
     OtherItemRefused {
-        /// Position of the first refused item.
+        /// The position of the first rejected item.
         item: u32,
     },
     /// The session is unknown, closed or lost.
@@ -183,122 +188,122 @@ pub enum Refusal {
     /// The log belongs to another cluster.
     #[error("this log belongs to cluster {actual:032x}, not {expected:032x}")]
     OtherCluster {
-        /// The id asked for.
+        /// The cluster id in the command.
         expected: u128,
-        /// The id that is set.
+        /// The cluster id that the log is bound to.
         actual: u128,
     },
-    /// A value out of range reached the core (the API refuses these first).
+    /// A value is out of range. The API normally rejects such values before they reach the core.
     #[error("{field} is {value}; expected {allowed}")]
     OutOfRange {
-        /// Field name as in the proto.
+        /// The field's name in the Protobuf API.
         field: Name,
-        /// What was given.
+        /// The supplied value.
         value: Name,
-        /// The bound.
+        /// A description of the allowed values.
         allowed: Name,
     },
-    /// The id of an administrative request stands for another command.
+    /// The id of an administrative request was already used for a different command.
     #[error("request id {request} was already used for a different command; use a unique id for each command")]
     RequestReused {
-        /// The id.
+        /// The request id.
         request: RequestId,
     },
-    /// So many requests were made since that it cannot be told whether this one was done.
+    /// The request is too old to determine whether it was applied, because too many requests have been made since.
     #[error(
         "request {request} is too old for its outcome to be known; check whether it took effect before you send a \
          new request"
     )]
     RequestForgotten {
-        /// The id.
+        /// The request id.
         request: RequestId,
     },
-    /// A rule about nodes.
+    /// A membership command was rejected.
     #[error(transparent)]
     Cluster(ClusterRefusal),
-    /// A feature level never falls.
+    /// The feature level cannot be lowered.
     #[error("the feature level is {current} and cannot be lowered to {asked}")]
     LevelFalls {
-        /// In force.
+        /// The active level.
         current: u32,
-        /// Asked for.
+        /// The requested level.
         asked: u32,
     },
-    /// The tenant would have more than its quota allows.
+    /// The tenant would exceed one of its quotas.
     #[error("rejected for tenant {tenant:?}: {excess}")]
     QuotaExceeded {
         /// The tenant.
         tenant: Name,
-        /// What of, by how much, and when to try again.
+        /// The quota, the amount by which it would be exceeded, and the retry delay.
         excess: Excess,
     },
-    /// The attempt is over: its lease is not in force.
+    /// The attempt's lease is no longer valid.
     #[error("lease {lease} of job {job} is no longer valid; stop the attempt")]
     LeaseLost {
         /// The job.
         job: JobId,
-        /// The attempt.
+        /// The attempt's lease.
         lease: LeaseId,
     },
-    /// The step was kept before with another result.
+    /// The step was already saved with a different result.
     #[error("step {name:?} of this job was already saved with a different result; use a unique name for each step")]
     StepKept {
-        /// Its name.
+        /// The step's name.
         name: Name,
     },
     /// Another job holds the unique key.
     #[error("job {holder} holds the unique key {key:?}")]
     UniqueConflict {
-        /// That job.
+        /// The job that holds the key.
         holder: JobId,
         /// The key.
         key: Name,
     },
-    /// No schedule of that name in this tenant.
+    /// The tenant has no schedule with this name.
     #[error("schedule {0:?} does not exist")]
     UnknownSchedule(Name),
-    /// One that is to be made is there already.
+    /// The schedule to be created already exists.
     #[error("schedule {0:?} already exists")]
     ScheduleExists(Name),
-    /// A schedule names a calendar that its tenant does not have.
+    /// A schedule refers to a calendar that does not exist in its tenant.
     #[error("calendar {0:?} does not exist")]
     UnknownCalendar(Name),
-    /// Nothing is accepted for the tenant.
+    /// The tenant is suspended and accepts no jobs.
     #[error("tenant {tenant:?} is suspended{}{note}", if note.is_empty() { "" } else { ": " })]
     TenantSuspended {
         /// The tenant.
         tenant: Name,
-        /// Why, by the operator's word.
+        /// The operator's reason.
         note: Name,
     },
-    /// Only a suspended tenant is purged.
+    /// A tenant must be suspended before it can be purged.
     #[error("tenant {0:?} is not suspended; suspend it first, and confirm that it is no longer in use")]
     TenantNotSuspended(Name),
-    /// No such workflow in this tenant, or it ended long ago.
+    /// The tenant has no such workflow, or the workflow is no longer retained.
     #[error("workflow {0} does not exist, or is no longer retained")]
     UnknownWorkflow(JobId),
-    /// The id belongs to another graph.
+    /// The id belongs to a different workflow.
     #[error("workflow {0} was already submitted with different jobs; use a unique id for each workflow")]
     WorkflowConflict(JobId),
-    /// Only an ended workflow is retried.
+    /// A workflow must finish before it can be retried.
     #[error("workflow {0} has not finished; wait for it to finish, or cancel it first")]
     WorkflowGoesOn(JobId),
-    /// No such batch in this tenant, or it ended long ago.
+    /// The tenant has no such batch, or the batch is no longer retained.
     #[error("batch {0} does not exist, or is no longer retained")]
     UnknownBatch(JobId),
-    /// The id belongs to another batch.
+    /// The id belongs to a different batch.
     #[error("batch {0} was already opened with a different name, parent or callback; use a unique id for each batch")]
     BatchConflict(JobId),
-    /// Nothing comes in from outside.
+    /// The batch is sealed, so only its own jobs can add jobs to it.
     #[error("batch {0} is sealed; only its own jobs can add jobs to it")]
     BatchSealed(JobId),
-    /// Nothing comes in at all.
+    /// The batch was cancelled and accepts no more jobs.
     #[error("batch {0} was cancelled and accepts no more jobs")]
     BatchCancelled(JobId),
-    /// The id belongs to another event.
+    /// The id belongs to a different event.
     #[error("event {0:?} was already published with a different name or payload; use a unique id for each event")]
     EventConflict(Name),
-    /// No rule of that name in this tenant.
+    /// The tenant has no event rule with this name.
     #[error("event rule {0:?} does not exist")]
     UnknownEventRule(Name),
     /// The tenant has used its share of the memory for live jobs.
@@ -309,7 +314,7 @@ pub enum Refusal {
     NotFound {
         /// The type of the object, with its article.
         what: Name,
-        /// Its name.
+        /// The object's name.
         name: Name,
     },
 }
@@ -320,75 +325,76 @@ impl From<ClusterRefusal> for Refusal {
     }
 }
 
-/// Something happened that a shell may act on. The same events on every node.
+/// A state change that the node may need to act on. Every node produces the same events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A lease was granted; the node that holds the session hands it to the worker.
+    /// A lease was granted. The node that holds the session delivers the job to the worker.
     Assigned(Box<Assignment>),
-    /// A running job's cancel was asked for; its worker is to be told.
+    /// Cancellation of a running job was requested, and its worker must be notified.
     CancelAsked {
-        /// Holder.
+        /// The session that holds the lease.
         session: SessionId,
         /// The job.
         job: JobId,
-        /// The attempt.
+        /// The attempt's lease.
         lease: LeaseId,
     },
-    /// A lease ended otherwise than by its holder's report; the worker must stop, its report will be refused.
+    /// A lease ended without a report from its holder. The worker must stop the attempt, and its report will be
+    /// rejected.
     LeaseRevoked {
-        /// Former holder.
+        /// The session that held the lease.
         session: SessionId,
         /// The job.
         job: JobId,
-        /// The attempt.
+        /// The attempt's lease.
         lease: LeaseId,
     },
     /// A live job entered another state.
     JobChanged {
-        /// Owner.
+        /// The tenant.
         tenant: TenantId,
         /// The job.
         job: JobId,
-        /// Its state now.
+        /// The job's new state.
         state: JobState,
-        /// Attempts begun.
+        /// The number of attempts started.
         attempts: u32,
     },
-    /// A live job got another priority; its state is as it was.
+    /// A live job's priority changed. Its state is unchanged.
     PriorityChanged {
-        /// Owner.
+        /// The tenant.
         tenant: TenantId,
         /// The job.
         job: JobId,
-        /// Its state.
+        /// The job's state.
         state: JobState,
-        /// Attempts begun.
+        /// The number of attempts started.
         attempts: u32,
     },
-    /// A running job got further, or logged something; its state is as it was.
+    /// A running job reported progress or log lines. Its state is unchanged.
     ProgressMade {
         /// The job.
         job: JobId,
     },
-    /// A job ended and left the core's memory; the row goes to history.
+    /// A job finished and is no longer live. Its row must be written to the history.
     JobEnded(Arc<JobRow>),
-    /// A limiter refused a start that would have come too early, or a worker reported a key as throttled; nothing starts
-    /// there until its time.
+    /// A limiter closed, because a start would have exceeded its rate or because a worker reported the key as
+    /// throttled.
     LimitClosed {
-        /// Level.
+        /// The limiter's level.
         level: LimitLevel,
-        /// Owner; 0 for the cluster.
+        /// The tenant; 0 at the cluster level.
         tenant: TenantId,
-        /// The queue, kind or key; empty for cluster and tenant.
+        /// The queue, kind or key; empty at the cluster and tenant levels.
         name: Name,
-        /// Its time.
+        /// The time until which the limiter admits no starts.
         until: Timestamp,
-        /// By a worker's word.
+        /// Whether the cause is a worker's report of throttling.
         throttled: bool,
     },
-    /// A dead job holds up the others of its ordering key.
+    /// A dead job now blocks the other jobs with its ordering key.
     OrderHeld {
-        /// Owner.
+        /// The tenant.
         tenant: TenantId,
         /// The queue.
         queue: Name,
@@ -397,100 +403,102 @@ pub enum Event {
         /// The dead job.
         job: JobId,
     },
-    /// It holds them up no longer: it was redriven, or an operator released the key.
+    /// A dead job no longer blocks its ordering key, because it was redriven or an operator released the key.
     OrderReleased {
-        /// Owner.
+        /// The tenant.
         tenant: TenantId,
         /// The dead job.
         job: JobId,
     },
-    /// A session is open.
+    /// A session was opened.
     SessionOpened {
         /// The session.
         session: SessionId,
-        /// Node that holds it.
+        /// The node that holds the session.
         node: NodeId,
     },
-    /// A session is gone (closed or lost).
+    /// A session was closed or lost.
     SessionClosed {
         /// The session.
         session: SessionId,
-        /// Node that held it.
+        /// The node that held the session.
         node: NodeId,
     },
-    /// What is known of a node changed.
+    /// A node's row changed.
     NodeChanged {
         /// The node.
         node: NodeId,
-        /// Whether it is a member now.
+        /// The node's new membership state.
         state: NodeState,
         /// Whether it is drained now.
         drained: bool,
     },
-    /// A change of the membership began, is to be given up, or ended.
+    /// A membership change started, is being aborted, or finished.
     MembershipChange,
-    /// Ended jobs are taken out of the history before their time.
+    /// Finished jobs must be removed from the history before their retention expires.
     HistoryRemoved(Arc<Removal>),
-    /// A call left a record in the audit log.
+    /// A call added a record to the audit log.
     Audited(Arc<AuditRecord>),
-    /// A job was accepted that nobody enqueued by itself: the end of another one brought it, its workflow, a batch or a rule.
+    /// A job was created indirectly, by a workflow, a batch, a rule or the completion of another job.
     JobMade {
-        /// Its state.
+        /// The job's state.
         state: JobState,
         /// The job.
         spec: Arc<JobSpec>,
     },
-    /// A waiting job took the payload of a later call with its unique key; it may start at another time.
+    /// A later enqueue with the same unique key replaced a waiting job's payload, and possibly its start time.
     JobReplaced {
-        /// Owner.
+        /// The tenant.
         tenant: TenantId,
         /// The job.
         job: JobId,
-        /// Its state before the replacement.
+        /// The job's state before the replacement.
         previous: JobState,
-        /// Its state now.
+        /// The job's new state.
         state: JobState,
-        /// Attempts begun.
+        /// The number of attempts started.
         attempts: u32,
-        /// When it may start.
+        /// The earliest time at which the job can start.
         available_at: Timestamp,
-        /// When its `expires_in` is over; 0 if it has none.
+        /// The time at which the job's `expires_in` elapses; 0 if it has none.
         expires_at: Timestamp,
-        /// Whether an earlier payload was started. The job then expires only after an attempt without a result.
+        /// Whether the job has already started with an earlier payload. If so, it can expire only after an attempt
+        /// without a result.
         started: bool,
     },
-    /// A call that another job stands for, since that has its unique key. Its row goes to the history, which knows a repeat of it.
+    /// An enqueue was merged into the job that holds its unique key. The row is written to the history, so that a retry
+    /// of the enqueue is recognised.
     CallMerged(Arc<JobRow>),
-    /// It was decided what becomes of a tick of a schedule, or of several.
+    /// The outcome of one or more ticks of a schedule was decided.
     Ticked(Box<Ticked>),
-    /// An operator drains a worker: it gets nothing more and is to be told.
+    /// An operator drained a worker. The worker receives no more jobs and must be notified.
     WorkerDrained {
-        /// Its session.
+        /// The worker's session.
         session: SessionId,
     },
-    /// Something became of a batch.
+    /// A batch changed.
     BatchChanged(Box<BatchChanged>),
-    /// An event of an application was taken. The events before this one tell of its jobs.
+    /// An application event was published. The events for its jobs precede this one.
     Published(Arc<Published>),
 }
 
-/// What became of a tick, or of several that came to the same.
+/// The outcome of a tick, or of several ticks with the same outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticked {
-    /// Owner.
+    /// The tenant.
     pub tenant: TenantId,
     /// The schedule.
     pub schedule: ScheduleId,
-    /// Which instants, and what became of them.
+    /// The tick times and their outcome.
     pub tick: TickRecord,
     /// The job that was enqueued, and its state.
     pub job: Option<(Arc<JobSpec>, JobState)>,
 }
 
-/// A lease with all that its worker needs.
+/// A lease, with everything that the worker needs to run the attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignment {
-    /// Holder.
+    /// The session that holds the lease.
     pub session: SessionId,
     /// Node that holds the session.
     pub node: NodeId,
@@ -500,20 +508,20 @@ pub struct Assignment {
     pub deadline: Timestamp,
     /// Attempt number, from 1.
     pub attempt: u32,
-    /// When the job became available: its wait counts from here.
+    /// When the job became available. Its start latency is measured from this time.
     pub available_at: Timestamp,
-    /// Its place among the jobs of its ordering key.
+    /// The job's position among the jobs with its ordering key.
     pub sequence: u64,
     /// The job.
     pub spec: Arc<JobSpec>,
-    /// What is to be added to these times for the time of day, in milliseconds.
+    /// The offset in milliseconds to add to these timestamps to get wall-clock time.
     pub clock_offset: i64,
-    /// What an earlier attempt left for this one; empty: nothing.
+    /// The job checkpoint that an earlier attempt saved; empty if there is none.
     pub checkpoint: Bytes,
-    /// What earlier attempts have done.
+    /// The steps that earlier attempts completed.
     pub steps: Vec<Step>,
-    /// How the parents of a job of a workflow ended.
+    /// For a workflow job, the outcomes of its dependencies.
     pub parents: Vec<ParentEnd>,
-    /// What the worker must do before it runs the job. `None` unless the job is a suspect.
+    /// The precaution that the worker must take before it runs the job. `None` unless the job is a suspect.
     pub precaution: Option<Precaution>,
 }

@@ -9,21 +9,21 @@ use crate::protocol::ids::{LogIndex, RequestId};
 use crate::protocol::reply::Reply;
 use crate::storage::rows::{Rows, Stored};
 
-/// Requests remembered.
+/// The number of requests that are remembered.
 const REQUESTS_MAX: usize = 4_096;
 
-/// An administrative request that was done, and its reply.
+/// An administrative request that was applied, and its reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestRow {
-    /// Log index of the entry that did it.
+    /// The log index of the entry that applied the request.
     pub index: LogIndex,
     /// Position among the requests of that entry.
     pub position: u32,
-    /// Its id.
+    /// The request's id.
     pub request: RequestId,
-    /// Tells a repeat from another command under the same id.
+    /// The command's fingerprint, which distinguishes a retry from a different command with the same id.
     pub fingerprint: u64,
-    /// What it was answered.
+    /// The original reply.
     pub reply: Reply,
 }
 
@@ -38,7 +38,7 @@ impl Requests {
         self.rows.get(self.places.get(&request)?)
     }
 
-    /// Requests done at or after this index are remembered; 0: all.
+    /// Returns the log index from which requests are remembered, or 0 if all of them are.
     pub(crate) fn floor(&self) -> LogIndex {
         if self.rows.len() < REQUESTS_MAX {
             return 0;

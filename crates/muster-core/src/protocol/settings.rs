@@ -81,7 +81,7 @@ impl From<SettingsCommand> for Command {
 }
 
 impl Core {
-    /// The prices and the signing key.
+    /// Returns the prices and the signing key.
     pub fn settings(&self) -> SettingsRow {
         self.settings.get(&()).cloned().unwrap_or_default()
     }

@@ -9,7 +9,7 @@ use crate::tenants::limit::LimitLevel;
 /// An operator's change to the rollout of one queue or kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutCommand {
-    /// The tenant; `None` means all tenants.
+    /// The tenant, or `None` for all tenants.
     pub tenant: Option<Name>,
     /// [`LimitLevel::Queue`] or [`LimitLevel::Kind`].
     pub level: LimitLevel,
@@ -42,11 +42,11 @@ pub struct RolloutSettings {
     pub percent: Option<u32>,
     /// The tenants whose jobs are all canary jobs.
     pub tenants: Option<Vec<Name>>,
-    /// The wait before jobs fall back. Defaults to one minute.
+    /// How long jobs wait before they fall back. Defaults to one minute.
     pub fallback_after: Option<Millis>,
     /// The threshold for an automatic rollback. Defaults to 0, which disables it.
     pub max_failure_percent: Option<u32>,
-    /// The attempts before that threshold applies. Defaults to 20.
+    /// The number of attempts required before that threshold applies. Defaults to 20.
     pub min_attempts: Option<u32>,
     /// Whether stable jobs may fall back to the new build. Defaults to false.
     pub stable_fallback: Option<bool>,

@@ -9,22 +9,24 @@ use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::Timestamp;
 use crate::storage::rows::Stored;
 
-/// The most departures that a rollout stores for each side. The oldest is dropped first.
+/// The maximum number of departures that a rollout stores for each side. The oldest is dropped first.
 const DEPARTURES_MAX: usize = 16;
-/// The most classes of disconnected workers that a rollout waits for under the rules of release 0.3.
+/// The maximum number of classes of disconnected workers that a rollout waits for under the rules of release 0.3.
 const AWAITED_MAX: usize = 8;
 
-/// The last undrained worker of a class has disconnected or started to drain.
+/// Records that the last undrained worker of a class has disconnected or started to drain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Departure {
-    /// The workers. `None` represents all stable workers that may have left before the stable fallback was turned on.
+    /// The class of the workers. `None` represents all stable workers that may have left before the stable fallback was
+    /// turned on.
     pub class: Option<WorkerClass>,
-    /// When they left.
+    /// When the workers left.
     pub at: Timestamp,
 }
 
 impl RolloutRow {
-    /// The time until which jobs of this side wait for the departed workers that `accepts` selects; `None` if they do not wait.
+    /// Returns the time until which jobs of this side wait for the departed workers that `accepts` selects, or `None`
+    /// if they do not wait.
     pub(crate) fn awaits(&self, side: Side, accepts: impl Fn(&WorkerClass) -> bool) -> Option<Timestamp> {
         if side == Side::New && self.awaited.iter().any(&accepts) {
             return Some(self.hold_until);
@@ -44,7 +46,7 @@ impl RolloutRow {
             .map_or(Side::Stable, |class| self.side_of_class(class))
     }
 
-    /// Whether the rollout can make a job wait for these workers.
+    /// Returns whether the rollout can make a job wait for these workers.
     fn may_await(&self, class: &WorkerClass) -> bool {
         match self.state {
             RolloutState::Active => true,

@@ -6,7 +6,7 @@ use crate::*;
 
 const GRACE: Millis = 5_000;
 
-/// The results of a scenario under the rules of release 0.3 and under the current rules.
+/// Returns the results of a scenario under the rules of release 0.3 and under the current rules.
 fn old_and_new<T>(scenario: impl Fn(u32) -> T) -> (T, T) {
     (scenario(THIRD_RELEASE), scenario(LEVEL_MAX))
 }
@@ -63,7 +63,7 @@ fn rule_of(problem: &RoutingProblem) -> RolloutRule {
     }
 }
 
-/// The rule by which a rollout leaves this job without a worker.
+/// Returns the rule by which a rollout leaves this job without a worker.
 fn explained(bed: &Harness, job: u128) -> Option<RolloutRule> {
     bed.core
         .explain(TenantId(1), JobId(job))

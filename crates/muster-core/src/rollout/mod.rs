@@ -33,14 +33,14 @@ use crate::stats::{ALL_TENANTS, MINUTE};
 use crate::storage::rows::{Rows, Stored};
 use crate::tenants::limit::LimitLevel;
 
-/// The most rolled-back builds that a queue or kind remembers.
+/// The maximum number of rolled-back builds that are remembered for a queue or kind.
 const REJECTED_MAX: usize = 16;
 
 /// All rollouts.
 #[derive(Debug, Default)]
 pub(crate) struct Rollouts {
     pub(crate) rows: Rows<RolloutRow>,
-    /// The rollouts that wait for workers that have left, by the end of the earliest wait.
+    /// The rollouts that are waiting for departed workers, ordered by the end of their earliest wait.
     holds: BTreeSet<(Timestamp, RolloutKey)>,
 }
 
@@ -49,7 +49,8 @@ impl Rollouts {
         self.rows.len() == 0
     }
 
-    /// The rollouts that cover such jobs: a tenant's own before those for all tenants, and a kind's before a queue's.
+    /// Returns the rollouts that cover the jobs of this tenant, queue and kind: a tenant's own before those for all
+    /// tenants, and a kind's before a queue's.
     pub(crate) fn covering(&self, tenant: TenantId, queue: &Name, kind: &Name) -> impl Iterator<Item = &RolloutRow> {
         let keys = [tenant, ALL_TENANTS].into_iter().flat_map(|tenant| {
             [
@@ -60,7 +61,8 @@ impl Rollouts {
         keys.filter_map(|key| self.rows.get(&key))
     }
 
-    /// The rollout that applies to such jobs: the first active one that covers them, or else the one that started last.
+    /// Returns the rollout that applies to the jobs of this tenant, queue and kind: the first active one that covers
+    /// them, or else the most recently started one.
     pub(crate) fn find(&self, tenant: TenantId, queue: &Name, kind: &Name) -> Option<RolloutKey> {
         if self.is_empty() {
             return None;
@@ -128,13 +130,14 @@ impl RolloutSettings {
 }
 
 impl Core {
-    /// The rollouts of one tenant, or for [`ALL_TENANTS`] those that span all tenants.
+    /// Returns the rollouts of one tenant. For [`ALL_TENANTS`], returns the rollouts that span all tenants.
     pub fn rollouts(&self, tenant: TenantId) -> impl Iterator<Item = &RolloutRow> {
         let start = |tenant| (tenant, LimitLevel::Cluster, Name::default());
         self.rollouts.rows.between(start(tenant), start(TenantId(tenant.0 + 1)))
     }
 
-    /// The number of connected workers that report `build` (empty for none) and serve the rollout's tenant and its queue or kind.
+    /// Returns the number of connected workers that report `build` (empty for none) and serve the rollout's tenant and
+    /// its queue or kind.
     pub fn workers_of_build(&self, key: &RolloutKey, build: &str) -> u64 {
         let classes = self.dispatch.classes().iter().map(|(_, class)| class);
         let matching =
@@ -142,7 +145,7 @@ impl Core {
         matching.map(crate::dispatch::Class::workers).sum()
     }
 
-    /// Whether these workers serve the rollout's tenant and its queue or kind.
+    /// Returns whether these workers serve the rollout's tenant and its queue or kind.
     pub(crate) fn serves(&self, class: &WorkerClass, (tenant, level, name): &RolloutKey) -> bool {
         self.tenant_name(*tenant).is_none_or(|tenant| class.accepts(tenant))
             && match level {
@@ -185,7 +188,7 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// The rollout that results from `settings`.
+    /// Returns the rollout that results from applying `settings`.
     fn with_settings(
         &self,
         key: &RolloutKey,
@@ -244,12 +247,12 @@ impl Core {
         Ok(row)
     }
 
-    /// If `settings` are for the build that is already promoted, its rollout. A new rollout would exclude that build's workers from the
-    /// stable jobs, which they are already running.
+    /// Returns the promoted rollout if `settings` are for the build that is already promoted. A new rollout would
+    /// exclude that build's workers from the stable jobs, which they are already running.
     fn already_promoted(&self, current: &RolloutRow, settings: &RolloutSettings) -> Option<RolloutRow> {
         let build = settings.build.as_ref();
         match current.state {
-            // Settings without a build are the later steps of a pipeline that runs again.
+            // Settings without a build come from the later steps of a deployment pipeline that is being rerun.
             RolloutState::Promoted if build.is_none_or(|build| *build == current.build) => Some(current.clone()),
             RolloutState::RolledBack => {
                 let stable =
@@ -281,7 +284,7 @@ impl Core {
         Ok(self.next_rollout(key, build, previous))
     }
 
-    /// An active rollout with default settings that replaces `previous`.
+    /// Returns an active rollout with default settings that replaces `previous`.
     fn next_rollout(&self, key: &RolloutKey, build: Name, previous: Option<RolloutRow>) -> RolloutRow {
         let rollback_index = previous.as_ref().map_or(0, |previous| previous.rollback_index);
         let (mut rejected, mut stable) = (Vec::new(), None);

@@ -16,7 +16,7 @@ use crate::tenants::limit::LimitLevel;
 /// The worker label that holds the worker's build id.
 pub const BUILD_LABEL: &str = "muster.build";
 
-/// The most builds whose attempts a rollout counts, in addition to its own.
+/// The maximum number of builds whose attempts a rollout counts, in addition to its own build.
 const COMPARED_BUILDS_MAX: usize = 8;
 
 /// Set in the mark of a canary job that has failed on the new build. No log index has this bit.
@@ -26,7 +26,7 @@ const RETRY_MARK: LogIndex = 1 << 63;
 pub type RolloutKey = (TenantId, LimitLevel, Name);
 
 impl WorkerClass {
-    /// The build id that these workers report.
+    /// Returns the build id that these workers report.
     pub fn build(&self) -> Option<&Name> {
         let label = self.labels.iter().find(|(key, _)| &**key == BUILD_LABEL);
         label.map(|(_, build)| build)
@@ -63,7 +63,7 @@ pub struct BuildResults {
     pub succeeded: u64,
     /// The number of attempts that failed, timed out or lost their worker.
     pub failed: u64,
-    /// Their run times.
+    /// The run times of the attempts.
     pub run: Histogram,
 }
 
@@ -76,7 +76,7 @@ pub struct RolloutRow {
     pub level: LimitLevel,
     /// The queue or kind.
     pub name: Name,
-    /// The log index at which it started. Its canary jobs are marked with this number.
+    /// The log index at which the rollout started. Its canary jobs are marked with this number.
     pub id: LogIndex,
     /// The new build.
     pub build: Name,
@@ -88,15 +88,15 @@ pub struct RolloutRow {
     pub tenants: Vec<Name>,
     /// How long jobs wait after the last worker of their side has left, before they fall back to the other side.
     pub fallback_after: Millis,
-    /// The failure rate above which it is rolled back automatically; 0 means never.
+    /// The failure rate above which the build is rolled back automatically, or 0 for never.
     pub max_failure_percent: u32,
-    /// The attempts that the new build must complete before that rate is checked.
+    /// The number of attempts that the new build must complete before its failure rate is checked.
     pub min_attempts: u32,
-    /// When it started.
+    /// When the rollout started.
     pub started_at: Timestamp,
-    /// When it was promoted or rolled back; 0 while it is active.
+    /// When the build was promoted or rolled back, or 0 while the rollout is active.
     pub ended_at: Timestamp,
-    /// Whether it was rolled back because of its failure rate.
+    /// Whether the build was rolled back because of its failure rate.
     pub automatic: bool,
     /// The end of the earliest wait for workers that have left; 0 if there is none.
     pub hold_until: Timestamp,
@@ -111,16 +111,17 @@ pub struct RolloutRow {
     pub results: Vec<BuildResults>,
     /// Whether stable jobs may fall back to the new build.
     pub stable_fallback: bool,
-    /// Whether canary jobs that fail are retried on other builds, provided that `tenants` is empty. False if release 0.3 started it.
+    /// Whether canary jobs that fail are retried on other builds, provided that `tenants` is empty. False if release
+    /// 0.3 started the rollout.
     pub retries_on_stable: bool,
-    /// The workers that have left within `fallback_after`, oldest first. It replaces `awaited`.
+    /// The workers that have left within `fallback_after`, oldest first. This field supersedes `awaited`.
     pub departures: Vec<Departure>,
     /// The log index of the latest rollback for this queue or kind; 0 if there was none, or if release 0.3 applied it.
     pub rollback_index: LogIndex,
 }
 
 impl RolloutRow {
-    /// The mark of a job that becomes available now; 0 for a stable job.
+    /// Returns the mark for a job that becomes available now, which is 0 for a stable job.
     pub(crate) fn mark(&self, job: &Job) -> LogIndex {
         if !self.selects(&job.spec) {
             return 0;
@@ -136,7 +137,8 @@ impl RolloutRow {
         }
     }
 
-    /// Whether a job that becomes available now is a canary job. Jobs with the same ordering key get the same result.
+    /// Returns whether a job that becomes available now is a canary job. Jobs with the same ordering key get the same
+    /// result.
     fn selects(&self, spec: &JobSpec) -> bool {
         let seed = text(&self.build);
         let hash = match &spec.ordering {
@@ -147,12 +149,12 @@ impl RolloutRow {
             && (hash % 100 < self.percent.into() || self.tenants.binary_search(&spec.tenant).is_ok())
     }
 
-    /// Whether this rollout or an earlier one rolled back `build`.
+    /// Returns whether this rollout or an earlier one rolled back `build`.
     pub(crate) fn excludes(&self, build: &Name) -> bool {
         self.rejected.contains(build) || (self.state == RolloutState::RolledBack && self.build == *build)
     }
 
-    /// The side to which jobs with this mark belong.
+    /// Returns the side to which jobs with this mark belong.
     pub(crate) fn side_of_mark(&self, mark: LogIndex) -> Side {
         match self.state {
             RolloutState::Active if mark == self.id => Side::New,
@@ -161,7 +163,7 @@ impl RolloutRow {
         }
     }
 
-    /// The side to which these workers belong.
+    /// Returns the side to which these workers belong.
     pub(crate) fn side_of_class(&self, class: &WorkerClass) -> Side {
         if class.build() == Some(&self.build) {
             Side::New
@@ -170,7 +172,7 @@ impl RolloutRow {
         }
     }
 
-    /// Whether jobs with this mark may run on the other side when their own has no workers.
+    /// Returns whether jobs with this mark may run on the other side when their own side has no workers.
     pub(crate) fn permits_fallback(&self, mark: LogIndex) -> bool {
         match self.state {
             RolloutState::Active => self.stable_fallback || mark & !RETRY_MARK == self.id,

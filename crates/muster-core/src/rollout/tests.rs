@@ -33,7 +33,7 @@ pub(super) fn settings(build: &str, percent: u32) -> RolloutSettings {
     }
 }
 
-/// Two workers with these credits, and a rollout to the second.
+/// Returns a harness with a stable and a canary worker that have these credits, and an active rollout to the canary.
 pub(super) fn started(credits: u64, settings: RolloutSettings) -> Harness {
     started_at_level(LEVEL_MAX, credits, settings)
 }
@@ -54,7 +54,7 @@ pub(super) fn enqueue(bed: &mut Harness, jobs: impl Iterator<Item = JobSpec>) {
     });
 }
 
-/// The jobs that the last entry gave to this session.
+/// Returns the jobs that the last entry assigned to this session.
 pub(super) fn assigned(bed: &Harness, session: u128) -> BTreeSet<u128> {
     let own = bed.events.iter().filter_map(|event| match event {
         Event::Assigned(assignment) if assignment.session.0 == session => Some(assignment.spec.id.0),

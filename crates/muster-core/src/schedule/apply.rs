@@ -19,7 +19,8 @@ use crate::storage::stored_text::worded;
 use crate::tenants::pauses::PauseTarget;
 use crate::tenants::quota::{Excess, QuotaBound};
 
-/// A clock that is set back by more than this was wrong, as for cron. By less, schedules rest until it has caught up, so that no tick runs twice.
+/// If the clock is set back by more than this, the old time is assumed to have been wrong, as in cron. After a smaller
+/// change, schedules wait until the clock has caught up, so that no tick runs twice.
 const SET_BACK_MAX: Millis = 3 * 3_600_000;
 
 impl Core {
@@ -52,7 +53,7 @@ impl Core {
         }
     }
 
-    /// The owner's identity.
+    /// Returns the id of the named tenant.
     pub(crate) fn owner(&self, tenant: &Name) -> Result<TenantId, Refusal> {
         let number = self.tenant_number(tenant)?;
         Ok(self.tenants[number].row.id)
@@ -88,7 +89,8 @@ impl Core {
 
     fn create_schedule(&mut self, tenant: TenantId, name: Name, spec: Arc<ScheduleSpec>) -> Result<(), Refusal> {
         self.check_schedules_quota(tenant)?;
-        // Unique: no entry makes 2^20 schedules, and an index stays below 2^40 (see `LeaseId::fence`).
+        // The id is unique because no entry creates 2^20 schedules, and a log index stays below 2^40 (see
+        // `LeaseId::fence`).
         let id = (self.entry.index << 20) + self.entry.schedules;
         self.entry.schedules += 1;
         let row = ScheduleRow {
@@ -142,7 +144,8 @@ impl Core {
         })
     }
 
-    /// Other times count from now on; a tick that is due and was not taken yet is not lost by that.
+    /// Replaces a schedule's spec. New timing applies from now on, but a tick that is due and has not been processed
+    /// yet is not lost.
     fn change_schedule(&mut self, id: ScheduleId, spec: Arc<ScheduleSpec>) {
         self.effects.note(Effect::ScheduleSet, id, digest(&spec));
         let (now, index) = (self.time_of_day(), self.entry.index);
@@ -165,7 +168,7 @@ impl Core {
         if let Some(row) = self.schedules.rows.get(&id) {
             self.schedules.owned.add(row);
         }
-        // Runs may overlap now.
+        // The new spec may allow waiting runs to overlap.
         self.run_waiting(id);
     }
 
@@ -186,7 +189,7 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// Takes all schedules and calendars out.
+    /// Removes all schedules and calendars of a tenant.
     pub(crate) fn forget_schedules_of(&mut self, owner: TenantId, tenant: &Name) -> Result<(), Refusal> {
         let ids: Vec<_> = self.schedules.of_tenant(owner, &"".into()).collect();
         for id in ids {
@@ -200,7 +203,8 @@ impl Core {
         Ok(())
     }
 
-    /// `paused`: why, or `None` to go on. What would have ticked meanwhile is over. What somebody asks for runs all the same.
+    /// Pauses a schedule with the reason `paused`, or resumes it if `paused` is `None`. Ticks that fall within the
+    /// pause are skipped. Manually requested runs are not affected.
     fn pause_schedule(&mut self, tenant: &Name, name: &Name, paused: Option<Name>) -> Result<Reply, Refusal> {
         let id = self.schedule_id(tenant, name)?;
         let note = paused.as_deref().map_or(0, |note| text(note) | 1);
@@ -249,7 +253,7 @@ impl Core {
         self.run_schedule(id, run).map(Reply::Enqueued)
     }
 
-    /// Another number each time, and never 0.
+    /// Returns a new unique, nonzero number.
     fn occasion(&mut self) -> u64 {
         self.entry.schedules += 1;
         (self.entry.index << 20) + self.entry.schedules
@@ -351,7 +355,7 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// Newer zone rules come into force. Rules are named by year and letter, so their names are in order.
+    /// Activates newer time zone rules. Versions are named by year and letter, so they can be compared as strings.
     fn set_zones(&mut self, rules: Name) -> Reply {
         if rules > self.meta.zone_rules {
             self.effects.note(Effect::ZonesSet, text(&rules), 0);
@@ -361,7 +365,8 @@ impl Core {
         Reply::Done
     }
 
-    /// The time of day was set: schedules that have ticked far ahead of it go on from there.
+    /// Rewinds the schedules that have ticked far ahead of the wall-clock time after the clock was set, so that they
+    /// continue from the new time.
     pub(crate) fn follow_clock(&mut self) {
         let (now, occasion) = (self.time_of_day(), self.occasion());
         let all = self.schedules.ticks.iter();
@@ -374,8 +379,8 @@ impl Core {
         self.plan_anew(|row| ahead.contains(&row.id));
     }
 
-    /// Has the leader recompute the next tick of the selected schedules. A tick that is already due still runs, but the change creates no
-    /// other tick in the past.
+    /// Makes the leader recompute the next tick of the selected schedules. A tick that is already due still runs, but
+    /// the change creates no other tick in the past.
     fn plan_anew(&mut self, which: impl Fn(&ScheduleRow) -> bool) {
         let (index, now, closes_past) = (
             self.entry.index,
@@ -403,7 +408,7 @@ impl Core {
     }
 }
 
-/// Whether both come to the same instants.
+/// Returns whether two specs have the same tick times.
 fn same_times(a: &ScheduleSpec, b: &ScheduleSpec) -> bool {
     (&a.timing, &a.zone, a.starts_at, a.ends_at, a.jitter, &a.except)
         == (&b.timing, &b.zone, b.starts_at, b.ends_at, b.jitter, &b.except)

@@ -9,78 +9,84 @@ use crate::jobs::job::JobSpec;
 use crate::protocol::command::Command;
 use crate::protocol::ids::{LogIndex, Name, Timestamp};
 
-/// A command about schedules. All but [`ScheduleCommand::Advance`] and [`ScheduleCommand::SetZones`] come from the API, for people.
+/// A command that manages schedules. The API proposes all of them on behalf of users, except
+/// [`ScheduleCommand::Advance`] and [`ScheduleCommand::SetZones`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScheduleCommand {
-    /// Makes a schedule, or describes one anew. Refused beyond the tenant's quota, and if a calendar that it names is not there.
+    /// Creates or replaces a schedule. Rejected if the tenant's quota would be exceeded, or if a calendar in the spec
+    /// does not exist.
     Set {
-        /// Its name; the tenant is that of its job.
+        /// The schedule's name. The schedule belongs to the tenant of its job.
         name: Name,
-        /// All of it.
+        /// The complete definition of the schedule.
         spec: Arc<ScheduleSpec>,
-        /// Refuse one that exists; false: refuse one that does not.
+        /// If true, the command is rejected if the schedule exists. If false, it is rejected if the schedule does not
+        /// exist.
         create: bool,
     },
-    /// Removes a schedule. Its jobs go on. A success also when it is not there.
+    /// Deletes a schedule without affecting the jobs that it has created. Succeeds even if the schedule does not exist.
     Delete {
-        /// Owner.
+        /// The tenant that owns the schedule.
         tenant: Name,
-        /// Its name.
+        /// The schedule's name.
         name: Name,
     },
-    /// Lets a schedule rest, or go on.
+    /// Pauses or resumes a schedule.
     Pause {
-        /// Owner.
+        /// The tenant that owns the schedule.
         tenant: Name,
-        /// Its name.
+        /// The schedule's name.
         name: Name,
-        /// Rest or go on.
+        /// True to pause the schedule, false to resume it.
         paused: bool,
-        /// Why, for the next operator.
+        /// The reason for pausing, shown to other operators.
         note: Name,
     },
-    /// Enqueues its job now, whatever else runs.
+    /// Enqueues the schedule's job now, even if other runs are in progress.
     Trigger {
-        /// Owner.
+        /// The tenant that owns the schedule.
         tenant: Name,
-        /// Its name.
+        /// The schedule's name.
         name: Name,
     },
-    /// Runs ticks of the past, oldest first, one after the other unless runs may overlap. What had run runs again.
+    /// Runs past ticks, oldest first, and one at a time unless the schedule allows overlaps. Ticks that have already
+    /// run are run again.
     Backfill {
-        /// Owner.
+        /// The tenant that owns the schedule.
         tenant: Name,
-        /// Its name.
+        /// The schedule's name.
         name: Name,
-        /// Their instants, as a node with the zone rules in force worked them out; at most 1,000.
+        /// The tick times, computed by a node that has the active time zone rules. At most 1,000.
         instants: Vec<Timestamp>,
     },
-    /// Makes a calendar, or replaces its days.
+    /// Creates a calendar, or replaces its days.
     SetCalendar {
-        /// Owner.
+        /// The tenant that owns the calendar.
         tenant: Name,
-        /// Its name.
+        /// The calendar's name.
         name: Name,
-        /// In ascending order.
+        /// The calendar's days, in ascending order.
         days: Arc<[Day]>,
     },
-    /// Removes a calendar. Refused while schedules name it; a success when it is not there.
+    /// Deletes a calendar. Rejected while a schedule uses it. Succeeds even if the calendar does not exist.
     DeleteCalendar {
-        /// Owner.
+        /// The tenant that owns the calendar.
         tenant: Name,
-        /// Its name.
+        /// The calendar's name.
         name: Name,
     },
-    /// Schedules whose time has come. By the leader, which alone knows zones and patterns.
+    /// Advances the schedules that are due. Proposed by the leader, because the core does not evaluate time zones or
+    /// cron patterns.
     Advance(Vec<Advance>),
-    /// The leader has these zone rules, newer than those in force: all next instants are to be worked out anew. Older ones change nothing.
+    /// Activates the leader's newer time zone rules, so that the next ticks that depend on them are recomputed. Older
+    /// rules are ignored.
     SetZones {
-        /// As the zone database calls itself, e.g. `2026a`.
+        /// The version of the time zone database, such as `2026a`.
         rules: Name,
     },
     /// Drops the backfill runs that have not been enqueued yet, and replies with their number. Proposed by the API for an operator.
     StopBackfill {
-        /// The owning tenant.
+        /// The tenant that owns the schedule.
         tenant: Name,
         /// The schedule's name.
         name: Name,
@@ -94,7 +100,7 @@ impl From<ScheduleCommand> for Command {
 }
 
 impl ScheduleCommand {
-    /// The job that a schedule is to make, if it is described here.
+    /// Returns the schedule's job template, if the command contains one.
     pub(crate) fn template(&self) -> &[JobSpec] {
         match self {
             Self::Set { spec, .. } => std::slice::from_ref(&spec.job),
@@ -102,7 +108,7 @@ impl ScheduleCommand {
         }
     }
 
-    /// About how many bytes its lists take.
+    /// Returns the approximate size of the command's lists in bytes.
     pub(crate) fn list_bytes(&self) -> usize {
         match self {
             Self::Backfill { instants, .. } => 8 * instants.len(),
@@ -113,20 +119,21 @@ impl ScheduleCommand {
     }
 }
 
-/// What a leader found of one schedule. It counts only if the schedule is still as the leader saw it, so each instant is taken once, whoever
-/// else leads meanwhile.
+/// The ticks that a leader computed for one schedule. They are applied only if the schedule is unchanged since the
+/// leader read it, so each tick is processed once, even across leader changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Advance {
     /// The schedule.
     pub schedule: ScheduleId,
-    /// Its revision, as it was seen.
+    /// The schedule's revision when the leader read it.
     pub revision: LogIndex,
-    /// Up to where its instants were decided, as it was seen.
+    /// The time up to which ticks had been processed when the leader read the schedule.
     pub done: Timestamp,
-    /// First and last of the instants after that which are not to run any more.
+    /// The first and last of the ticks after `done` that were missed and will not run.
     pub missed: Option<(Timestamp, Timestamp)>,
-    /// Instants after those that are to run now, in order.
+    /// The ticks after the missed ones that should run now, in order.
     pub run: Vec<Timestamp>,
-    /// The next one; [`super::NEVER`]: there is none; 0: this leader cannot tell, look again soon.
+    /// The next tick. [`super::NEVER`] means that there is none. 0 means that this leader cannot compute it, and that
+    /// the schedule should be checked again soon.
     pub next: Timestamp,
 }

@@ -37,13 +37,13 @@ pub(crate) struct Schedules {
     pub(crate) ticks: Rows<TicksRow>,
     pub(crate) calendars: Rows<CalendarRow>,
     names: BTreeMap<(TenantId, Name), ScheduleId>,
-    /// When a leader is to look at each; a time of day.
+    /// The wall-clock time at which the leader must next process each schedule.
     due: BTreeSet<(Timestamp, ScheduleId)>,
-    /// What each tenant has.
+    /// The totals for each tenant.
     pub(crate) owned: Owned,
 }
 
-/// The number and memory of schedules, by tenant.
+/// The number and memory usage of schedules, by tenant.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Owned {
     counts: TenantTotals,
@@ -70,28 +70,29 @@ fn memory(spec: &ScheduleSpec) -> u64 {
     SCHEDULE_MEMORY + spec.job.bytes()
 }
 
-/// Of a schedule with the records of its ticks, besides the bytes of its job, as `examples/schedule_speed` measures it.
+/// The overhead of a schedule and its tick records, excluding the bytes of its job, as measured by
+/// `examples/schedule_speed`.
 const SCHEDULE_MEMORY: u64 = 2_048;
 
-/// A schedule and where it stands.
+/// A schedule and its tick state.
 #[derive(Clone, Debug)]
 pub struct ScheduleView {
-    /// As people described it.
+    /// The schedule's definition.
     pub row: ScheduleRow,
-    /// Where it stands.
+    /// The schedule's tick state.
     pub ticks: TicksRow,
 }
 
-/// A schedule that a leader is to look at.
+/// A schedule that the leader must process.
 #[derive(Clone, Debug)]
 pub struct DueSchedule {
-    /// As people described it.
+    /// The schedule's definition.
     pub row: ScheduleRow,
-    /// Instants up to this one are decided.
+    /// The time up to which ticks have been processed.
     pub done: Timestamp,
-    /// The next instant as it was worked out before; 0: it was not.
+    /// The previously computed next tick, or 0 if it has not been computed.
     pub next: Timestamp,
-    /// The days of each calendar on which it does not tick.
+    /// The days of each calendar that the schedule excludes.
     pub except: Vec<Arc<[Day]>>,
 }
 
@@ -106,12 +107,12 @@ impl Schedules {
         self.calendars.take_changes(changes);
     }
 
-    /// All rows, as they are stored.
+    /// Returns all rows in their stored form.
     pub(crate) fn stored(&self) -> impl Iterator<Item = Row> + '_ {
         self.rows.rows().chain(self.ticks.rows()).chain(self.calendars.rows())
     }
 
-    /// Builds what follows from the rows, once all are there.
+    /// Builds the indexes after all rows have been restored.
     pub(crate) fn index(&mut self) -> Result<(), String> {
         for row in self.rows.iter() {
             let Some(ticks) = self.ticks.get(&row.id) else {
@@ -136,7 +137,7 @@ impl Schedules {
         self.names.get(&(tenant, name.clone())).copied()
     }
 
-    /// Those of a tenant whose names come after this one.
+    /// Returns the ids of a tenant's schedules in order of name, starting after `after`.
     fn of_tenant(&self, tenant: TenantId, after: &Name) -> impl Iterator<Item = ScheduleId> + '_ {
         let from = Bound::Excluded((tenant, after.clone()));
         let all = self.names.range((from, Bound::Unbounded));
@@ -144,7 +145,7 @@ impl Schedules {
             .map(|(_, id)| *id)
     }
 
-    /// Changes a schedule and where it stands, and keeps the index of due times.
+    /// Modifies a schedule and its tick state, and updates the index of due times.
     fn change<T>(&mut self, id: ScheduleId, change: impl FnOnce(&mut ScheduleRow, &mut TicksRow) -> T) -> Option<T> {
         let (row, ticks) = (self.rows.get(&id)?, self.ticks.get(&id)?);
         if let Some(before) = due(row, ticks) {
@@ -157,13 +158,13 @@ impl Schedules {
         result
     }
 
-    /// Changes where a schedule stands, and nothing else.
+    /// Modifies only the tick state of a schedule, and updates the index of due times.
     fn step<T>(&mut self, id: ScheduleId, change: impl FnOnce(&ScheduleRow, &mut TicksRow) -> T) -> Option<T> {
         let row = self.rows.get(&id)?;
         self.ticks.change(&id, |ticks| {
             let before = due(row, ticks);
             let result = change(row, ticks);
-            // A tick takes six steps, and one of them moves its time.
+            // One tick calls this function six times, but only one of those calls changes the due time.
             if before != due(row, ticks) {
                 if let Some(before) = before {
                     self.due.remove(&before);
@@ -175,18 +176,18 @@ impl Schedules {
     }
 }
 
-/// Its place in the index of due times.
+/// Returns the schedule's entry in the index of due times, if it has one.
 fn due(row: &ScheduleRow, ticks: &TicksRow) -> Option<(Timestamp, ScheduleId)> {
     (ticks.due != NEVER).then_some((ticks.due, row.id))
 }
 
-/// The metadata that a schedule gives the job of an instant.
+/// Returns the metadata that a schedule adds to the job of a tick.
 pub(crate) fn marks(schedule: Name, instant: Name) -> [(Name, Name); 2] {
     [(SCHEDULE_KEY.into(), schedule), (SCHEDULED_FOR_KEY.into(), instant)]
 }
 
 impl JobSpec {
-    /// The schedule that made the job, and the instant for which, as it is written.
+    /// Returns the name of the schedule that created the job, and the formatted time of its tick.
     pub fn scheduled_by(&self) -> Option<(&str, &str)> {
         let made = self.origin == Origin::Schedule;
         self.run_of().filter(|_| made)
@@ -200,12 +201,12 @@ impl JobSpec {
 }
 
 impl Core {
-    /// What people's clocks show, as the cluster knows it.
+    /// Returns the cluster's wall-clock time: the replicated time plus the clock offset.
     pub fn time_of_day(&self) -> Timestamp {
         self.meta.now.saturating_add_signed(self.meta.clock_offset)
     }
 
-    /// The earliest replicated time at which a leader is to look at a schedule; 0: at once.
+    /// Returns the earliest replicated time at which the leader must process a schedule. 0 means immediately.
     pub fn next_schedule(&self) -> Option<Timestamp> {
         let (at, _) = self.schedules.due.first()?;
         Some(if *at == 0 {
@@ -215,7 +216,7 @@ impl Core {
         })
     }
 
-    /// The schedules that a leader is to look at by this time of day, the most urgent first; at most `max`.
+    /// Returns up to `max` schedules that are due at this wall-clock time, earliest first.
     pub fn due_schedules(&self, time_of_day: Timestamp, max: usize) -> Vec<DueSchedule> {
         let due = self.schedules.due.iter().take_while(|(at, _)| *at <= time_of_day);
         due.take(max).filter_map(|(_, id)| self.due_schedule(*id)).collect()
@@ -231,7 +232,7 @@ impl Core {
         })
     }
 
-    /// The days of calendars of a tenant; none of one that is not there.
+    /// Returns the days of each of a tenant's named calendars, skipping calendars that do not exist.
     pub fn days_of(&self, tenant: TenantId, calendars: &[Name]) -> Vec<Arc<[Day]>> {
         let found = calendars
             .iter()
@@ -239,22 +240,22 @@ impl Core {
         found.map(|calendar| Arc::clone(&calendar.days)).collect()
     }
 
-    /// The zone rules in force, as the zone database calls itself; empty before the first schedule.
+    /// Returns the version of the active time zone database. It is empty until the first schedule exists.
     pub fn zone_rules(&self) -> &Name {
         &self.meta.zone_rules
     }
 
-    /// How many schedules there are.
+    /// Returns the number of schedules.
     pub fn schedules(&self) -> usize {
         self.schedules.rows.len()
     }
 
-    /// One schedule.
+    /// Returns a tenant's schedule with this name.
     pub fn schedule(&self, tenant: TenantId, name: &Name) -> Option<ScheduleView> {
         self.schedule_view(self.schedules.id(tenant, name)?)
     }
 
-    /// Schedules of a tenant by name, from behind this one on; at most `max`.
+    /// Returns up to `max` of a tenant's schedules in order of name, starting after `name`.
     pub fn schedules_after(&self, tenant: TenantId, name: &Name, max: usize) -> Vec<ScheduleView> {
         let ids = self.schedules.of_tenant(tenant, name).take(max);
         ids.filter_map(|id| self.schedule_view(id)).collect()
@@ -267,7 +268,7 @@ impl Core {
         })
     }
 
-    /// Calendars of a tenant, by name.
+    /// Returns a tenant's calendars in order of name.
     pub fn calendars(&self, tenant: TenantId) -> Vec<CalendarRow> {
         let from = (tenant, Name::from(""));
         let all = self.schedules.calendars.after(Some(from));

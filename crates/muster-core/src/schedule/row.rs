@@ -9,71 +9,72 @@ use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 use crate::jobs::job::{JobSpec, JobState};
 use crate::protocol::ids::{JobId, LogIndex, Millis, Name, TenantId, Timestamp};
 
-/// Identity of a schedule: never reused, so one that is deleted and made again under its old name is another one.
+/// Id of a schedule. Ids are never reused, so a schedule that is deleted and recreated under the same name gets a new
+/// id.
 pub type ScheduleId = u64;
 
-/// Days since 1970-01-01, as a calendar on the wall counts them.
+/// A local calendar date, as the number of days since 1970-01-01.
 pub type Day = i32;
 
-/// A tick runs in time if it is no later than this: so long it may take to elect a leader, or to start the nodes again.
+/// A tick counts as on time if it is at most this late. This allows for a leader election or a restart of the nodes.
 pub const LATE: Millis = 60_000;
 
-/// An instant that never comes.
+/// A time that is never reached.
 pub const NEVER: Timestamp = Timestamp::MAX;
 
-/// Key of a job's metadata that has the name of its schedule.
+/// The metadata key that holds the name of a job's schedule.
 pub const SCHEDULE_KEY: &str = "muster-schedule";
-/// Key of a job's metadata that has the instant for which its schedule made it, as RFC 3339.
+/// The metadata key that holds the time of the tick that created a job, in RFC 3339 format.
 pub const SCHEDULED_FOR_KEY: &str = "muster-scheduled-for";
 
-/// When a schedule ticks. Only a leader works the instants out (`muster-cron`).
+/// When a schedule ticks. The tick times are computed by the leader (`muster-cron`), not by the core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Timing {
-    /// At the times of a cron pattern.
+    /// Ticks at the times that match a cron pattern.
     Cron {
-        /// Five fields, or six with seconds first.
+        /// The cron pattern: five fields, or six with seconds first.
         pattern: Name,
         /// Selects the daylight-saving rule. If true, the rule depends on the times that the pattern matches. Patterns stored
         /// before [`crate::THIRD_RELEASE`] have false, and the spelling of their hour field decides until they are edited.
         rule_by_times: bool,
     },
-    /// Again and again after the same time, counted from the start of the schedule, or else from the Unix epoch.
+    /// Ticks at a fixed interval, counted from the start of the schedule, or from the Unix epoch if it has no start.
     Every {
-        /// The time between two ticks.
+        /// The interval between ticks.
         period: Millis,
     },
 }
 
-/// What becomes of a tick while an earlier run of the schedule has not ended.
+/// The policy for a tick that is due while an earlier run of the schedule has not finished.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Overlap {
-    /// It is skipped.
+    /// The tick is skipped.
     #[default]
     Skip = 0,
-    /// It runs after the earlier one. While one waits, others are skipped.
+    /// The tick runs after the earlier run. While one tick is waiting, further ticks are skipped.
     BufferOne = 1,
-    /// All run, one after the other.
+    /// All ticks run, one at a time.
     BufferAll = 2,
-    /// The earlier run is cancelled, and the tick runs once that has ended.
+    /// The earlier run is cancelled, and the tick runs once that run has finished.
     CancelRunning = 3,
-    /// It runs at the same time.
+    /// The tick runs concurrently with the earlier run.
     Allow = 4,
 }
 
-/// Which ticks run late that nobody could let run in time: no leader was there, or no room for jobs.
+/// The policy for ticks that could not run on time, because there was no leader or no capacity for their jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CatchUp {
-    /// None of them.
+    /// No missed tick runs.
     None,
-    /// The last one, if it is no older than this and no later one runs in time.
+    /// The most recent missed tick runs, unless it is older than `within` or a later tick runs on time.
     Last {
-        /// How late it may be.
+        /// The maximum lateness of the tick.
         within: Millis,
     },
-    /// The last ones, oldest first.
+    /// The most recent missed ticks run, oldest first.
     All {
-        /// So many at most.
+        /// The maximum number of missed ticks to run.
         max: u32,
     },
 }
@@ -84,50 +85,52 @@ impl Default for CatchUp {
     }
 }
 
-/// A schedule as people describe it.
+/// The definition of a schedule, as provided by its user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleSpec {
-    /// When it ticks.
+    /// When the schedule ticks.
     pub timing: Timing,
-    /// The IANA zone whose clocks the pattern and the calendars mean.
+    /// The IANA time zone in which the pattern and the calendars are interpreted.
     pub zone: Name,
-    /// No tick before this time of day; 0: from its creation on.
+    /// The wall-clock time before which there are no ticks, or 0 to start when the schedule is created.
     pub starts_at: Timestamp,
-    /// No tick at this time of day or later; 0: it does not end.
+    /// The wall-clock time from which there are no more ticks, or 0 for no end.
     pub ends_at: Timestamp,
-    /// Each tick runs later by a time below this, which follows from schedule and instant.
+    /// The exclusive upper bound of the delay that is added to each tick. The delay is derived from the schedule's id
+    /// and the tick's time.
     pub jitter: Millis,
-    /// Calendars of the tenant on whose days it does not tick.
+    /// The names of the tenant's calendars on whose days the schedule does not tick.
     pub except: Vec<Name>,
-    /// What becomes of a tick while an earlier run has not ended.
+    /// The policy for a tick that is due while an earlier run has not finished.
     pub overlap: Overlap,
-    /// Which missed ticks run late.
+    /// The policy for missed ticks.
     pub catch_up: CatchUp,
-    /// What each tick enqueues. Its id is not used.
+    /// The template for the job that each tick enqueues. Its id is ignored.
     pub job: JobSpec,
 }
 
-/// A schedule.
+/// The stored form of a schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleRow {
-    /// Identity.
+    /// The schedule's id.
     pub id: ScheduleId,
-    /// Owner.
+    /// The tenant that owns the schedule.
     pub tenant: TenantId,
-    /// What people call it.
+    /// The schedule's name.
     pub name: Name,
-    /// As it was described last. Shared, so that the leader reads it without copying the payload.
+    /// The current definition. It is shared, so that the leader can read it without copying the payload.
     pub spec: Arc<ScheduleSpec>,
-    /// In replicated time.
+    /// When the schedule was created, in replicated time.
     pub created_at: Timestamp,
-    /// Log index of the last change that may bring other instants: what a leader worked out before does not count.
+    /// The log index of the last change that could affect the tick times. Ticks that a leader computed for an earlier
+    /// revision are ignored.
     pub revision: LogIndex,
-    /// It does not tick, and why.
+    /// The reason for the pause, if the schedule is paused.
     pub paused: Option<Name>,
 }
 
 impl ScheduleRow {
-    /// When the tick of an instant runs: up to the jitter later.
+    /// Returns when the tick at `instant` runs, including its jitter.
     pub fn due(&self, instant: Timestamp) -> Timestamp {
         let jitter = self.spec.jitter;
         if jitter == 0 {
@@ -137,70 +140,72 @@ impl ScheduleRow {
     }
 }
 
-/// Why there is a run.
+/// The cause of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Cause {
-    /// The time had come.
+    /// A tick was due.
     Tick = 0,
-    /// Somebody asked for it now.
+    /// A user triggered the schedule manually.
     Trigger = 1,
-    /// Somebody asked for what lies in the past.
+    /// A user requested a backfill of past ticks.
     Backfill = 2,
 }
 
-/// A run that waits for an earlier one, or has not ended.
+/// A run of a schedule that is waiting to be enqueued or has not finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduledRun {
-    /// For which instant.
+    /// The scheduled time of the run.
     pub instant: Timestamp,
-    /// Its job.
+    /// The id of the run's job.
     pub job: JobId,
-    /// Why.
+    /// The cause of the run.
     pub cause: Cause,
 }
 
-/// The id of a job that a schedule makes. `nth` tells runs for one instant apart; for a tick it is [`TicksRow::set_back`].
+/// Returns the id of a job that a schedule creates. `nth` distinguishes runs with the same scheduled time; for a tick,
+/// it is [`TicksRow::set_back`].
 pub fn scheduled_job(schedule: ScheduleId, instant: Timestamp, nth: u64) -> JobId {
-    // None of them as the seed: in so short an input, a difference of seeds undoes the same difference of bytes.
+    // None of the inputs is used as the seed: with such a short input, a difference in the seed can cancel out the same
+    // difference in the bytes.
     let random = xxh3_128([schedule, instant, nth].map(u64::to_le_bytes).as_flattened());
-    // UUID version 7 (RFC 9562): 48 bits of time, then 4 of version and 2 of variant among random ones.
+    // UUID version 7 (RFC 9562): 48 bits of time, then random bits with 4 version bits and 2 variant bits among them.
     let (version, variant) = (0x7_u128 << 76, 0x2_u128 << 62);
     let free = (u128::MAX >> 48) & !(0xf_u128 << 76) & !(0x3_u128 << 62);
     JobId((u128::from(instant) << 80) | version | variant | (random & free))
 }
 
-/// What became of a tick.
+/// The outcome of a tick.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TickOutcome {
-    /// Its job was enqueued.
+    /// The tick's job was enqueued.
     Fired(JobId),
-    /// No leader or no room for jobs was there in time, and it was not to run late.
+    /// There was no leader or no capacity in time, and the catch-up policy did not run the tick late.
     Missed,
-    /// An earlier run had not ended.
+    /// The tick was skipped because an earlier run had not finished.
     Overlapped,
-    /// It waited for an earlier run, and a later tick took its place.
+    /// The tick was waiting for an earlier run when a later tick replaced it.
     Replaced,
     /// The schedule was paused.
     Paused,
-    /// The job was refused: why.
+    /// The job was rejected for this reason.
     Refused(Name),
 }
 
-/// A tick, or several in a row that ended alike without a job.
+/// The record of one tick, or of consecutive ticks that had the same outcome and created no job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TickRecord {
-    /// The instant; of several the first.
+    /// The time of the first tick.
     pub instant: Timestamp,
-    /// The last instant.
+    /// The time of the last tick.
     pub last: Timestamp,
-    /// How many; 0: nobody counted.
+    /// The number of ticks, or 0 if they were not counted.
     pub count: u32,
-    /// When it was decided, by the time of day.
+    /// The wall-clock time at which the outcome was decided.
     pub at: Timestamp,
-    /// Why it was to run.
+    /// The cause of the run.
     pub cause: Cause,
-    /// What became of it.
+    /// The outcome of the ticks.
     pub outcome: TickOutcome,
 }
 
@@ -209,47 +214,48 @@ pub struct TickRecord {
 pub struct FinishedRun {
     /// The job.
     pub job: JobId,
-    /// Its final state.
+    /// The job's final state.
     pub state: JobState,
-    /// The time of day at which it finished.
+    /// The wall-clock time at which the job finished.
     pub at: Timestamp,
 }
 
-/// Where a schedule stands. All instants are times of day.
+/// The tick state of a schedule. All times are wall-clock times.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TicksRow {
     /// The schedule.
     pub id: ScheduleId,
-    /// Instants up to this one are decided.
+    /// The time up to which ticks have been processed.
     pub done: Timestamp,
-    /// The next instant; 0: a leader is to work it out; [`NEVER`]: there is none.
+    /// The time of the next tick. 0 means that the leader must compute it, and [`NEVER`] that there is none.
     pub next: Timestamp,
-    /// When a leader is to look at it; [`NEVER`]: not by itself.
+    /// When the leader must next process the schedule, or [`NEVER`] if nothing is pending.
     pub due: Timestamp,
-    /// Runs that wait for an earlier one, the next first.
+    /// The runs that are waiting to be enqueued, in the order in which they will run.
     pub waiting: VecDeque<ScheduledRun>,
-    /// Runs that have not ended, unless they may overlap.
+    /// The runs that have not finished. They are not tracked if the schedule allows overlaps.
     pub live: Vec<ScheduledRun>,
-    /// What became of the last ticks, oldest first.
+    /// The outcomes of the most recent ticks, oldest first.
     pub records: VecDeque<TickRecord>,
-    /// Tells its ticks from those for the same instants before the clock was last set back by hours; 0: it never was.
+    /// A nonce that distinguishes current ticks from the ticks with the same times before the clock was last set back
+    /// by hours, or 0 if that never happened.
     pub set_back: u64,
     /// The run that finished most recently. Recorded from [`crate::THIRD_RELEASE`] on.
     pub last_run: Option<FinishedRun>,
 }
 
-/// Days on which schedules do not tick.
+/// A calendar: a named set of days on which schedules do not tick.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CalendarRow {
-    /// Owner.
+    /// The tenant that owns the calendar.
     pub tenant: TenantId,
-    /// What people call it.
+    /// The calendar's name.
     pub name: Name,
-    /// In ascending order.
+    /// The calendar's days, in ascending order.
     pub days: Arc<[Day]>,
 }
 
-/// An instant as RFC 3339 in UTC, e.g. `2026-01-31T08:00:00Z`.
+/// Formats a time as RFC 3339 in UTC, such as `2026-01-31T08:00:00Z`.
 pub fn instant_text(instant: Timestamp) -> String {
     let (seconds, millis) = (instant / 1_000, instant % 1_000);
     let (days, of_day) = (seconds / 86_400, seconds % 86_400);

@@ -10,7 +10,7 @@ use crate::tenancy::TenancyCommand;
 use crate::tenants::quota::{Excess, QuotaBound};
 use crate::testing::*;
 
-/// A schedule that ticks every ten seconds.
+/// Returns a schedule that ticks every ten seconds.
 fn spec(overlap: Overlap) -> ScheduleSpec {
     ScheduleSpec {
         timing: Timing::Every { period: 10_000 },
@@ -45,7 +45,8 @@ fn view(bed: &Harness) -> ScheduleView {
     bed.core.schedule(TenantId(1), &"s".into()).expect("it is there")
 }
 
-/// What a leader says that finds these instants, and another one ten seconds later.
+/// Returns the command that a leader proposes to run the ticks in `run`, with the next tick at the following multiple
+/// of ten seconds.
 fn found(bed: &Harness, run: &[Timestamp]) -> Command {
     let seen = &bed.core.due_schedules(NEVER, 1)[0];
     let last = run.last().copied().unwrap_or(seen.done);
@@ -60,7 +61,7 @@ fn found(bed: &Harness, run: &[Timestamp]) -> Command {
     ScheduleCommand::Advance(vec![found]).into()
 }
 
-/// With schedule `s`, whose first instant is known.
+/// Returns a harness with the schedule `s`, whose first tick has been computed.
 fn bed(overlap: Overlap) -> Harness {
     let mut bed = Harness::new();
     bed.open(1, 99);
@@ -70,7 +71,7 @@ fn bed(overlap: Overlap) -> Harness {
     bed
 }
 
-/// Goes to the next instant and lets it tick; returns it.
+/// Advances the time to the next tick, fires the tick, and returns its time.
 fn tick(bed: &mut Harness) -> Timestamp {
     bed.now = bed.core.next_schedule().expect("there is a next one");
     let command = found(bed, &[bed.now]);
@@ -103,7 +104,7 @@ fn a_tick_makes_one_job_whoever_leads() {
     let id = view(&bed).row.id;
     bed.now = bed.core.next_schedule().expect("there is a next one");
     assert_eq!(bed.now, 1_010_000);
-    // Two leaders find the same instant.
+    // Two leaders propose the same tick.
     let command = found(&bed, &[bed.now]);
     bed.all(vec![command.clone(), command.clone()]);
     bed.one(command);
@@ -153,7 +154,7 @@ fn what_becomes_of_a_tick_while_another_runs_is_the_schedules_choice() {
             "{overlap:?}"
         );
     }
-    // Ticks that were skipped for the same reason take one record.
+    // Ticks that were skipped for the same reason share one record.
     let mut bed = bed(Overlap::Skip);
     let times: Vec<_> = (0..4).map(|_| tick(&mut bed)).collect();
     let skipped = view(&bed).ticks.records.pop_back().expect("a record");
@@ -229,7 +230,7 @@ fn somebody_may_run_it_now_and_for_the_past() {
         (1, 1),
         "one after the other"
     );
-    // A tick does not count what was asked for as a run, and goes before the rest of it.
+    // A backfill run does not cause a tick to be skipped, and the tick goes ahead of the remaining backfill.
     let at = tick(&mut bed);
     let order: Vec<_> = view(&bed).ticks.waiting.iter().map(|run| run.instant).collect();
     assert_eq!(order, [at, 510_000]);
@@ -396,7 +397,7 @@ fn a_deleted_schedule_leaves_its_jobs_and_comes_back_as_another() {
     bed.end(jobs[0].0, succeeded());
 }
 
-/// Half of the ticks come later by up to a second.
+/// Each tick is delayed by less than a second, and the delays vary.
 #[test]
 fn jitter_follows_from_schedule_and_instant() {
     let mut bed = Harness::new();
@@ -437,7 +438,7 @@ fn a_tick_that_meets_the_holder_of_its_unique_key_holds_up_no_later_one() {
 
 #[test]
 fn runs_of_different_schedules_for_one_instant_have_different_ids() {
-    // Both numbers come from log indexes, so they differ in the same few bits.
+    // Schedule ids and nonces both come from log indexes, so they differ in the same few bits.
     let numbers = || (1..100_u64).map(|index| index << 20);
     let runs: Vec<_> = numbers()
         .flat_map(|id| numbers().map(move |occasion| scheduled_job(id, 1_000, occasion + 1)))
@@ -597,7 +598,7 @@ fn a_backfill_can_be_stopped() {
     assert_eq!(live(&bed), []);
 }
 
-/// The ticks, numbered from 1, that run after an outage of `ticks` periods of 20 s.
+/// Returns the ticks, numbered from 1, that run after an outage of `ticks` periods of 20 s.
 fn after_outage(bed: &mut Harness, spec: &ScheduleSpec, ticks: u64) -> Vec<u64> {
     create(bed, spec);
     let start = bed.now;

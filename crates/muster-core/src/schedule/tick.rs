@@ -15,14 +15,15 @@ use crate::protocol::query::Acceptance;
 use crate::protocol::reply::{Enqueued, Event, Refusal, Ticked};
 use crate::ranges::BACKFILL_MAX;
 
-/// Records kept of each schedule.
+/// The maximum number of tick records per schedule.
 pub(super) const RECORDS_MAX: usize = 16;
-/// When a run is tried again for which the quota of its tenant had no room, and when another leader may know a zone.
+/// The delay before retrying a run that the tenant's quota or the memory limit rejected, or a schedule whose time zone
+/// this leader does not know.
 const TRY_AGAIN: Millis = 10_000;
-/// How often a backfill of a suspended tenant is tried. Resuming the tenant does not wait for this.
+/// The retry interval for the backfill of a suspended tenant. Resuming the tenant continues the backfill immediately.
 const SUSPENDED_RETRY: Millis = 3_600_000;
 
-/// A record of ticks without a job: the first and the last of them.
+/// Builds the record for the ticks from `instant` to `last`.
 pub(super) fn record(
     (instant, last): (Timestamp, Timestamp),
     count: u32,
@@ -41,7 +42,8 @@ pub(super) fn record(
 }
 
 impl Core {
-    /// Takes what a leader found, unless the schedule is another one by now: then it was found too late, or twice.
+    /// Applies the ticks that a leader computed. Does nothing if the schedule has changed since, which means that the
+    /// command is stale or a duplicate.
     pub(super) fn advance_schedule(&mut self, found: Advance) {
         let (id, now) = (found.schedule, self.time_of_day());
         let (Some(row), Some(ticks)) = (self.schedules.rows.get(&id), self.schedules.ticks.get(&id)) else {
@@ -78,7 +80,7 @@ impl Core {
             if let Some(missed) = found.missed {
                 self.record_tick(id, record(missed, 0, now, Cause::Tick, TickOutcome::Missed));
             }
-            // If the overlap policy has no room for all of them, the latest ticks run.
+            // If the overlap policy cannot run all of the ticks, the latest ones run.
             let (older, latest) = found.run.split_at(superseded);
             if let (Some(first), Some(last)) = (older.first(), older.last()) {
                 let count = older.len() as u32;
@@ -89,7 +91,7 @@ impl Core {
             }
             for (nth, instant) in latest.iter().enumerate() {
                 self.take_tick(id, *instant, runs_all.then_some(nth));
-                // Only those that find no room are to count as waiting.
+                // Enqueue each tick immediately, so that only the ticks that lack capacity count as waiting.
                 if overlaps {
                     self.run_waiting(id);
                 }
@@ -109,11 +111,11 @@ impl Core {
             let why = TickOutcome::Refused(self.refusal_text(&refusal).into());
             return self.record_tick(id, record((instant, instant), 1, now, Cause::Tick, why));
         }
-        // Runs of the past that somebody asked for keep no tick from running.
+        // Backfill runs never cause a tick to be skipped.
         let of_ticks = |run: &&ScheduledRun| run.cause != Cause::Backfill;
         let waiting = ticks.waiting.iter().filter(of_ticks).count();
         let lives = ticks.live.iter().any(|run| of_ticks(&run));
-        // Who wants all missed ticks wants none of them skipped because others run late as well.
+        // With `CatchUp::All`, a late tick must not be skipped just because other late ticks are running.
         let is_late = row.due(instant).saturating_add(LATE) < now;
         let catches_up = in_backlog.is_some() || (is_late && matches!(row.spec.catch_up, CatchUp::All { .. }));
         let skipped = match row.spec.overlap {
@@ -141,7 +143,7 @@ impl Core {
         });
     }
 
-    /// A tick takes the place of earlier ones, whether they wait or run.
+    /// Drops the waiting ticks and cancels the running ones, so that a new tick can replace them.
     fn replace_earlier(&mut self, id: ScheduleId) {
         self.drop_waiting(id, &TickOutcome::Replaced);
         let (Some(row), Some(ticks)) = (self.schedules.rows.get(&id), self.schedules.ticks.get(&id)) else {
@@ -157,12 +159,12 @@ impl Core {
         let mut earlier = ticks.live.clone();
         earlier.retain(|run| !self.has(Feature::SharedJobs) || !is_spared(run));
         for run in earlier {
-            // One that has ended is not live, so this cannot be refused.
+            // The run is live, so this cannot fail.
             let _ = self.cancel(&tenant, run.job, None);
         }
     }
 
-    /// Ticks that wait do not run any more.
+    /// Drops the waiting ticks, and records `why` as their outcome.
     pub(super) fn drop_waiting(&mut self, id: ScheduleId, why: &TickOutcome) {
         let now = self.time_of_day();
         let dropped = self.schedules.step(id, |_, ticks| {
@@ -180,7 +182,7 @@ impl Core {
         }
     }
 
-    /// Starts runs that wait, as far as they need not wait for an earlier one.
+    /// Enqueues the waiting runs that do not have to wait for an earlier run.
     pub(super) fn run_waiting(&mut self, id: ScheduleId) {
         loop {
             let (Some(row), Some(ticks)) = (self.schedules.rows.get(&id), self.schedules.ticks.get(&id)) else {
@@ -192,7 +194,7 @@ impl Core {
             };
             let now = self.time_of_day();
             match self.run_schedule(id, run) {
-                // It comes in when others have ended.
+                // The quota will admit the run once other jobs have finished.
                 Err(Refusal::QuotaExceeded { excess, .. }) if excess.retry_after != 0 => {
                     let again = now.saturating_add(excess.retry_after.max(TRY_AGAIN));
                     self.schedules.step(id, |_, ticks| ticks.due = ticks.due.min(again));
@@ -228,7 +230,8 @@ impl Core {
         };
         let (spec, overlaps) = (self.job_of(row, run), row.spec.overlap == Overlap::Allow);
         let enqueued = self.enqueue(spec)?;
-        // Else another job stands for it, such as the holder of its unique key, whose end the schedule would never hear of.
+        // Otherwise the enqueue resolved to another job, such as the holder of the unique key, and the schedule would
+        // not be notified when that job finishes.
         let is_made = enqueued.job == run.job && !enqueued.existed;
         if is_made && !overlaps {
             self.schedules.step(id, |_, ticks| ticks.live.push(run));
@@ -248,13 +251,13 @@ impl Core {
         spec.id = run.job;
         spec.seed = run.job.0 as u64;
         spec.origin = Origin::Schedule;
-        // Nobody else makes such an id, so the history need not be searched for it.
+        // Only schedules generate such ids, so the history does not need to be searched for a duplicate.
         spec.history_searched = self.entry.index;
         spec.add_metadata(marks(row.name.clone(), instant_text(run.instant).as_str().into()));
         spec
     }
 
-    /// Keeps what became of a tick, and announces it. Several in a row that came to the same take one record.
+    /// Records the outcome of a tick and emits an event. Consecutive ticks with the same outcome share one record.
     pub(super) fn record_tick(&mut self, id: ScheduleId, tick: TickRecord) {
         let Some(row) = self.schedules.rows.get(&id) else {
             return;
@@ -291,7 +294,7 @@ impl Core {
         });
     }
 
-    /// Has the leader continue the waiting runs of a tenant that is resumed.
+    /// Makes the leader continue the waiting runs of a tenant that has been resumed.
     pub(crate) fn wake_schedules_of(&mut self, tenant: TenantId) {
         let waits = |id: &ScheduleId| {
             self.schedules
@@ -353,7 +356,7 @@ impl Core {
         });
     }
 
-    /// A job that a schedule made has ended: the next run may wait for that. It starts at the end of the entry.
+    /// Records that a scheduled job has finished. A run that was waiting for it is enqueued at the end of the entry.
     pub(crate) fn scheduled_job_ended(&mut self, tenant: TenantId, spec: &JobSpec, state: JobState) {
         let name = spec.run_of().map(|(name, _)| Name::from(name));
         let Some(id) = name.and_then(|name| self.schedules.id(tenant, &name)) else {
@@ -380,12 +383,13 @@ impl Core {
         }
     }
 
-    /// Starts what waited for jobs that ended in this entry.
+    /// Enqueues the runs that were waiting for jobs that finished in this entry.
     pub(crate) fn run_freed_schedules(&mut self) {
         for id in std::mem::take(&mut self.entry.freed_schedules) {
             self.run_waiting(id);
         }
-        // Those runs may have superseded jobs of other schedules, and so on without end: a leader is to look at these.
+        // Those runs may have superseded jobs of other schedules, which could cascade indefinitely. Leave these
+        // schedules to the leader's next pass.
         for id in std::mem::take(&mut self.entry.freed_schedules) {
             self.schedules.step(id, |_, ticks| ticks.due = 0);
         }
@@ -393,12 +397,12 @@ impl Core {
 }
 
 impl Advance {
-    /// The last instant that it decides.
+    /// Returns the last tick that this command runs or marks as missed.
     fn last(&self) -> Option<Timestamp> {
         self.run.last().copied().or(self.missed.map(|(_, last)| last))
     }
 
-    /// Whether its instants follow each other and have come. They do unless a program is wrong.
+    /// Returns whether the ticks are in ascending order and all due. They always are, unless the leader has a bug.
     fn is_in_order(&self, row: &ScheduleRow, now: Timestamp) -> bool {
         let (first, last) = self.missed.unwrap_or((self.done.saturating_add(1), self.done));
         let run = &self.run;

@@ -133,7 +133,8 @@ impl Core {
         }
     }
 
-    /// Charges a minute for each free slot, to the worker's tenant. The slots of workers that serve several tenants go to the system tenant.
+    /// Charges one idle minute for each free slot to the worker's tenant. The slots of workers that serve several
+    /// tenants are charged to the system tenant.
     fn sample_idle_slots(&mut self, current: Timestamp) {
         let unnamed = Name::default();
         for session in self.session_of.values().map(|number| &self.sessions[*number]) {

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::protocol::ids::Millis;
 
-/// The inclusive upper bounds of the buckets, in milliseconds. A further bucket holds all longer durations. The bucket numbers are stored.
+/// The inclusive upper bounds of the buckets, in milliseconds. One more bucket holds all longer durations. The bucket
+/// numbers are persisted.
 pub const BUCKET_BOUNDS: [Millis; 47] = [
     1,
     2,
@@ -99,22 +100,22 @@ impl Histogram {
         }
     }
 
-    /// The number of durations.
+    /// Returns the number of durations.
     pub fn count(&self) -> u64 {
         self.buckets.iter().map(|(_, count)| count).sum()
     }
 
-    /// The sum of all durations.
+    /// Returns the sum of all durations.
     pub fn sum(&self) -> Millis {
         self.sum
     }
 
-    /// The longest duration, or 0 if there is none.
+    /// Returns the longest duration, or 0 if there is none.
     pub fn max(&self) -> Millis {
         self.max
     }
 
-    /// The number of durations that are at most `bound`, which must be one of [`BUCKET_BOUNDS`].
+    /// Returns the number of durations that are at most `bound`, which must be one of [`BUCKET_BOUNDS`].
     pub fn count_up_to(&self, bound: Millis) -> u64 {
         let end = BUCKET_BOUNDS.partition_point(|other| *other <= bound);
         let within = self.buckets.iter().filter(|(bucket, _)| usize::from(*bucket) < end);

@@ -25,22 +25,24 @@ use crate::storage::row::{Changes, Row, RowKey};
 pub(crate) const MINUTE: Millis = 60_000;
 pub(crate) const DAY: Millis = 24 * 60 * MINUTE;
 
-/// The most named series of all tenants in one minute. Beyond it, each further tenant has only its unnamed series.
+/// The maximum number of named series of all tenants in one minute. Beyond it, further activity is counted in each
+/// tenant's unnamed series.
 const NAMED_MAX: usize = 50_000;
 
 /// A closed minute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Minute {
-    /// The index of the first log entry that counted in it. Unlike the time of day, it never decreases.
+    /// The index of the first log entry that was counted in this minute. Unlike the wall-clock time, it never
+    /// decreases.
     pub number: LogIndex,
-    /// The time of day at which it starts.
+    /// The wall-clock time at which the minute starts.
     pub from: Timestamp,
     /// The rows of the tenants that were active, ordered by tenant.
     pub tenants: Vec<StatsRow>,
 }
 
 impl Minute {
-    /// The rows in `scope`.
+    /// Returns the rows in `scope`.
     pub fn rows(&self, scope: StatsScope) -> Vec<StatsRow> {
         let find = |tenant| self.tenants.binary_search_by_key(&tenant, |row| row.tenant).ok();
         scope.select(self.tenants.iter(), |tenant| find(tenant).map(|at| &self.tenants[at]))
@@ -89,7 +91,7 @@ pub struct RecentStats {
 }
 
 impl RecentStats {
-    /// The rows of the minutes after the one with the number `stored`.
+    /// Returns the rows of the minutes whose number is greater than `stored`.
     pub fn after(self, stored: LogIndex) -> impl Iterator<Item = StatsRow> {
         let closed = self.closed.into_iter().filter(move |minute| minute.number > stored);
         let open = self.open.into_iter().filter(move |row| row.minute > stored);
@@ -219,7 +221,7 @@ impl Stats {
         changes.minutes.clone_from(&self.writing);
     }
 
-    /// The number of changed rows in the open minute.
+    /// Returns the number of changed rows in the open minute.
     pub(crate) fn dirty_len(&self) -> usize {
         self.dirty.len()
     }
@@ -254,7 +256,7 @@ impl Stats {
 }
 
 impl Core {
-    /// The statistics in `scope` that are still in memory.
+    /// Returns the statistics in `scope` that are still in memory.
     pub fn recent_stats(&self, scope: StatsScope) -> RecentStats {
         let stats = &self.stats;
         let find = |tenant| stats.row_of.get(&tenant).map(|row| &stats.open[*row as usize].row);

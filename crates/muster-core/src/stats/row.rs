@@ -9,9 +9,9 @@ use super::histogram::Histogram;
 use super::{DAY, MINUTE};
 use crate::protocol::ids::{JobId, LogIndex, Millis, Name, TenantId, Timestamp};
 
-/// The most named series that a tenant has in one interval.
+/// The maximum number of named series that a tenant has in one interval.
 pub const TENANT_SERIES_MAX: usize = 200;
-/// The most named series in the cluster's summary of one interval.
+/// The maximum number of named series in the cluster's summary of one interval.
 pub const CLUSTER_SERIES_MAX: usize = 500;
 /// The owner of the cluster's summary. No tenant has this id.
 pub const ALL_TENANTS: TenantId = TenantId(0);
@@ -36,7 +36,7 @@ impl Resolution {
     /// All resolutions, finest first.
     pub const ALL: [Self; 4] = [Self::Minute, Self::TenMinutes, Self::Hour, Self::Day];
 
-    /// The length of an interval.
+    /// Returns the length of an interval.
     pub fn step(self) -> Millis {
         match self {
             Self::Minute => MINUTE,
@@ -46,7 +46,7 @@ impl Resolution {
         }
     }
 
-    /// How long an interval is retained.
+    /// Returns how long an interval is retained.
     pub fn retention(self) -> Millis {
         match self {
             Self::Minute => DAY / 4,
@@ -57,7 +57,7 @@ impl Resolution {
         }
     }
 
-    /// The start of the interval that contains `time`.
+    /// Returns the start of the interval that contains `time`.
     pub fn floor(self, time: Timestamp) -> Timestamp {
         time - time % self.step()
     }
@@ -66,7 +66,7 @@ impl Resolution {
 /// The most recent failed attempt of a series. The message is omitted because statistics outlive jobs and purges.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastFailure {
-    /// The time of day at which the attempt failed.
+    /// The wall-clock time at which the attempt failed.
     pub at: Timestamp,
     /// The job.
     pub job: JobId,
@@ -139,7 +139,7 @@ counts! {
 }
 
 impl Counts {
-    /// The number of counted events, by which series are ranked.
+    /// Returns the number of counted events, by which series are ranked.
     pub fn activity(&self) -> u64 {
         self.enqueued + self.started + self.succeeded + self.failed + self.dead + self.cancelled + self.expired
     }
@@ -172,7 +172,7 @@ impl Series {
 pub struct StatsRow {
     /// The tenant, or [`ALL_TENANTS`].
     pub tenant: TenantId,
-    /// The time of day at which the interval starts.
+    /// The wall-clock time at which the interval starts.
     pub from: Timestamp,
     /// For a minute that is not yet stored as closed, its [`super::Minute::number`]; otherwise 0.
     pub minute: LogIndex,
@@ -212,7 +212,8 @@ impl StatsRow {
         Self::limited(tenant, resolution.floor(at), summed.collect::<Vec<_>>().iter())
     }
 
-    /// Builds a row from distinct series, and copies only those that keep their names.
+    /// Builds a row from distinct series. Series beyond the limit are added to the unnamed series instead of being
+    /// copied.
     pub(super) fn limited<'a>(tenant: TenantId, from: Timestamp, series: impl Iterator<Item = &'a Series>) -> Self {
         let limit = if tenant == ALL_TENANTS {
             CLUSTER_SERIES_MAX

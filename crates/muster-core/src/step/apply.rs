@@ -16,7 +16,7 @@ impl Core {
         let owner = self.dispatch.lanes()[job.lane].tenant;
         let steps = job.rare.as_ref().map_or(&[][..], |rare| &rare.steps);
         if let Some(known) = steps.iter().find(|known| known.name == report.step.name) {
-            // A repeat, since the answer was lost.
+            // The same result means that the command is a retry after a lost response.
             return if *known == report.step {
                 Ok(Reply::Done)
             } else {
@@ -26,7 +26,8 @@ impl Core {
             };
         }
         check_steps(steps, &report.step)?;
-        // Steps help jobs to finish, so a tenant may store them beyond its share, but not beyond the limit.
+        // Steps help jobs to finish, so a tenant may store them beyond its share of memory, but not beyond the memory
+        // limit.
         if self.is_memory_exhausted() {
             self.check_memory(self.tenants[owner].row.id, Demand::carried(report.step.memory() as u64))?;
         }
@@ -39,7 +40,7 @@ impl Core {
     }
 }
 
-/// Refuses a step for which there is no room beside the others.
+/// Rejects a step that is invalid, or that would exceed the job's limits on the number or size of steps.
 fn check_steps(steps: &[Step], new: &Step) -> Result<(), Refusal> {
     new.check()?;
     if steps.len() >= STEPS_MAX {

@@ -6,26 +6,26 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::ids::{JobId, LeaseId, Name};
 use crate::ranges::OutOfRange;
 
-/// Steps of a job.
+/// The maximum number of steps per job.
 pub const STEPS_MAX: usize = 100;
-/// Bytes of their names and results together.
+/// The maximum total size of the names and results of a job's steps, in bytes.
 pub const STEPS_BYTES_MAX: usize = 64 << 10;
-/// Bytes of a step's name.
+/// The maximum length of a step's name, in bytes.
 pub const STEP_NAME_MAX: usize = 128;
-/// Memory of a step besides.
+/// The memory overhead of a step, excluding its name and result.
 const STEP_MEMORY: usize = 64;
 
-/// Something that a handler has done.
+/// A durable step that a handler has completed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// Its name, once in a job.
+    /// The step's name, which is unique within the job.
     pub name: Name,
-    /// What it gave.
+    /// The step's result.
     pub result: Bytes,
 }
 
 impl Step {
-    /// Whether it may be kept with a job that has no others.
+    /// Checks the step's name and size, without regard to the job's other steps.
     pub fn check(&self) -> Result<(), OutOfRange> {
         if self.name.is_empty() || self.name.len() > STEP_NAME_MAX {
             let given = format!("{} bytes long", self.name.len());
@@ -50,21 +50,21 @@ impl Step {
         self.name.len() + self.result.len()
     }
 
-    /// Bytes of memory, about.
+    /// Returns the approximate memory usage in bytes.
     pub(crate) fn memory(&self) -> usize {
         STEP_MEMORY + self.bytes()
     }
 }
 
-/// A step that an attempt has done.
+/// A worker's report that an attempt has completed a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepReport {
-    /// Owner, as the caller's credential has it.
+    /// The caller's tenant, taken from its credentials.
     pub tenant: Name,
     /// The job.
     pub job: JobId,
-    /// The lease under which it runs.
+    /// The attempt's lease.
     pub lease: LeaseId,
-    /// What was done.
+    /// The completed step.
     pub step: Step,
 }

@@ -75,7 +75,7 @@ fn the_next_attempt_gets_the_steps_and_a_stale_one_adds_none() {
     let ship = report(&bed, 1, "ship", "");
     bed.one(ship);
     bed.end(1, failed(false, 0));
-    // Who revives a dead job goes on after its steps.
+    // A redriven job resumes after the steps of the dead job.
     let mut revived = job(2);
     revived.extras = Some(Box::new(JobExtras {
         steps: bed.ended(1).steps,

@@ -10,13 +10,14 @@ use crate::protocol::ids::{JobId, LogIndex, Name, SessionId};
 use crate::storage::row::{Changes, Row, RowKey};
 use crate::tenants::limit::LimitSelector;
 
-/// Marks of numbered things that may be gone, or their number reused, when rows are taken.
+/// Dirty marks for slab entries. By the time the changes are taken, a marked entry may have been removed or its number
+/// reused.
 #[derive(Debug)]
 pub(crate) struct DirtySlots<P, I> {
     list: Vec<(P, I)>,
-    /// Things marked and still there.
+    /// The number of marked entries that still exist.
     pub(crate) count: usize,
-    /// Rows to delete.
+    /// The ids of the rows to delete.
     pub(crate) deleted: BTreeSet<I>,
 }
 
@@ -38,7 +39,7 @@ impl<P: Copy, I: Copy + Ord> DirtySlots<P, I> {
         }
     }
 
-    /// The thing is gone.
+    /// Records that an entry was removed, and schedules the deletion of its row if one was written.
     pub(crate) fn gone(&mut self, id: I, dirty: bool, written: bool) {
         if dirty {
             self.count -= 1;
@@ -48,7 +49,7 @@ impl<P: Copy, I: Copy + Ord> DirtySlots<P, I> {
         }
     }
 
-    /// Drops stale marks when they are in the majority.
+    /// Drops stale marks once they outnumber the valid ones.
     pub(crate) fn compact(&mut self, there: impl Fn(P, I) -> bool) {
         if self.list.len() > 2 * self.count + 4096 {
             self.list.retain(|(number, id)| there(*number, *id));
@@ -64,17 +65,18 @@ impl<P: Copy, I: Copy + Ord> DirtySlots<P, I> {
         std::mem::take(&mut self.list)
     }
 
-    /// The last `max` marks; some may be stale. The count is left to the caller, who sees which.
+    /// Removes and returns the last `max` marks, some of which may be stale. The caller must update `count`, because
+    /// only it can tell which marks are valid.
     fn take_last(&mut self, max: usize) -> Vec<(P, I)> {
         self.list.split_off(self.list.len().saturating_sub(max))
     }
 }
 
-/// Marks of rows that are made and deleted seldom.
+/// Dirty marks for rows that are rarely created or deleted.
 #[derive(Debug)]
 pub(crate) struct DirtyKeys<K> {
     changed: BTreeSet<K>,
-    /// Rows that have been taken and not deleted.
+    /// The keys of the rows that have been taken for writing and not deleted since.
     written: BTreeSet<K>,
 }
 
@@ -88,17 +90,17 @@ impl<K> Default for DirtyKeys<K> {
 }
 
 impl<K: Ord + Clone> DirtyKeys<K> {
-    /// The row changed; `there`: it is not gone.
+    /// Marks a row as changed. `exists` is false if the row was removed.
     pub(crate) fn mark(&mut self, key: K, there: bool) {
         if there || self.written.contains(&key) {
             self.changed.insert(key);
         } else {
-            // It came and went since rows were taken.
+            // The row was created and removed since the changes were last taken, so there is nothing to write.
             self.changed.remove(&key);
         }
     }
 
-    /// A row that was restored.
+    /// Records that a row was restored from disk.
     pub(crate) fn restored(&mut self, key: K) {
         self.written.insert(key);
     }
@@ -107,7 +109,8 @@ impl<K: Ord + Clone> DirtyKeys<K> {
         self.changed.len()
     }
 
-    /// What changed since the last call: the row of each key, or `None` if it is to be deleted.
+    /// Returns the keys that have changed since the last call, each with its row, or with `None` if the row must be
+    /// deleted.
     fn take<R>(&mut self, row: impl Fn(&K) -> Option<R>) -> Vec<(K, Option<R>)> {
         let changed = std::mem::take(&mut self.changed).into_iter();
         let rows = changed.map(|key| {
@@ -131,17 +134,18 @@ pub(crate) struct Dirty {
     pub(crate) jobs: DirtySlots<JobRef, JobId>,
     pub(crate) sessions: DirtySlots<SessionRef, SessionId>,
     pub(crate) tenants: Vec<TenantRef>,
-    /// (tenant, kind).
+    /// The changed mean run times, as pairs of tenant number and kind number.
     pub(crate) costs: Vec<(TenantRef, KindRef)>,
-    /// By tenant and name.
+    /// The changed queues, by tenant number and name.
     pub(crate) queues: DirtyKeys<(TenantRef, Name)>,
     pub(crate) limits: DirtyKeys<LimitSelector>,
-    /// By tenant, queue and key.
+    /// The changed ordering keys, by tenant number, queue and key.
     pub(crate) orders: DirtyKeys<(TenantRef, Name, Name)>,
     pub(crate) ended_deleted: Vec<LogIndex>,
 }
 
-/// Names the fields of [`Core`] that mark their own rows, once for counting and for taking.
+/// Generates the functions that count and take changes from a single list of the [`Core`] fields that track their own
+/// dirty rows.
 macro_rules! parts_with_rows {
     ($($($field:ident).+,)+) => {
         impl Core {
@@ -207,7 +211,7 @@ impl Core {
             .mark(number, session.row.spec.session, &mut session.dirty);
     }
 
-    /// An ordering key is held, or not any more.
+    /// Marks an ordering key as dirty after it has become held or been released.
     pub(crate) fn mark_order(&mut self, number: OrderRef) {
         let order = &self.orders[number];
         let queue = &self.queues[order.queue];
@@ -215,7 +219,7 @@ impl Core {
         self.dirty.orders.mark(key, order.held.is_some());
     }
 
-    /// Keeps the lists of marks in proportion to what is marked; called once per entry.
+    /// Keeps the size of the mark lists proportional to the number of dirty entries. Called once per log entry.
     pub(crate) fn compact_marks(&mut self) {
         let jobs = &self.jobs;
         self.dirty
@@ -230,7 +234,7 @@ impl Core {
         self.dispatch.compact_marks();
     }
 
-    /// Number of rows that `take_changes` would return; cheap.
+    /// Returns the number of rows that `take_changes` would return. This is cheap.
     pub fn changes_len(&self) -> usize {
         let dirty = &self.dirty;
         usize::from(dirty.meta)
@@ -247,10 +251,13 @@ impl Core {
             + self.changes_of_parts()
     }
 
-    /// Takes rows of about `max` changed jobs, ended jobs or tenants ahead of `take_changes`, while there are more than that; then
-    /// `None`. So the one who takes them need not hold the state for the time of all. They are as of now: what changes again is taken
-    /// again, and what `take_changes` returns overrides them, deletions too. Together they are the state as of its call, as memory is
-    /// copied ahead of a moving virtual machine (Clark et al., Live migration of virtual machines, NSDI 2005).
+    /// Takes the rows of about `max` changed jobs, finished jobs or tenants ahead of `take_changes`. Returns `None`
+    /// once there are no more than `max` of each.
+    ///
+    /// This lets the caller release the state between calls instead of locking it while all rows are copied. A row that
+    /// changes again is taken again, and the writes and deletions from `take_changes` override earlier rows. Together,
+    /// they represent the state at the time of the `take_changes` call. The technique is that of pre-copy migration
+    /// (Clark et al., *Live Migration of Virtual Machines*, NSDI 2005).
     pub fn take_some(&mut self, max: usize) -> Option<Vec<Row>> {
         if self.dirty.jobs.count > max {
             return Some(self.take_some_jobs(max));
@@ -276,7 +283,7 @@ impl Core {
         rows
     }
 
-    /// The last `max` that were marked.
+    /// Takes the rows of the `max` most recently marked tenants.
     fn take_tenants(&mut self, max: usize) -> Vec<Row> {
         let marked = &mut self.dirty.tenants;
         let numbers = marked.split_off(marked.len().saturating_sub(max));
@@ -288,7 +295,7 @@ impl Core {
         rows.collect()
     }
 
-    /// Rows changed since the last call, as of the last applied index.
+    /// Takes the rows that have changed since the last call, as of the last applied index.
     pub fn take_changes(&mut self) -> Changes {
         let mut changes = Changes::default();
         self.dirty.copied = 0;
@@ -328,7 +335,7 @@ impl Core {
         changes.delete_jobs = std::mem::take(&mut self.dirty.jobs.deleted);
     }
 
-    /// The mark is of a job that is there, and whose changes were not taken yet.
+    /// Returns whether a mark refers to a job that still exists and is still dirty.
     fn job_marked(&self, number: JobRef, id: JobId) -> bool {
         self.jobs.get(number).is_some_and(|job| job.spec.id == id && job.dirty)
     }
@@ -411,7 +418,7 @@ mod tests {
 
     const MANY: u32 = 5_000;
 
-    /// The harness looks whether what is still there is written all the same.
+    /// The harness verifies that the surviving rows are still written.
     #[test]
     fn marks_of_what_came_and_went_take_no_room() {
         let mut bed = Harness::new();
@@ -443,7 +450,7 @@ mod tests {
         assert!(marks.iter().all(|marks| (1..=4_098).contains(marks)), "{marks:?}");
     }
 
-    /// Two jobs live, three ended in two entries, and four tenants changed.
+    /// The changes consist of two live jobs, three jobs that finished in two entries, and four tenants.
     #[test]
     fn what_there_may_be_much_of_is_taken_in_parts() {
         let mut bed = Harness::new();
@@ -474,7 +481,7 @@ mod tests {
         assert_eq!(keys.len(), ahead.len() + rest.len(), "none twice");
     }
 
-    /// Many kinds are paused and resumed, then two of them again and again.
+    /// Pauses and resumes many kinds once, and then two of them repeatedly.
     #[test]
     fn nor_do_marks_of_what_often_changed() {
         let mut bed = Harness::new();
@@ -495,7 +502,8 @@ mod tests {
         assert_eq!(bed.core.dispatch.gates().marked().len(), 2);
     }
 
-    /// However often it was marked, and though a job was forgotten and came again under its id.
+    /// This holds even if the row was marked several times, or if a job was evicted and enqueued again with the same
+    /// id.
     #[test]
     fn what_changed_is_written_once() {
         let mut bed = Harness::new();

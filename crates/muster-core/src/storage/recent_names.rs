@@ -15,7 +15,7 @@ thread_local! {
     static RECENT: RefCell<[Name; CAPACITY]> = RefCell::default();
 }
 
-/// For `#[serde(deserialize_with)]`.
+/// Deserialises a name, reusing a recent allocation if possible. For use with `#[serde(deserialize_with)]`.
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Name, D::Error> {
     deserializer.deserialize_str(RecentName)
 }

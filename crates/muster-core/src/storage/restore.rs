@@ -15,7 +15,7 @@ use crate::storage::row::{
 use crate::tenants::limit::{LimitLevel, LimitRule};
 use crate::tenants::tenant::Tenant;
 
-/// Rows that do not make a state.
+/// The error for rows that do not form a consistent state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the stored rows are inconsistent: {0}")]
 pub struct RestoreError(pub String);
@@ -40,7 +40,8 @@ struct Sorted {
 }
 
 impl Core {
-    /// The state whose rows were written at one checkpoint, in any order. No rows: the state before the first entry.
+    /// Rebuilds the state from the rows of one checkpoint, in any order. Without any rows, returns the state before the
+    /// first entry.
     pub fn restore(rows: impl IntoIterator<Item = Row>) -> Result<Self, RestoreError> {
         let (jobs, others): (Vec<Row>, Vec<Row>) = rows.into_iter().partition(|row| matches!(row, Row::Job(_)));
         Self::restore_streamed(others.into_iter().chain(jobs))
@@ -61,7 +62,7 @@ impl Core {
             };
             jobs.push(core.restore_job(Arc::unwrap_or_clone(row))?);
         }
-        // Lanes fill fastest in the order of availability.
+        // Inserting jobs into lanes is fastest in order of availability.
         jobs.sort_by_cached_key(|number| core.jobs[*number].place(*number));
         for number in jobs {
             let job = &core.jobs[number];
@@ -349,7 +350,7 @@ impl Core {
         }))
     }
 
-    /// All rows of the state, as `restore` takes them.
+    /// Returns all rows of the state, in the form that `restore` accepts.
     pub fn rows(&self) -> Vec<Row> {
         let mut rows = vec![Row::Meta(self.meta.clone())];
         rows.extend(self.dispatch.book().rules().cloned().map(Row::Limit));

@@ -61,14 +61,14 @@ macro_rules! row_kinds {
             $($(#[$about])* $kind($held),)+
         }
 
-        /// Where a row lies.
+        /// The key under which a row is stored.
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub enum RowKey {
             $($(#[$about])* $kind $(($($type),+))?,)+
         }
 
         impl Row {
-            /// Where this row lies.
+            /// Returns the key under which this row is stored.
             pub fn key(&self) -> RowKey {
                 match self {
                     $(Self::$kind(row) => <$held>::row_key(Stored::key(row)),)+
@@ -106,14 +106,14 @@ macro_rules! row_kinds {
         )+
 
         impl RowKey {
-            /// Its bytes, which order by kind of row and then as the key's parts.
+            /// Encodes the key. Encoded keys sort by the kind of row and then by the key's parts.
             pub fn encode(&self) -> Vec<u8> {
                 match self {
                     $(Self::$kind $(($($part),+))? => write_key($tag, &[$($($part),+)?]),)+
                 }
             }
 
-            /// The key that has these bytes.
+            /// Decodes a key.
             pub fn decode(bytes: &[u8]) -> Result<Self, muster_encoding::Error> {
                 let (tag, rest) = bytes.split_first().unwrap_or((&0, &[]));
                 match tag {
@@ -134,7 +134,7 @@ row_kinds! {
     /// A tenant.
     2 Tenant(TenantRow) row: id TenantId = row.id
         => tenant(Owner::Tenant(row.id), As(&[Record::Tenant]));
-    /// A queue that has settings (one without is made and freed by its jobs).
+    /// A queue that has settings. Other queues have no row and exist only while they have jobs.
     3 Queue(QueueRow) row: tenant TenantId = row.tenant, queue Name = row.queue.clone()
         => tenant(Owner::Tenant(row.tenant), As(&[Record::Queue]));
     /// A live job.
@@ -142,57 +142,58 @@ row_kinds! {
         => tenant(Owner::Tenant(row.tenant), As(&[Record::Job]));
     /// An open session.
     5 Session(SessionRow) row: id SessionId = row.spec.session => cluster;
-    /// Jobs that ended in one log entry, for the memory of lately ended jobs.
+    /// The jobs that finished in one log entry, from which the ring of recently finished jobs is restored.
     6 Ended(EndedRow) row: index LogIndex = row.index => cluster;
     /// Mean run time of a kind, for the cost estimate of fair sharing.
     7 KindCost(KindCostRow) row: tenant TenantId = row.tenant, kind Name = row.kind.clone()
         => tenant(Owner::Tenant(row.tenant), Omitted("run_time_estimate"));
-    /// A rule of the rule book.
+    /// A limit rule.
     8 Limit(LimitRule) row: selector LimitSelector = row.selector.clone()
         => tenant(Owner::of_limit(&row.selector), As(&[Record::Limit]));
-    /// The state of a limiter that is not as new; of the cluster with tenant 0, of cluster and tenants without a name.
+    /// A limiter that is not in its initial state. The cluster's limiter has tenant 0, and cluster and tenant limiters
+    /// have an empty name.
     9 Gate(GateRow) row: level LimitLevel = row.level, tenant TenantId = row.tenant, name Name = row.name.clone()
         => tenant(Owner::of(row.tenant), Omitted("limiter_state"));
-    /// An ordering key whose jobs wait for a dead one.
+    /// An ordering key that is blocked by a dead job.
     10 Order(OrderRow) row: tenant TenantId = row.tenant, queue Name = row.queue.clone(), key Name = row.key.clone()
         => tenant(Owner::Tenant(row.tenant), Omitted("blocked_ordering_key"));
     /// A fleet of workers.
     11 Fleet(FleetRow) row: id u64 = row.id => cluster;
     /// A node that is, was or is about to be a member.
     12 Node(NodeRow) row: node NodeId = row.node => cluster;
-    /// The permission for a node to join.
+    /// A token that permits a node to join.
     13 JoinToken(JoinTokenRow) row: node NodeId = row.node, hash TokenHash = row.hash => cluster;
-    /// The single row of changes of the membership.
+    /// The single row of membership changes.
     14 Changes(ChangesRow) _row => cluster;
-    /// An administrative request that was done.
+    /// An administrative request that was applied.
     15 Request(RequestRow) row: index LogIndex = row.index, position u32 = row.position => cluster;
     /// An API key.
     16 Key(KeyRow) row: id u64 = row.id
         => tenant(Owner::of_key(row), Omitted("api_key"));
     /// The single row of the history's settings.
     17 History(HistoryRow) _row => cluster;
-    /// What the last attempt of a live job said of itself.
+    /// The latest notes, such as progress, from the last attempt of a live job.
     18 Said(SaidRow) row: job JobId = row.job
         => tenant(Owner::Job(row.job), As(&[Record::Job]));
-    /// What an attempt left for the next one.
+    /// The job checkpoint that an attempt saved for the next attempt.
     19 JobCheckpoint(JobCheckpointRow) row: job JobId = row.job
         => tenant(Owner::Job(row.job), Omitted("job_checkpoint"));
-    /// The grace that a queue or kind gives running jobs after a cancel.
+    /// The cancellation grace period of a queue or kind.
     20 Grace(GraceRow) row: tenant TenantId = row.tenant, level LimitLevel = row.level, name Name = row.name.clone()
         => tenant(Owner::Tenant(row.tenant), As(&[Record::CancelGrace]));
-    /// A unique key that is taken for a time.
+    /// A unique key that is held for a fixed time.
     21 UniqueKey(UniqueRow) row: tenant TenantId = row.tenant, kind Name = row.kind.clone(), key Name = row.key.clone()
         => tenant(Owner::Tenant(row.tenant), Omitted("unique_key_reservation"));
-    /// The groups of dead jobs that a tenant got last.
+    /// A tenant's most recent groups of dead jobs.
     22 DeadGroups(DeadGroupsRow) row: tenant TenantId = row.tenant
         => tenant(Owner::Tenant(row.tenant), Omitted("dead_group"));
-    /// A redrive of many jobs, under way or ended lately.
+    /// A bulk redrive that is in progress or finished recently.
     23 Redrive(RedriveRow) row: id u64 = row.what.id
         => tenant(Owner::Tenant(row.tenant), Omitted("redrive"));
-    /// A schedule as people described it.
+    /// The definition of a schedule.
     24 Schedule(ScheduleRow) row: id u64 = row.id
         => tenant(Owner::Tenant(row.tenant), As(&[Record::Schedule]));
-    /// Where a schedule stands.
+    /// The tick state of a schedule.
     25 Ticks(TicksRow) row: id u64 = row.id
         => tenant(Owner::Schedule(row.id), As(&[Record::Schedule]));
     /// Days on which schedules do not tick.
@@ -200,30 +201,30 @@ row_kinds! {
         => tenant(Owner::Tenant(row.tenant), As(&[Record::Calendar]));
     /// The single row of the audit log.
     27 Audit(AuditRow) _row => cluster;
-    /// What a queue or kind gives to jobs that leave options open.
+    /// The default job options of a queue or kind.
     28 Defaults(DefaultsRow) row: tenant TenantId = row.tenant, level LimitLevel = row.level, name Name = row.name.clone()
         => tenant(Owner::Tenant(row.tenant), As(&[Record::Queue, Record::Kind]));
-    /// How a running job holds its lease, if its session and its timeout do not say all of it.
+    /// Additional lease state, for a running job whose lease is not fully described by its session and timeout.
     29 Lease(LeaseRow) row: job JobId = row.job
         => tenant(Owner::Job(row.job), Omitted("lease"));
-    /// What an attempt of a live job logged.
+    /// The log of one attempt of a live job.
     30 JobLog(JobLogRow) row: job JobId = row.job, fence u64 = row.lease.fence()
         => tenant(Owner::Job(row.job), Omitted("job_log"));
-    /// A workflow that goes on, or ended lately.
+    /// A workflow that is in progress or finished recently.
     31 Workflow(WorkflowRow) row: tenant TenantId = row.tenant, id JobId = row.id
         => tenant(Owner::Tenant(row.tenant), As(&[Record::Workflow]));
-    /// How a job of a workflow ended whose children have not all ended.
+    /// The outcome of a workflow job that has unfinished dependents.
     32 WorkflowParent(ParentRow) row: workflow JobId = row.workflow, position u32 = row.position
         => tenant(Owner::Workflow(row.workflow), Omitted("workflow_input"));
-    /// What happened in a step of time; under 0 the minute under way.
+    /// The counts for one chart interval. The current minute has the key 0.
     33 Chart(ChartRow) row: until u64 = row.until => cluster;
-    /// A batch that goes on, or ended lately.
+    /// A batch that is in progress or finished recently.
     34 Batch(BatchRow) row: tenant TenantId = row.tenant, id JobId = row.id
         => tenant(Owner::Tenant(row.tenant), As(&[Record::Batch]));
-    /// An event that is kept for jobs that come after it.
+    /// An event that is retained for jobs that are enqueued later.
     35 KeptEvent(KeptEventRow) row: tenant TenantId = row.tenant, name Name = row.name.clone(), key Name = row.key.clone()
         => tenant(Owner::Tenant(row.tenant), Omitted("retained_event"));
-    /// Which events bring which job.
+    /// A rule that creates jobs from events.
     36 EventRule(EventRuleRow) row: tenant TenantId = row.tenant, name Name = row.rule.name.clone()
         => tenant(Owner::Tenant(row.tenant), As(&[Record::EventRule]));
     /// A tenant's statistics for the open minute.
@@ -248,7 +249,7 @@ row_kinds! {
         => tenant(Owner::Tenant(row.tenant), As(&[Record::HistoryQuota]));
 }
 
-/// Ids are written as their numbers.
+/// Implements `KeyPart` for id types by encoding the wrapped number.
 macro_rules! id_parts {
     ($($id:ident),*) => {$(
         impl KeyPart for $id {
@@ -293,59 +294,61 @@ impl KeyPart for LimitSelector {
 /// Rows that changed since they were last taken, as of one applied index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// To write.
+    /// The rows to write.
     pub put: Vec<Row>,
-    /// To remove, but for jobs.
+    /// The rows to delete, other than jobs.
     pub delete: Vec<RowKey>,
-    /// Jobs to remove. There may be very many, which are handed over as they stand: nobody waits for a copy.
+    /// The jobs to delete. The set can be very large, so it is moved here instead of being copied into `delete`.
     pub delete_jobs: BTreeSet<JobId>,
     /// Closed minutes to add to the stored statistics, oldest first.
     pub minutes: Vec<Arc<Minute>>,
 }
 
 impl Changes {
-    /// All rows to remove.
+    /// Returns the keys of all rows to delete.
     pub fn deleted(&self) -> impl Iterator<Item = RowKey> {
         let jobs = self.delete_jobs.iter().map(|job| RowKey::Job(*job));
         self.delete.iter().cloned().chain(jobs)
     }
 }
 
-/// Counters of the whole state.
+/// The global counters of the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetaRow {
     /// Cluster id; 0 until bootstrap.
     pub cluster: u128,
     /// Index of the last applied entry.
     pub applied: LogIndex,
-    /// Replicated time: the greatest stamp so far.
+    /// The replicated time, which is the greatest entry timestamp so far.
     pub now: Timestamp,
     /// Id for the next tenant.
     pub next_tenant: u64,
     /// Rolling hash of applied effects.
     pub hash: u64,
-    /// Lately ended jobs are remembered from this index on.
+    /// The log index from which finished jobs are remembered in memory.
     pub ended_floor: LogIndex,
-    /// The latest time that was minted into the id of a job which is not remembered any more.
+    /// The latest timestamp in the id of any finished job that has been evicted from memory.
     pub forgotten_until: Timestamp,
     /// Id for the next fleet.
     pub next_fleet: u64,
-    /// Closed sessions are remembered from this index on; an open proposed before it is refused.
+    /// The log index from which closed sessions are remembered. An open that was proposed before this index is
+    /// rejected.
     pub closed_floor: LogIndex,
-    /// The sessions closed last, oldest first, at most 1,024.
+    /// The most recently closed sessions, oldest first; at most 1,024.
     pub closed: Vec<ClosedSession>,
-    /// Feature level in force; 0 is the first.
+    /// The active feature level; 0 means the first level.
     pub level: u32,
-    /// What is to be added to replicated time for the time of day, in milliseconds.
+    /// The offset in milliseconds to add to replicated time to get wall-clock time.
     pub clock_offset: i64,
-    /// The zone rules by which the instants of schedules were worked out; empty before the first schedule.
+    /// The version of the time zone rules with which tick times were computed; empty until the first schedule is
+    /// created.
     pub zone_rules: Name,
 }
 
-/// A session that was closed or lost lately.
+/// A session that was recently closed or lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClosedSession {
-    /// Log index of the end.
+    /// The log index at which the session ended.
     pub index: LogIndex,
     /// The session.
     pub session: SessionId,
@@ -354,66 +357,70 @@ pub struct ClosedSession {
 /// A tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantRow {
-    /// Identity.
+    /// The tenant's id.
     pub id: TenantId,
-    /// Name.
+    /// The tenant's name.
     pub name: Name,
-    /// Settings.
+    /// The tenant's settings.
     pub settings: TenantSettings,
-    /// Its place in the fair sharing of each fleet that it keeps busy, or was ahead in when it last did.
+    /// The tenant's fair-share state in each fleet where it is active, or where its tag was still ahead when it became
+    /// idle.
     pub shares: Vec<ShareRow>,
     /// Totals since creation.
     pub totals: Totals,
-    /// Theoretical arrival time of the quota's enqueue rate (see `gcra`); 0 = nothing taken.
+    /// The theoretical arrival time for the enqueue rate quota (see `gcra`); 0 if no tokens have been consumed.
     pub enqueue_arrival: u128,
-    /// Live jobs that a purge has ended so far.
+    /// The number of live jobs that a purge has terminated so far.
     pub purged_jobs: u64,
-    /// When it was purged; it has nothing since, and no name that can be called. 0: it was not.
+    /// When the tenant was purged, or 0 if it was not. A purged tenant has no data and cannot be addressed by name.
     pub purged_at: Timestamp,
 }
 
-/// A tenant's place in the fair sharing of one fleet.
+/// A tenant's fair-share state in one fleet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareRow {
     /// The fleet.
     pub fleet: u64,
-    /// Its next start is tagged with this, or later if the fleet is further: run time used over weight.
+    /// The start tag of the tenant's next start, unless the fleet's virtual time is later. It measures run time used,
+    /// divided by weight.
     pub tag: u64,
-    /// How far its tag may lie behind the fleet: what was charged too much in advance.
+    /// How far the tag may lag behind the fleet's virtual time, to refund advance charges that were too high.
     pub owed: u64,
-    /// What attempts that run have used beyond their charge and have paid, since the tag was raised to the fleet's time.
+    /// The usage of running attempts beyond their advance charge that was already paid for by raising the tag to the
+    /// fleet's virtual time.
     pub paid: u64,
-    /// Among the lines of a tenant whose queues have weights, the tag of the job started last.
+    /// The virtual time among the lines of a tenant with weighted queues, which is the tag of the most recent start.
     pub line_time: u64,
-    /// Places of those lines that have started jobs while the tenant competed, by queue.
+    /// The state of each line that has started jobs while the tenant was competing, ordered by queue.
     pub lines: Vec<LineRow>,
-    /// What `tag` and `owed` are, among starts below guarantees, and of those alone.
+    /// The equivalent of `tag` for starts below a guarantee. Only those starts are charged to it.
     pub guarantee_tag: u64,
-    /// See there.
+    /// The equivalent of `owed` for `guarantee_tag`.
     pub guarantee_owed: u64,
 }
 
-/// A line's place in the sharing of its tenant's time, in one fleet.
+/// A line's fair-share state within its tenant, in one fleet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LineRow {
-    /// The queue; empty for the common line of the queues without weights.
+    /// The queue; empty for the common line of the unweighted queues.
     pub queue: Name,
-    /// Its next start is tagged with this, or later if the tenant is further: run time used over weight.
+    /// The start tag of the line's next start, unless the tenant's `line_time` is later. It measures run time used,
+    /// divided by weight.
     pub tag: u64,
-    /// How far its tag may lie behind: what was charged too much in advance.
+    /// How far the tag may lag behind `line_time`, to refund advance charges that were too high.
     pub owed: u64,
 }
 
-/// Counts since creation.
+/// A tenant's totals since it was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
     /// Jobs accepted.
     pub enqueued: u64,
-    /// Attempts begun.
+    /// Attempts started.
     pub started: u64,
-    /// Jobs ended well.
+    /// Jobs that succeeded.
     pub succeeded: u64,
-    /// Jobs that died.
+    /// Jobs that became dead.
     pub dead: u64,
     /// Jobs cancelled.
     pub cancelled: u64,
@@ -421,50 +428,51 @@ pub struct Totals {
     pub expired: u64,
     /// Attempts that failed or timed out.
     pub failures: u64,
-    /// Attempts whose worker vanished.
+    /// Attempts that were lost with their worker.
     pub crashes: u64,
-    /// Worker time used by ended attempts: milliseconds times slots.
+    /// The worker time used by finished attempts, in milliseconds multiplied by slots.
     pub run_ms: u64,
 }
 
 /// Settings of a queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueRow {
-    /// Owner.
+    /// The tenant.
     pub tenant: TenantId,
-    /// Name.
+    /// The queue's name.
     pub queue: Name,
-    /// No job of it starts.
+    /// Whether the queue is paused.
     pub paused: bool,
-    /// Why.
+    /// The reason for the pause.
     pub note: Name,
-    /// Share of the tenant's time relative to its other queues with weights and to the common line; 0 = it stands in the common
-    /// line.
+    /// The queue's share of the tenant's time, relative to the other weighted queues and the common line; 0 if it is in
+    /// the common line.
     pub weight: u32,
 }
 
 /// An open session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionRow {
-    /// As opened.
+    /// The specification with which the session was opened.
     pub spec: SessionSpec,
-    /// When opened.
+    /// When the session was opened.
     pub opened_at: Timestamp,
-    /// Last time the log says it was heard of.
+    /// The last time at which the log recorded the session as alive.
     pub vouched_at: Timestamp,
-    /// Slots it made free, in total.
+    /// The cumulative number of free slots that the session has announced.
     pub credit_total: u64,
-    /// Slots of the leases granted to it, in total.
+    /// The cumulative number of slots in the leases granted to the session.
     pub granted_total: u64,
-    /// No new leases.
+    /// Whether the session receives no new leases.
     pub quiet: bool,
-    /// It gathers free slots and starts nothing until it has enough of them.
+    /// Set while the session reserves free slots for a job that needs several. It starts nothing until it has enough.
     pub gathers: Option<GatherRow>,
-    /// It has ended, but for the leases that it left to a worker without a stream. They belong to no node.
+    /// Whether the session has ended and remains only to hold the leases of a worker without a stream. These leases are
+    /// not tied to a node.
     pub detached: bool,
-    /// An operator asked for the end of new leases, and its worker was told.
+    /// Whether an operator has drained the session and its worker has been notified.
     pub drained: bool,
-    /// It represents a polling worker between its calls, and never has leases.
+    /// Whether the session represents a polling worker between its calls. Such a session never has leases.
     pub poller: bool,
 }
 
@@ -485,51 +493,51 @@ impl SessionRow {
     }
 }
 
-/// For what a session gathers free slots.
+/// The job for which a session reserves free slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GatherRow {
-    /// Whose turn it is.
+    /// The tenant whose turn it is.
     pub tenant: TenantId,
-    /// How many slots its job takes.
+    /// The number of slots that the tenant's job needs.
     pub slots: u32,
 }
 
-/// Jobs that ended in one log entry.
+/// The jobs that finished in one log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedRow {
-    /// Log index.
+    /// The log index of the entry.
     pub index: LogIndex,
-    /// Replicated time of that entry.
+    /// The replicated time of the entry.
     pub at: Timestamp,
     /// The jobs.
     pub jobs: Vec<EndedJob>,
 }
 
-/// What is remembered of a job that ended lately.
+/// The summary of a recently finished job that is retained in memory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedJob {
-    /// Its id.
+    /// The job's id.
     pub job: JobId,
-    /// Owner.
+    /// The tenant.
     pub tenant: TenantId,
-    /// How it ended.
+    /// The job's final state.
     pub state: JobState,
-    /// Tells a retry from another job.
+    /// The job's fingerprint, which distinguishes a retry from a different job.
     pub fingerprint: u64,
-    /// Its key, if it had one.
+    /// The job's idempotency key, if it had one.
     pub idempotency_key: Option<Name>,
-    /// The lease whose report ended it; a repeat of that report is recognised.
+    /// The lease of the report that finished the job, so that a duplicate of that report is recognised.
     pub lease: Option<crate::protocol::ids::LeaseId>,
-    /// What that report said, as a hash; 0: not known.
+    /// The hash of that report; 0 if unknown.
     pub report_digest: u64,
-    /// It never was a job: this one stands for the call that brought it.
+    /// Set if this records an enqueue that was merged into the given job instead of creating one.
     pub merged_into: Option<Box<JobId>>,
 }
 
 /// Mean run time of a kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KindCostRow {
-    /// Owner.
+    /// The tenant.
     pub tenant: TenantId,
     /// Job kind.
     pub kind: Name,
@@ -537,64 +545,66 @@ pub struct KindCostRow {
     pub mean: u64,
 }
 
-/// The state of the limiter of one name, where it is not as new.
+/// The state of one name's limiter. It is stored only if it differs from the initial state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GateRow {
-    /// Level.
+    /// The limiter's level.
     pub level: LimitLevel,
-    /// Owner; 0 for the cluster.
+    /// The tenant; 0 at the cluster level.
     pub tenant: TenantId,
-    /// Name of the queue, kind or key; empty for cluster and tenant.
+    /// The queue, kind or key; empty at the cluster and tenant levels.
     pub name: Name,
-    /// Theoretical arrival time of the rate, in units of 1/`count` ms (see `gcra`); 0 = full.
+    /// The theoretical arrival time of the rate, in units of 1/`count` ms (see `gcra`); 0 if the bucket is full.
     pub arrival: u128,
-    /// Closed until a `Tick` at or after this time at the latest, since the next start would have come too early; 0 = not.
+    /// Set if the next start would have exceeded the rate; otherwise 0. The limiter reopens no later than the first
+    /// `Tick` at or after this time.
     pub shut_until: Timestamp,
-    /// The job whose start that was: when it is gone or cannot start any more, the limiter opens.
+    /// The job whose start would have exceeded the rate. The limiter reopens early if that job is removed or can no
+    /// longer start.
     pub shut_for: Option<JobId>,
-    /// The same, by a worker's word.
+    /// The time until which the limiter is closed because a worker reported throttling; 0 if it is not throttled.
     pub throttled_until: Timestamp,
-    /// An operator paused the kind, and why.
+    /// The operator's reason, if the kind is paused.
     pub paused: Option<Name>,
 }
 
-/// An ordering key whose jobs wait for a dead one.
+/// An ordering key that is blocked by a dead job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OrderRow {
-    /// Owner.
+    /// The tenant.
     pub tenant: TenantId,
-    /// Queue.
+    /// The queue.
     pub queue: Name,
     /// The key.
     pub key: Name,
     /// The dead job.
     pub held_by: JobId,
-    /// Its place.
+    /// The dead job's sequence.
     pub sequence: u64,
 }
 
-/// What tells one fleet of workers from another.
+/// The subscription that identifies a fleet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct FleetKey {
     /// Tenants served, sorted; empty = all.
     pub tenants: Vec<Name>,
     /// Patterns of queues served, sorted; empty = all.
     pub queues: Vec<Name>,
-    /// Job kinds with the schema versions accepted, sorted.
+    /// The accepted job kinds and their schema versions, sorted.
     pub kinds: Vec<KindVersions>,
 }
 
-/// A fleet of workers: those that serve the same tenants, queues and kinds, whatever their labels.
+/// A fleet: the workers that serve the same tenants, queues and kinds, regardless of their labels.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FleetRow {
-    /// Identity, never reused.
+    /// The fleet's id, which is never reused.
     pub id: u64,
-    /// What it serves.
+    /// The tenants, queues and kinds that the fleet serves.
     pub key: FleetKey,
-    /// Tag of the job started last.
+    /// The tag of the most recent start.
     pub virtual_time: u64,
-    /// Since when it has no sessions; 0 = it has.
+    /// When the fleet lost its last session; 0 if it has sessions.
     pub idle_since: Timestamp,
-    /// Tag of the job started last below a guarantee.
+    /// The guarantee tag of the most recent start below a guarantee.
     pub guarantee_time: u64,
 }

@@ -8,9 +8,9 @@ use crate::TenantId;
 use crate::storage::row::{Changes, Row, RowKey};
 use crate::tenancy::Owner;
 
-/// A kind of row; `row_kinds!` makes each one.
+/// A kind of row. `row_kinds!` generates the implementations.
 pub(crate) trait Stored: Clone {
-    /// What tells one from another.
+    /// The key that identifies a row of this kind.
     type Key: Ord + Clone;
     fn key(&self) -> Self::Key;
     fn owner(&self) -> Owner;
@@ -21,7 +21,7 @@ pub(crate) trait Stored: Clone {
 #[derive(Debug)]
 struct Held<R> {
     row: R,
-    /// It was taken for writing.
+    /// Whether the row has been taken for writing.
     written: bool,
 }
 
@@ -29,7 +29,7 @@ struct Held<R> {
 #[derive(Debug)]
 pub(crate) struct Rows<R: Stored> {
     rows: BTreeMap<R::Key, Held<R>>,
-    /// Rows to write, and written ones that are gone.
+    /// The keys of the rows to write, and of written rows that have since been removed.
     changed: BTreeSet<R::Key>,
 }
 
@@ -55,18 +55,18 @@ impl<R: Stored> Rows<R> {
         self.rows.len()
     }
 
-    /// In the order of their keys.
+    /// Returns the rows in key order.
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &R> {
         self.rows.values().map(|held| &held.row)
     }
 
-    /// Those behind this key.
+    /// Returns the rows whose keys are greater than `key`, or all rows if it is `None`.
     pub(crate) fn after(&self, key: Option<R::Key>) -> impl Iterator<Item = &R> {
         let from = key.map_or(Bound::Unbounded, Bound::Excluded);
         self.rows.range((from, Bound::Unbounded)).map(|(_, held)| &held.row)
     }
 
-    /// Those from one key on, up to another one, which is left out.
+    /// Returns the rows with keys in `from..to`.
     pub(crate) fn between(&self, from: R::Key, to: R::Key) -> impl DoubleEndedIterator<Item = &R> {
         self.rows.range(from..to).map(|(_, held)| &held.row)
     }
@@ -74,14 +74,14 @@ impl<R: Stored> Rows<R> {
     /// Adds a row, or replaces the one with its key.
     pub(crate) fn insert(&mut self, row: R) {
         let key = row.key();
-        // One that is gone and marked was written.
+        // A key that is marked as changed but has no row belongs to a row that was written and then removed.
         let before = self.rows.get(&key).map(|held| held.written);
         let written = before.unwrap_or_else(|| self.changed.contains(&key));
         self.changed.insert(key.clone());
         self.rows.insert(key, Held { row, written });
     }
 
-    /// Changes a row, but not its key. `None`: there is none.
+    /// Modifies a row, or returns `None` if it does not exist. `change` must not modify the key.
     pub(crate) fn change<T>(&mut self, key: &R::Key, change: impl FnOnce(&mut R) -> T) -> Option<T> {
         let held = self.rows.get_mut(key)?;
         self.changed.insert(key.clone());
@@ -93,7 +93,7 @@ impl<R: Stored> Rows<R> {
         if held.written {
             self.changed.insert(key.clone());
         } else {
-            // It came and went since rows were taken.
+            // The row was never written, so there is nothing to delete.
             self.changed.remove(key);
         }
         Some(held.row)
@@ -112,7 +112,7 @@ impl<R: Stored> Rows<R> {
         self.remove(&first)
     }
 
-    /// Takes a row that was read from the disk.
+    /// Adds a row that was read from disk.
     pub(crate) fn restore(&mut self, row: R) -> Result<(), String> {
         let key = row.key();
         match self.rows.insert(key.clone(), Held { row, written: true }) {
@@ -121,7 +121,7 @@ impl<R: Stored> Rows<R> {
         }
     }
 
-    /// How many rows [`Rows::take_changes`] would give.
+    /// Returns the number of changes that [`Rows::take_changes`] would produce.
     pub(crate) fn changes_len(&self) -> usize {
         self.changed.len()
     }
@@ -137,7 +137,7 @@ impl<R: Stored> Rows<R> {
         }
     }
 
-    /// All of them, as they are stored.
+    /// Returns all rows in their stored form.
     pub(crate) fn rows(&self) -> impl Iterator<Item = Row> + '_ {
         self.iter().cloned().map(R::into_row)
     }

@@ -22,14 +22,14 @@ macro_rules! worded {
 pub(crate) use worded;
 
 impl Core {
-    /// The message to store for a job that could not be enqueued.
+    /// Returns the message to store for a job that could not be enqueued.
     pub(crate) fn refusal_text(&self, refusal: &Refusal) -> String {
         let old = (!self.has(Feature::RewordedErrors)).then(|| refusal_in_release_0_2(refusal));
         old.flatten().unwrap_or_else(|| refusal.to_string())
     }
 }
 
-/// `None` if the wording has not changed.
+/// Returns the wording of release 0.2, or `None` if it is the same as the current wording.
 fn refusal_in_release_0_2(refusal: &Refusal) -> Option<String> {
     Some(match refusal {
         Refusal::Conflict { first, what } => {

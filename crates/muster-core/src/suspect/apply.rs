@@ -14,12 +14,12 @@ impl Job {
         self.rare.as_ref()?.suspect
     }
 
-    /// The precaution for the job's current or next attempt. `None` unless the job is a suspect.
+    /// Returns the precaution for the job's current or next attempt, or `None` if the job is not a suspect.
     pub(crate) fn precaution(&self) -> Option<Precaution> {
         Some(self.suspect()?.precaution(&self.spec, self.crashes))
     }
 
-    /// Whether the job is a running suspect whose start has not been confirmed.
+    /// Returns whether the job is a running suspect whose start has not been confirmed.
     fn is_unconfirmed(&self) -> bool {
         let both = self.suspect().zip(self.run.as_ref());
         both.is_some_and(|(suspect, run)| suspect.confirmed != Some(run.lease))
@@ -36,14 +36,15 @@ impl Core {
         }
     }
 
-    /// Whether a running job is known not to have started, because its worker would have confirmed the start first.
+    /// Returns whether a running job is known not to have started, because its worker would have confirmed the start
+    /// first.
     pub(crate) fn has_not_started(&self, number: JobRef) -> bool {
         let job = &self.jobs[number];
         let confirms = |session: SessionRef| self.sessions[session].row.spec.confirms_starts;
         job.is_unconfirmed() && job.run.as_ref().is_some_and(|run| confirms(run.session))
     }
 
-    /// Whether a running job's worker has confirmed its start and runs no other job.
+    /// Returns whether a running job's worker has confirmed its start and runs no other job.
     pub(crate) fn runs_alone(&self, number: JobRef) -> bool {
         let job = &self.jobs[number];
         job.precaution() == Some(Precaution::Alone) && !job.is_unconfirmed()

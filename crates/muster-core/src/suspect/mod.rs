@@ -22,7 +22,7 @@ pub struct Suspect {
     pub confirmed: Option<LeaseId>,
 }
 
-/// What a worker must do before it runs a job. Each variant includes the confirmation of the start.
+/// A precaution that a worker must take before it runs a job. Each variant includes the confirmation of the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Precaution {
     /// Confirm the start, and run the job alongside other jobs.
@@ -34,7 +34,7 @@ pub enum Precaution {
 }
 
 impl Suspect {
-    /// The precaution for the next attempt of a job that has crashed `crashes` times.
+    /// Returns the precaution for the next attempt of a job that has crashed `crashes` times.
     pub(crate) fn precaution(self, spec: &JobSpec, crashes: u32) -> Precaution {
         let is_last_crash = crashes.saturating_add(1) >= spec.options.max_crashes;
         match (is_last_crash, self.worker_lost) {
@@ -46,7 +46,7 @@ impl Suspect {
 }
 
 impl JobRow {
-    /// The precaution for the job's current or next attempt. `None` unless the job is a suspect.
+    /// Returns the precaution for the job's current or next attempt, or `None` if the job is not a suspect.
     pub fn precaution(&self) -> Option<Precaution> {
         Some(self.suspect?.precaution(&self.spec, self.crashes))
     }

@@ -41,7 +41,7 @@ fn precautions(bed: &Harness, session: u128) -> Vec<Option<Precaution>> {
     leases.iter().map(|lease| lease.precaution).collect()
 }
 
-/// Loses the jobs with session 1, and leases them to session 2.
+/// Leases the jobs to session 1, loses that session, and leases them to session 2.
 fn lost_once(level: u32, jobs: Vec<JobSpec>, confirms_starts: bool) -> Harness {
     let mut bed = Harness::at_level(level);
     for spec in jobs {

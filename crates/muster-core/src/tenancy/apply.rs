@@ -19,9 +19,10 @@ use crate::storage::stored_text::worded;
 use crate::tenants::limit::{LimitLevel, LimitSelector};
 use crate::tenants::pauses::PauseTarget;
 
-/// Jobs and ordering keys of one command: bounds the pause that it makes.
+/// The maximum number of jobs and ordering keys that one command processes, which limits how long it blocks the state
+/// machine.
 const STEP: usize = 1_000;
-/// Between the name of a tenant that was purged and its id. No name that people give has it.
+/// Separates the name of a purged tenant from its id. User-supplied names cannot contain this character.
 const GONE: char = '~';
 
 impl Core {
@@ -36,13 +37,13 @@ impl Core {
         }
     }
 
-    /// Why a tenant is suspended, if it is.
+    /// Returns the reason why a tenant is suspended, if it is.
     pub(crate) fn suspension(&self, tenant: TenantRef) -> Option<&Name> {
         let gate = self.tenants[tenant].gate?;
         self.dispatch.gates()[gate].paused.as_ref()
     }
 
-    /// Refuses what is new for a suspended tenant.
+    /// Rejects new work for a suspended tenant.
     pub(crate) fn check_not_suspended(&self, tenant: TenantRef) -> Result<(), Refusal> {
         let Some(note) = self.suspension(tenant) else {
             return Ok(());
@@ -82,7 +83,7 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// The number of a tenant that may be purged.
+    /// Returns the number of a tenant after checking that it may be purged.
     fn tenant_to_purge(&self, name: &Name) -> Result<TenantRef, Refusal> {
         if [DEFAULT_TENANT, SYSTEM_TENANT].contains(&&**name) {
             return Err(out_of_range(
@@ -110,7 +111,7 @@ impl Core {
             let of_tenant = jobs.filter(|job| self.dispatch.lanes()[job.lane].tenant == tenant && !job.cancel_asked);
             running.extend(of_tenant.map(|job| job.spec.id));
         }
-        // Leases are in no order.
+        // Sort by id, because the order of leases differs between replicas.
         running.sort_unstable();
         for job in running.iter().take(STEP) {
             self.cancel(name, *job, None)?;
@@ -142,7 +143,7 @@ impl Core {
         for (queue, key) in held.iter().take(STEP - ended).cloned() {
             self.release_order(name.clone(), queue, key)?;
         }
-        // What these ends bring is among what is left.
+        // Finishing these jobs can create batch callbacks, which must be included in the remaining count.
         self.settle_batches();
         let owner = &self.tenants[tenant];
         let events = usize::from(self.waits.forget_of(owner.row.id, STEP));
@@ -198,7 +199,7 @@ impl Core {
         Ok(Reply::Purged(Box::new(receipt)))
     }
 
-    /// Takes out the rules that are for this tenant alone.
+    /// Removes the limit rules that name exactly this tenant, and returns their number.
     fn forget_rules_of(&mut self, name: &Name) -> u64 {
         let rules = self.dispatch.book().rules();
         let own = rules.filter(|rule| rule.selector.tenants == *name && rule.selector.level != LimitLevel::Cluster);
@@ -255,7 +256,7 @@ impl Core {
         self.mark_tenant(tenant);
     }
 
-    /// A tenant that was purged has nothing.
+    /// Checks that purged tenants have no data left.
     pub(crate) fn check_purged(&self) -> Result<(), String> {
         for (number, tenant) in self.tenants.iter() {
             let row = &tenant.row;
@@ -336,12 +337,12 @@ mod tests {
                 note: "unpaid".into()
             }
         );
-        // A repeat is answered as before.
+        // A retry of an accepted enqueue still succeeds.
         assert!(matches!(
             bed.one(enqueue("shop", 2)),
             Reply::Enqueued(Enqueued { existed: true, .. })
         ));
-        // What runs goes on; what waits does not begin, and others do.
+        // Running jobs continue and waiting jobs do not start. Other tenants are unaffected.
         assert_eq!(bed.end(1, succeeded()), ReportReply::Accepted(JobState::Succeeded));
         bed.report(1, vec![], 2);
         assert_eq!(bed.state(2), Some(JobState::Available));
@@ -376,7 +377,7 @@ mod tests {
         bed.one(TenancyCommand::Remove { name, ended_jobs }.into())
     }
 
-    /// A tenant with something of each kind.
+    /// Creates the tenant `shop` with every type of data.
     fn full(bed: &mut Harness) {
         let settings = TenantSettings {
             weight: 7,
@@ -505,7 +506,8 @@ mod tests {
         assert_eq!(remove(&mut bed, "shop", 6), unknown);
         assert!(bed.state(100).is_some(), "others keep what they have");
 
-        // Its name begins anew; ids stay taken, idempotency keys are its own.
+        // A new tenant with the same name starts empty. Job ids stay reserved, but idempotency keys belong to the old
+        // tenant.
         bed.set_tenant("shop", TenantSettings::default());
         let view = bed.core.tenant(bed.core.tenant_id("shop").unwrap()).unwrap();
         assert!(view.id > id && view.totals == Totals::default() && view.suspended.is_none());

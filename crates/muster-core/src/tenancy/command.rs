@@ -5,38 +5,41 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::command::Command;
 use crate::protocol::ids::{Name, TenantId, Timestamp};
 
-/// What is done to a tenant as a whole.
+/// A command that affects a whole tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TenancyCommand {
-    /// Nothing is accepted or started for it from now on; what runs goes on. By the API for an operator.
+    /// Suspends a tenant: no more of its jobs are accepted or started, but running jobs continue. Proposed by the API
+    /// on behalf of an operator.
     Suspend {
-        /// Name.
+        /// The tenant's name.
         name: Name,
-        /// Why, for its people and the next operator.
+        /// The reason for the suspension, shown to the tenant's users and to other operators.
         note: Name,
     },
-    /// It goes on. By the API for an operator. A success also when it is not suspended.
+    /// Resumes a tenant. Proposed by the API on behalf of an operator. Succeeds even if the tenant is not suspended.
     Resume {
-        /// Name.
+        /// The tenant's name.
         name: Name,
     },
-    /// Asks some of its running jobs to stop, as a cancel does. By the API, again and again until [`crate::Reply::Left`] says 0.
+    /// Requests cancellation of some of the tenant's running jobs. The API proposes it repeatedly until
+    /// [`crate::Reply::Left`] reports that none remain.
     StopJobs {
-        /// Name.
+        /// The tenant's name.
         name: Name,
     },
-    /// Ends some of the live jobs of a suspended tenant, and frees ordering keys. By the API, again and again until [`crate::Reply::Left`] says
-    /// 0. Refused unless it is suspended.
+    /// Cancels some of the live jobs of a suspended tenant, and releases its ordering keys. The API proposes it
+    /// repeatedly until [`crate::Reply::Left`] reports that none remain. Rejected unless the tenant is suspended.
     Empty {
-        /// Name.
+        /// The tenant's name.
         name: Name,
     },
-    /// Removes all else that a suspended tenant without live jobs has, and frees its name. By the API at the end of a purge. Refused for a
-    /// tenant that the cluster itself needs, and while something is left.
+    /// Removes all remaining data of a suspended tenant, and frees its name. Proposed by the API at the end of a purge.
+    /// Rejected for the built-in tenants, and has no effect while the tenant has live jobs or held ordering keys.
     Remove {
-        /// Name.
+        /// The tenant's name.
         name: Name,
-        /// Ended jobs in its history, as counted by the API: only the shell has them.
+        /// The number of finished jobs in the tenant's history. The API counts them, because the core cannot read the
+        /// history.
         ended_jobs: u64,
     },
 }
@@ -47,32 +50,32 @@ impl From<TenancyCommand> for Command {
     }
 }
 
-/// What a purge removed.
+/// A summary of the data that a purge removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PurgeReceipt {
-    /// The identity that nobody has any more.
+    /// The id of the purged tenant, which is never reused.
     pub tenant: u64,
-    /// Live jobs, ended as cancelled.
+    /// The number of live jobs that were cancelled.
     pub live_jobs: u64,
-    /// Ended jobs.
+    /// The number of finished jobs that were removed.
     pub ended_jobs: u64,
-    /// Keys that were for this tenant alone.
+    /// The number of API keys that were deleted because they were only for this tenant.
     pub keys: u64,
-    /// Rules of the rule book that named it.
+    /// The number of limit rules that were deleted because they named the tenant.
     pub limits: u64,
-    /// When, in replicated time.
+    /// When the tenant was purged, in replicated time.
     pub at: Timestamp,
-    /// Number of the record in the audit log, if the call is audited.
+    /// The number of the audit log record, if the call is audited.
     pub record: u64,
 }
 
 impl PurgeReceipt {
-    /// The tenant.
+    /// Returns the id of the purged tenant.
     pub fn id(&self) -> TenantId {
         TenantId(self.tenant)
     }
 
-    /// As it stands in the audit log.
+    /// Formats the receipt as JSON for the audit log.
     pub(crate) fn text(&self) -> Name {
         format!(
             r#"{{"tenantId":{},"liveJobs":{},"endedJobs":{},"keys":{},"limits":{}}}"#,

@@ -16,8 +16,8 @@ fn tokens(limit: &RateLimit, number: u32) -> u128 {
     u128::from(number) * u128::from(limit.period)
 }
 
-/// The first time at which a start is admitted; not after `now` if it is admitted at once. Never, if it costs more than
-/// the burst.
+/// Returns the earliest time at which a start is admitted, which can be in the past. Returns `Timestamp::MAX` if `cost`
+/// exceeds the burst.
 pub(crate) fn admits_at(limit: &RateLimit, arrival: u128, cost: u32) -> Timestamp {
     if cost > limit.burst {
         return Timestamp::MAX;
@@ -26,7 +26,8 @@ pub(crate) fn admits_at(limit: &RateLimit, arrival: u128, cost: u32) -> Timestam
     u64::try_from(from.div_ceil(u128::from(limit.count.max(1)))).unwrap_or(Timestamp::MAX)
 }
 
-/// The first time at which a start is admitted after starts of `ahead` tokens in all, each as early as may be.
+/// Returns the earliest time at which a start is admitted if other starts first consume `ahead` tokens, each as early
+/// as possible.
 pub(crate) fn admits_after(limit: &RateLimit, arrival: u128, now: Timestamp, ahead: u64, cost: u32) -> Timestamp {
     if ahead == 0 {
         return admits_at(limit, arrival, cost);
@@ -35,24 +36,24 @@ pub(crate) fn admits_after(limit: &RateLimit, arrival: u128, now: Timestamp, ahe
     admits_at(limit, arrival.max(units(limit, now)).saturating_add(taken), cost)
 }
 
-/// The state after a start at `now`.
+/// Returns the state after a start at `now`.
 pub(crate) fn take(limit: &RateLimit, arrival: u128, now: Timestamp, cost: u32) -> u128 {
     arrival.max(units(limit, now)).saturating_add(tokens(limit, cost))
 }
 
-/// When the bucket is full again, so that its state says nothing any more.
+/// Returns the time at which the bucket is full again, after which its state can be discarded.
 pub(crate) fn full_at(limit: &RateLimit, arrival: u128) -> Timestamp {
     u64::try_from(arrival.div_ceil(u128::from(limit.count.max(1)))).unwrap_or(Timestamp::MAX)
 }
 
-/// Tokens that can be taken at `now`.
+/// Returns the number of tokens available at `now`.
 pub(crate) fn level(limit: &RateLimit, arrival: u128, now: Timestamp) -> u32 {
     let ahead = arrival.saturating_sub(units(limit, now));
     let used = ahead.div_ceil(u128::from(limit.period.max(1)));
     limit.burst.saturating_sub(u32::try_from(used).unwrap_or(u32::MAX))
 }
 
-/// The state under a new limit: what was used of the old one counts as the same number of tokens.
+/// Converts the state to a new limit, preserving the number of tokens that have been consumed.
 pub(crate) fn convert(old: Option<&RateLimit>, new: Option<&RateLimit>, arrival: u128, now: Timestamp) -> u128 {
     let (Some(old), Some(new)) = (old, new) else { return 0 };
     let used = arrival.saturating_sub(units(old, now));
@@ -70,7 +71,7 @@ mod tests {
     use super::*;
     use crate::ranges::{RATE_COUNT, RATE_PERIOD};
 
-    /// Starts as early as admitted from `from` on, with the costs in turn.
+    /// Returns `n` starts, each at the earliest admitted time from `from` onwards, cycling through `costs`.
     fn earliest(limit: &RateLimit, from: Timestamp, costs: &[u32], n: usize) -> Vec<(Timestamp, u32)> {
         let (mut state, mut now, mut starts) = (0, from, Vec::new());
         for cost in costs.iter().cycle().take(n) {

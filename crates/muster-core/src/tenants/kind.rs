@@ -9,32 +9,32 @@ use crate::collections::small_map::SmallMap;
 use crate::protocol::ids::{Millis, Name, TenantId};
 use crate::storage::row::KindCostRow;
 
-/// Most kinds of one tenant whose run times are learned; further ones are charged the least.
+/// The maximum number of kinds per tenant whose run times are tracked. Further kinds are charged the minimum.
 pub(crate) const KINDS_MAX: usize = 1024;
-/// Unit of `Kind::mean`: parts of a millisecond.
+/// The number of `Kind::mean` units per millisecond.
 pub(crate) const PARTS: u64 = 256;
 
 #[derive(Debug)]
 pub(crate) struct Kind {
     pub(crate) name: Name,
-    /// Mean run time in 1/256 ms (`PARTS`); 0 = none ended yet.
+    /// The mean run time in units of 1/256 ms (`MEAN_UNITS_PER_MS`); 0 if no attempt has finished yet.
     pub(crate) mean: u64,
-    /// Lanes with jobs of this kind.
+    /// The number of lanes with jobs of this kind.
     pub(crate) lanes: u32,
-    /// Its gate, if it has one; known here while it has lanes.
+    /// The kind's gate, if it has one. Valid only while the kind has lanes.
     pub(crate) gate: Option<GateRef>,
     pub(crate) running: u64,
     pub(crate) available: u64,
     pub(crate) dirty: bool,
 }
 
-/// Kinds that have lanes or a known run time, under numbers that are used again.
+/// The kinds that have lanes or a known run time, identified by reusable numbers.
 #[derive(Debug, Default)]
 pub(crate) struct Kinds {
     list: SmallVec<[Kind; 1]>,
     numbers: SmallMap<Name, KindRef>,
     free: Vec<KindRef>,
-    /// Kinds with a known run time.
+    /// The number of kinds with a known run time.
     learned: usize,
 }
 
@@ -63,14 +63,15 @@ impl Kinds {
         number
     }
 
-    /// Number of a kind, for one more lane.
+    /// Adds a lane's reference to a kind and returns the kind's number.
     pub(crate) fn hold(&mut self, name: &Name) -> KindRef {
         let number = self.number(name);
         self.list[number.raw() as usize].lanes += 1;
         number
     }
 
-    /// One lane less. What is left of a kind without lanes is its run time, if that is known: just what its row tells.
+    /// Removes a lane's reference to a kind. A kind without lanes is retained only if its run time is known, which
+    /// matches what its row stores.
     pub(crate) fn release(&mut self, number: KindRef) {
         let kind = &mut self.list[number.raw() as usize];
         kind.lanes -= 1;
@@ -80,7 +81,7 @@ impl Kinds {
         }
     }
 
-    /// Remembers a run time. False: it is known already, or too many others are.
+    /// Sets a kind's mean run time. Returns false if the value is unchanged or too many kinds are already tracked.
     pub(crate) fn learn(&mut self, number: KindRef, mean: u64) -> bool {
         let kind = &mut self.list[number.raw() as usize];
         if kind.mean == mean || (kind.mean == 0 && self.learned >= KINDS_MAX) {
@@ -96,7 +97,7 @@ impl Kinds {
         self.learn(number, mean);
     }
 
-    /// Forgets all run times. Returns whose; their numbers are not used again.
+    /// Clears all run times and returns the numbers of the affected kinds. These numbers are not reused.
     pub(crate) fn forget_run_times(&mut self) -> Vec<KindRef> {
         let mut forgotten = Vec::new();
         for (number, kind) in (0..).map(KindRef::from_raw).zip(&mut self.list) {
@@ -112,7 +113,7 @@ impl Kinds {
         forgotten
     }
 
-    /// Mean run time of a kind, if one of its attempts has ended.
+    /// Returns a kind's mean run time, or `None` if none of its attempts has finished.
     pub(crate) fn mean_run(&self, number: KindRef) -> Option<Millis> {
         let kind = self.get(number).filter(|kind| kind.mean > 0)?;
         Some((kind.mean / PARTS).max(1))
@@ -135,18 +136,18 @@ impl Kinds {
         self.list.get(number.raw() as usize)
     }
 
-    /// All, also such as were forgotten: these have neither lanes nor a run time.
+    /// Returns all kinds, including released ones, which have neither lanes nor a run time.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (KindRef, &Kind)> {
         (0..).map(KindRef::from_raw).zip(&self.list)
     }
 
-    /// Numbers by name.
+    /// Returns the map from names to numbers.
     pub(crate) fn numbers(&self) -> &SmallMap<Name, KindRef> {
         &self.numbers
     }
 }
 
-/// By a number that a lane has.
+/// The index must be a number that a lane holds.
 impl Index<KindRef> for Kinds {
     type Output = Kind;
 

@@ -9,24 +9,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::protocol::ids::{Millis, Name};
 
-/// Most rules in the rule book.
+/// The maximum number of limit rules.
 pub const LIMIT_RULES_MAX: usize = 10_000;
-/// Most limit keys on one job.
+/// The maximum number of limit keys on one job.
 pub const LIMIT_KEYS_MAX: usize = 8;
 
-/// At most `count` tokens per `period`, and `burst` at once after a quiet time. Over any window of length L no more
-/// than `burst + count × L / period` tokens are taken.
+/// A rate of `count` tokens per `period`, with up to `burst` tokens available at once after an idle period. In any
+/// window of length L, at most `burst + count × L / period` tokens are consumed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RateLimit {
     /// Tokens per period.
     pub count: u32,
     /// Length of the period in milliseconds.
     pub period: Millis,
-    /// Tokens at once. A job that costs more never starts under this limit.
+    /// The maximum number of tokens available at once. A job that costs more never starts under this limit.
     pub burst: u32,
 }
 
-/// Where in the tree a limit stands.
+/// The level of the hierarchy at which a limit applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum LimitLevel {
@@ -46,7 +46,7 @@ impl LimitLevel {
     /// All levels, widest first.
     pub const ALL: [Self; 5] = [Self::Cluster, Self::Tenant, Self::Queue, Self::Kind, Self::Key];
 
-    /// As people write it.
+    /// Returns the level's user-facing name.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
@@ -58,50 +58,51 @@ impl LimitLevel {
     }
 }
 
-/// What a rule is for. Two rules with the same selector are the same rule.
+/// Selects the names that a rule applies to. Two rules with the same selector are the same rule.
 ///
-/// A pattern is a name, or the beginning of names followed by `*`. A name is more specific than a beginning, a longer
-/// beginning more than a shorter one. Of two rules the one with the more specific pattern of tenants applies; if these are
-/// the same, the one with the more specific pattern of names.
+/// A pattern is either an exact name or a prefix followed by `*`. An exact name is more specific than a prefix, and a
+/// longer prefix is more specific than a shorter one. If two rules match, the rule with the more specific tenant
+/// pattern applies, and ties are broken by the name pattern.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LimitSelector {
-    /// Level.
+    /// The level at which the rule applies.
     pub level: LimitLevel,
-    /// Pattern of tenants; `*` for the cluster.
+    /// The pattern for tenants; `*` at the cluster level.
     pub tenants: Name,
-    /// Pattern of queues, kinds or keys; `*` for the cluster and for tenants.
+    /// The pattern for queues, kinds or keys; `*` at the cluster and tenant levels.
     pub names: Name,
 }
 
-/// A rule of the rule book.
+/// A limit rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitRule {
-    /// What it is for.
+    /// The names that the rule applies to.
     pub selector: LimitSelector,
-    /// Limit on tokens over time; `None` = none.
+    /// The rate limit, if any.
     pub rate: Option<RateLimit>,
-    /// Most jobs running at once, each counting as one whatever it costs; 0 = no limit. A rule with neither exempts what
-    /// it matches from broader rules.
+    /// The maximum number of concurrently running jobs, regardless of their cost; 0 means unlimited. A rule with
+    /// neither a rate nor a concurrency exempts its matches from less specific rules.
     pub concurrency: u32,
-    /// Why, for the next operator.
+    /// The reason for the rule, for other operators.
     pub note: Name,
 }
 
-/// What the starts of a job take.
+/// A job's cost and limit keys.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct JobLimits {
-    /// Tokens that a start takes of the rates of cluster, tenant, queue and kind. Default 1.
+    /// The number of tokens that a start consumes from the cluster, tenant, queue and kind rate limits. The default
+    /// is 1.
     pub cost: u32,
-    /// Limit keys, in ascending order, each once; at most 8.
+    /// Up to 8 distinct limit keys, in ascending order.
     pub keys: Vec<LimitKey>,
 }
 
 /// A limit key on a job.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LimitKey {
-    /// The key, e.g. `stripe:acct_7`. Keys of different tenants have nothing in common.
+    /// The key, such as `stripe:acct_7`. Each tenant has its own namespace of keys.
     pub key: Name,
-    /// Tokens that a start takes of its rate.
+    /// The number of tokens that a start consumes from the key's rate limit.
     pub cost: u32,
 }
 

@@ -36,7 +36,7 @@ pub struct PauseRow {
 }
 
 impl Core {
-    /// The pauses of a tenant.
+    /// Returns a tenant's pauses.
     pub fn pauses(&self, tenant: TenantId) -> impl Iterator<Item = &PauseRow> {
         self.pauses
             .between((tenant, 0, Name::default()), (tenant, u8::MAX, Name::default()))

@@ -11,51 +11,51 @@ use crate::protocol::ids::{Millis, Timestamp};
 use crate::tenants::gcra;
 use crate::tenants::limit::RateLimit;
 
-/// When to try again what waits for jobs to end: nobody knows when they do.
+/// The suggested retry delay for a quota that frees up when jobs finish, which cannot be predicted.
 const RETRY_AFTER: Millis = 1_000;
 
-/// Bounds on the jobs of one tenant. 0 and `None` bound nothing, which is the default.
+/// The quotas of one tenant. By default there are none, which is represented by 0 or `None`.
 ///
-/// A bound set below what is there takes nothing away: no more comes in until enough has ended.
+/// Lowering a quota below the current usage removes no jobs. New jobs are rejected until enough jobs have finished.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quota {
-    /// Live jobs, in whatever state: a running one may have to wait again.
+    /// The maximum number of live jobs. Running jobs count too, because they may have to wait again.
     pub jobs_max: u64,
-    /// Bytes of live jobs, as [`JobSpec::bytes`] counts them.
+    /// The maximum total size of live jobs, as measured by [`JobSpec::bytes`].
     pub bytes_max: u64,
-    /// Jobs accepted over time; each takes one token.
+    /// The maximum enqueue rate. Each accepted job consumes one token.
     pub enqueue_rate: Option<RateLimit>,
-    /// Schedules; 0: as many as [`crate::ranges::SCHEDULES_DEFAULT`].
+    /// The maximum number of schedules; 0 means [`crate::ranges::SCHEDULES_DEFAULT`].
     pub schedules_max: u32,
 }
 
-/// What a tenant uses of its quota.
+/// A tenant's usage of its quotas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QuotaUse {
-    /// Live jobs.
+    /// The number of live jobs.
     pub jobs: u64,
-    /// Their bytes.
+    /// The total size of live jobs in bytes.
     pub bytes: u64,
     /// Theoretical arrival time of the enqueue rate (see `gcra`).
     pub arrival: u128,
 }
 
-/// A bound of a quota.
+/// Identifies one of a tenant's quotas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum QuotaBound {
-    /// Live jobs.
+    /// The number of live jobs.
     Jobs = 0,
-    /// Bytes of live jobs.
+    /// The total size of live jobs.
     Bytes = 1,
-    /// Jobs accepted over time.
+    /// The enqueue rate.
     EnqueueRate = 2,
-    /// Schedules.
+    /// The number of schedules.
     Schedules = 3,
 }
 
 impl QuotaBound {
-    /// Name of the setting, as in the proto.
+    /// Returns the name of the setting in the Protobuf API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Jobs => "jobs_max",
@@ -66,16 +66,16 @@ impl QuotaBound {
     }
 }
 
-/// How a quota would be exceeded.
+/// Describes how a request would exceed a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Excess {
-    /// Which bound.
+    /// The quota that would be exceeded.
     pub bound: QuotaBound,
-    /// What would be used of it. Of the rate: tokens taken and not yet given back.
+    /// The usage that would result. For the rate, this is the number of tokens consumed and not yet replenished.
     pub value: u64,
-    /// What may be. Of the rate: its burst.
+    /// The permitted usage. For the rate, this is the burst.
     pub limit: u64,
-    /// When it may fit; 0 = never, since the call alone is more than the quota.
+    /// The delay after which a retry may succeed; 0 if it never can, because the call alone exceeds the quota.
     pub retry_after: Millis,
 }
 
@@ -107,13 +107,14 @@ impl fmt::Display for Excess {
 }
 
 impl Quota {
-    /// True if it bounds nothing.
+    /// Returns whether no quota is set.
     pub fn is_unbounded(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Adds a job of `bytes` bytes to what is used, or says what stands against it at `now`. `together`: jobs and bytes that
-    /// the same call has brought already and that come in with this one or not at all.
+    /// Adds a job of `bytes` bytes to `used`, or returns the quota that it would exceed at `now`. `together` is the
+    /// number of jobs and bytes that the same call has already added and that must be accepted atomically with this
+    /// job.
     pub fn admit(&self, used: &mut QuotaUse, together: (u64, u64), bytes: u64, now: Timestamp) -> Result<(), Excess> {
         let (jobs, all_bytes) = (used.jobs + 1, used.bytes.saturating_add(bytes));
         let (own_jobs, own_bytes) = (together.0 + 1, together.1.saturating_add(bytes));
@@ -145,15 +146,15 @@ impl Quota {
         Ok(())
     }
 
-    /// Jobs that the rate lets in at once at `now`; `None` if there is no rate.
+    /// Returns the number of jobs that the enqueue rate admits at once at `now`, or `None` if there is no rate quota.
     pub fn tokens(&self, used: &QuotaUse, now: Timestamp) -> Option<u32> {
         self.enqueue_rate.map(|rate| gcra::level(&rate, used.arrival, now))
     }
 }
 
 impl JobSpec {
-    /// Bytes that count for a tenant's quota: payload, metadata and keys, those of the job that a cancel brings, and those of
-    /// the event that it waited for.
+    /// Returns the bytes that count towards the tenant's quota: the payload, metadata and keys, plus the `on_cancel`
+    /// job and the awaited event.
     pub fn bytes(&self) -> u64 {
         let metadata: usize = self.metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
         let key = self.idempotency_key.as_ref().map_or(0, |key| key.len());
@@ -161,7 +162,7 @@ impl JobSpec {
         let extras = self.extras.as_ref().and_then(|extras| extras.on_cancel.as_ref());
         let on_cancel = extras.map_or(0, |spec| spec.bytes());
         let unique = self.unique().map_or(0, |unique| unique.key.len());
-        // One that lies elsewhere costs its address.
+        // A payload in the object store counts only as the size of its reference.
         let payload = self.blob().map_or(self.payload.data.len(), |_| BLOB_BYTES);
         let wait = self.wait().map_or(0, EventWait::bytes);
         (payload + metadata + key + order + unique + wait) as u64 + on_cancel
@@ -221,7 +222,7 @@ mod tests {
         assert!(never(used(0, 0), (1, 60), 101));
         assert!(never(used(2, 0), (2, 0), 1));
         assert!(!never(used(2, 0), (1, 0), 1));
-        // The second of two that must come together finds the burst of 1 spent.
+        // The second of two jobs that must be accepted together finds the burst of 1 exhausted.
         let mut now = used(0, 0);
         assert_eq!(quota.admit(&mut now, (0, 0), 1, 7_000), Ok(()));
         assert!(never(now, (1, 1), 1));

@@ -16,58 +16,58 @@ use crate::storage::row::{QueueRow, ShareRow, TenantRow, Totals};
 use crate::tenants::kind::Kinds;
 use crate::tenants::quota::QuotaUse;
 
-/// Most queues of one tenant that have weights.
+/// The maximum number of weighted queues per tenant.
 pub(crate) const WEIGHTED_QUEUES_MAX: usize = 64;
-/// Most kinds of one tenant that are paused at a time.
+/// The maximum number of paused kinds per tenant.
 pub(crate) const PAUSED_KINDS_MAX: usize = 1024;
-/// Most queues of one tenant that are paused at a time.
+/// The maximum number of paused queues per tenant.
 pub(crate) const PAUSED_QUEUES_MAX: u32 = 10_000;
 
 #[derive(Debug)]
 pub(crate) struct Tenant {
-    /// Without the shares, which stand below.
+    /// The tenant's row, except for its shares, which are held in `shares`.
     pub(crate) row: TenantRow,
     pub(crate) shares: SmallVec<[Share; 1]>,
-    /// Its gate, if it has one.
+    /// The tenant's gate, if it has one.
     pub(crate) gate: Option<GateRef>,
-    /// Slots that its running jobs take.
+    /// The number of slots that the tenant's running jobs use.
     pub(crate) running_slots: u64,
-    /// Live jobs.
     pub(crate) live: LiveCounts,
-    /// Their bytes, as `JobSpec::bytes` counts them.
+    /// The total size of the live jobs, as measured by `JobSpec::bytes`.
     pub(crate) bytes: u64,
-    /// Queues with jobs or settings.
+    /// The numbers of the queues that have jobs or settings, by name.
     pub(crate) queues: SmallMap<Name, QueueRef>,
 
-    /// Live jobs as they were accepted, for lists.
+    /// The numbers of the live jobs in order of acceptance, for listings.
     pub(crate) jobs: SmallMap<Acceptance, JobRef>,
-    /// Where its lanes are shown, by place.
+    /// The tenant's ready lanes, grouped and sorted by `ReadyKey`.
     pub(crate) places: SmallVec<[ReadyLanes; 1]>,
     pub(crate) kinds: Kinds,
     pub(crate) paused_kinds: BTreeSet<Name>,
     pub(crate) paused_queues: u32,
-    /// Numbers of queues with weights, by name.
+    /// The numbers of the weighted queues, by name.
     pub(crate) weighted: BTreeMap<Name, QueueRef>,
     pub(crate) dirty: bool,
-    /// Where it is counted.
+    /// The slot in which the tenant's chart counts are recorded.
     pub(crate) chart: charts::ChartSlot,
 }
 
-/// The lanes of a tenant that are shown at one place.
+/// A tenant's ready lanes for one combination of class, number of slots and line.
 #[derive(Debug)]
 pub(crate) struct ReadyLanes {
     pub(crate) place: ReadyKey,
-    /// In their turn. Never none.
+    /// The lanes in scheduling order. Never empty.
     pub(crate) lanes: SmallMap<(Turn, LaneRef), ()>,
 }
 
-/// A tenant's place in the fair sharing of one fleet.
+/// A tenant's fair-share state in one fleet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Share {
     pub(crate) row: ShareRow,
-    /// Pairs of a lane with an available job and a class of the fleet that serves it. 0: the tenant does not compete.
+    /// The number of pairs of a lane with an available job and a class in the fleet that serves the lane. The tenant
+    /// competes in the fleet only if this is not 0.
     pub(crate) active: u32,
-    /// Its attempts in progress there.
+    /// The tenant's running attempts in the fleet.
     pub(crate) running: Running,
 }
 
@@ -81,14 +81,14 @@ impl Share {
     }
 }
 
-/// Sums over attempts in progress.
+/// Totals over a set of running attempts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Running {
-    /// Slots that they take.
+    /// The number of slots that the attempts use.
     pub(crate) slots: u64,
-    /// When they started, times their slots.
+    /// The sum of each attempt's start time multiplied by its slots.
     started: u128,
-    /// What they were charged in advance.
+    /// The sum of the attempts' advance charges.
     charged: u128,
 }
 
@@ -113,12 +113,12 @@ impl Running {
         (u128::from(self.slots) * u128::from(now)).saturating_sub(self.started)
     }
 
-    /// What they have used until now, all in all, beyond what they were charged.
+    /// Returns the amount by which the attempts' total usage at `now` exceeds their advance charges.
     pub(crate) fn beyond_charge(&self, now: Timestamp) -> Millis {
         Millis::try_from(self.used(now).saturating_sub(self.charged)).unwrap_or(Millis::MAX)
     }
 
-    /// What they were charged, all in all, beyond what they have used until now.
+    /// Returns the amount by which the attempts' total advance charges exceed their usage at `now`.
     pub(crate) fn coming(&self, now: Timestamp) -> Millis {
         Millis::try_from(self.charged.saturating_sub(self.used(now))).unwrap_or(Millis::MAX)
     }
@@ -160,7 +160,7 @@ impl Tenant {
         })
     }
 
-    /// As persisted.
+    /// Builds the tenant's row for storage.
     pub(crate) fn row(&self) -> TenantRow {
         TenantRow {
             shares: self.shares.iter().map(|share| share.row.clone()).collect(),
@@ -168,13 +168,13 @@ impl Tenant {
         }
     }
 
-    /// The first of its lanes that are shown at a place.
+    /// Returns the tenant's first ready lane for a `ReadyKey`.
     pub(crate) fn first_lane(&self, place: ReadyKey) -> Option<(Turn, LaneRef)> {
         let at = self.places.binary_search_by_key(&place, |shown| shown.place).ok()?;
         self.places[at].lanes.first().map(|(first, ())| *first)
     }
 
-    /// What it uses of its quota.
+    /// Returns the tenant's quota usage.
     pub(crate) fn quota_use(&self) -> QuotaUse {
         QuotaUse {
             jobs: self.live.total(),
@@ -190,23 +190,23 @@ pub(crate) struct Queue {
     pub(crate) name: Name,
     pub(crate) paused: bool,
     pub(crate) note: Name,
-    /// 0: none.
+    /// The queue's weight; 0 if it is unweighted.
     pub(crate) weight: u32,
     pub(crate) live: LiveCounts,
     pub(crate) lanes: SmallVec<[LaneRef; 4]>,
-    /// Its gate, if it has one.
+    /// The queue's gate, if it has one.
     pub(crate) gate: Option<GateRef>,
-    /// Ordering keys whose jobs wait for a dead one.
+    /// The ordering keys that are blocked by a dead job.
     pub(crate) held_orders: BTreeSet<Name>,
 }
 
 impl Queue {
-    /// It lives also without jobs.
+    /// Returns whether the queue must be retained even if it has no jobs.
     pub(crate) fn kept(&self) -> bool {
         self.has_row() || !self.held_orders.is_empty()
     }
 
-    /// There is something to remember of it: a row.
+    /// Returns whether the queue has settings that must be stored in a row.
     pub(crate) fn has_row(&self) -> bool {
         self.paused || self.weight != 0
     }

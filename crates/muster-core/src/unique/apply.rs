@@ -18,18 +18,21 @@ use crate::protocol::reply::{Enqueued, Event, Refusal};
 use crate::schedule::marks;
 use crate::storage::row::EndedJob;
 
-/// What a job with a unique key is to do.
+/// The action to take for an enqueue with a unique key.
 pub(crate) enum UniqueDecision {
-    /// It is accepted. `instead_of`: a waiting job that is cancelled for it.
+    /// Accept the job. `instead_of` is the waiting job, if any, that is cancelled in its favour.
     Accept { instead_of: Option<JobRef> },
-    /// It changes this waiting job.
+    /// Merge the enqueue into this waiting job.
     Change(JobRef),
-    /// Nothing: this one is there.
+    /// Change nothing, and return this existing job.
     Existed(Enqueued),
 }
 
 impl Core {
-    /// Decides without changing anything. `redriven`: it must not change what was enqueued after the dead job.
+    /// Decides how to resolve a conflict on the job's unique key, without changing any state.
+    ///
+    /// If `redriven` is true, a conflict is rejected under every policy, because a redrive must not change a job that
+    /// was enqueued after the dead one.
     pub(crate) fn meet_holder(
         &self,
         tenant: TenantRef,
@@ -66,7 +69,7 @@ impl Core {
         }
     }
 
-    /// Whether a running job was asked to stop, and therefore cannot stand in for a new enqueue.
+    /// Returns whether a running job was asked to stop, and therefore cannot stand in for a new enqueue.
     fn is_being_cancelled(&self, job: JobId) -> bool {
         self.has(Feature::CancelledJobsYieldUniqueKey)
             && self
@@ -101,7 +104,7 @@ impl Core {
         }
     }
 
-    /// Who has a key. One whose time is over is free, though no tick has freed it yet.
+    /// Returns the claims on a key. A timed key that has expired counts as free, even if no tick has released it yet.
     fn holder_now(&self, key: &Key) -> Option<Taken> {
         let over = |row: &super::UniqueRow| row.until <= self.meta.now;
         let taken = self.unique.taken.get(key).copied()?;
@@ -109,13 +112,15 @@ impl Core {
         (!free).then_some(taken)
     }
 
-    /// The job that later calls change: the one that is to have the key next, or the holder if it waits.
+    /// Returns the waiting job that later enqueues modify: the next job in line for the key, or else the holder if it
+    /// is not running.
     fn waiting_for_key(&self, taken: Taken) -> Option<JobRef> {
         let waits = |number: &JobRef| self.jobs[*number].run.is_none();
         taken.next.or_else(|| self.live_number(taken.holder).filter(waits))
     }
 
-    /// The answer to a call that another job stands for. One that is not known any more has succeeded: else its key would be free.
+    /// Returns the reply for an enqueue that resolves to an existing job. A job that is no longer in memory must have
+    /// succeeded, because its key would otherwise have been released.
     pub(crate) fn existing(&self, job: JobId) -> Enqueued {
         let state = self.known(job).map_or(JobState::Succeeded, |(_, state, _)| state);
         Enqueued {
@@ -125,7 +130,8 @@ impl Core {
         }
     }
 
-    /// Makes room for a job that is about to be accepted: cancels the jobs that it displaces, and frees a key whose time is over.
+    /// Prepares a unique key for a job that is about to be accepted: cancels the jobs that it displaces, and releases
+    /// the key if it has expired.
     pub(crate) fn make_way(&mut self, tenant: TenantRef, spec: &JobSpec) {
         let Some(key) = key_of(tenant, spec) else { return };
         if self.holder_now(&key).is_none() {
@@ -152,7 +158,8 @@ impl Core {
         }
     }
 
-    /// A waiting job takes the payload of a call, and its time if the call says so. The call's own id stands for that job from now on.
+    /// Merges an enqueue into a waiting job, which takes the new payload and, if the policy requires it, the new start
+    /// time. From then on, the id of the enqueue resolves to that job.
     pub(crate) fn change_waiting(
         &mut self,
         tenant: TenantRef,
@@ -165,7 +172,7 @@ impl Core {
         let job = &self.jobs[number];
         let previous = job.state;
         let (id, lane, waited) = (job.spec.id, job.lane, previous == JobState::Available);
-        // What attempts have done was for the old payload.
+        // The checkpoint and steps of earlier attempts belong to the old payload.
         if job.rare.is_some() {
             self.notes.forget_checkpoint(id);
             self.change_rare(number, |rare| rare.steps = Vec::new());
@@ -180,7 +187,7 @@ impl Core {
         let own = Arc::make_mut(&mut job.spec);
         own.payload.clone_from(&spec.payload);
         own.set_blob(None);
-        // Its schedule knows it by these when it ends.
+        // Keep the schedule's metadata, by which the schedule recognises the job when it finishes.
         let run = if renews { own.run_of() } else { own.scheduled_by() };
         let marks = run.map(|(name, instant)| marks(name.into(), instant.into()));
         own.metadata.clone_from(&spec.metadata);
@@ -196,7 +203,7 @@ impl Core {
         }
         let own = Arc::clone(&self.jobs[number].spec);
         self.count_bytes(tenant, number);
-        // Its schema version may be another, and so its lane.
+        // A different schema version puts the job in a different lane.
         let other = self.lane_number(tenant, &own, self.dispatch.lanes()[lane].canary);
         self.jobs[number].lane = other;
         if other != lane {
@@ -232,7 +239,7 @@ impl Core {
         Err(out_of_range("unique.max_wait", format!("{max_wait} ms"), &allowed))
     }
 
-    /// The new start time of a waiting job whose payload `call` replaces; `None` if the job keeps its time.
+    /// Returns the new start time of a waiting job whose payload `call` replaces, or `None` if the job keeps its time.
     fn restart_at(&self, number: JobRef, call: &JobSpec) -> Option<(Start, Timestamp)> {
         let (job, unique, requested) = (&self.jobs[number], call.unique()?, self.start_of(call));
         if unique.on_conflict == OnConflict::Debounce {
@@ -276,7 +283,7 @@ impl Core {
         self.add_deadline(number);
     }
 
-    /// Takes what a job came with out of the sums, since it changes.
+    /// Subtracts a job's size from the memory and quota totals before the job is modified.
     pub(crate) fn forget_bytes(&mut self, tenant: TenantRef, number: JobRef) {
         let job = &mut self.jobs[number];
         if job.kept == Persistence::Paged {
@@ -314,12 +321,13 @@ impl Core {
         });
     }
 
-    /// The job that stands for the call with this id, if the call was remembered instead of a job of its own.
+    /// Returns the job into which the enqueue with this id was merged, if any.
     pub(crate) fn merged_into(&self, id: JobId) -> Option<JobId> {
         self.lately_ended(id)?.merged_into.as_deref().copied()
     }
 
-    /// Remembers a call that another job stands for, as if its own had ended: a repeat under its id or idempotency key finds that job.
+    /// Records a merged enqueue as if it were a finished job, so that a retry with the same id or idempotency key
+    /// resolves to the job `into`.
     pub(crate) fn remember_merged(&mut self, tenant: TenantRef, mut spec: JobSpec, fingerprint: u64, into: JobId) {
         let owner = self.tenants[tenant].row.id;
         let (id, now, index) = (spec.id, self.meta.now, self.entry.index);
@@ -341,7 +349,7 @@ impl Core {
         let number = self.ended.push(index, now, remembered);
         self.known.insert(id, number.into());
         self.entry.ended += 1;
-        // Nobody reads them again.
+        // The payload and metadata are never read again.
         spec.payload.data = Bytes::new();
         spec.metadata = Vec::new();
         let row = JobRow {
@@ -389,7 +397,7 @@ impl Core {
 }
 
 impl JobSpec {
-    /// Whether an enqueue from outside the job's batch or schedule was merged into it.
+    /// Returns whether an enqueue from outside the job's batch or schedule was merged into the job.
     pub(crate) fn is_shared(&self) -> bool {
         self.extras.as_ref().is_some_and(|extras| extras.shared)
     }

@@ -10,7 +10,8 @@ use crate::jobs::job::JobState;
 use crate::storage::rows::Stored;
 
 impl Core {
-    /// At most one job holds a key and at most one waits for it, and no key is taken without a job that holds it.
+    /// Checks that at most one job holds each key and at most one waits for it, and that every reserved key has a
+    /// holder.
     pub(crate) fn check_unique_keys(&self) -> Result<(), String> {
         let mut counted: BTreeMap<Key, Taken> = BTreeMap::new();
         for row in self.unique.timed.iter() {

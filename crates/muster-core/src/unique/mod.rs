@@ -27,34 +27,35 @@ use crate::protocol::ids::{JobId, Name, TenantId, Timestamp};
 use crate::storage::restore::{RestoreError, wrong};
 use crate::storage::rows::{Rows, Stored};
 
-/// A key with what it is unique in: number of the tenant, kind, key.
+/// A unique key with its scope: the tenant's number, the kind and the key.
 type Key = (TenantRef, Name, Name);
 
-/// In the place of its time, for a key whose holder is superseded while it runs: it is free when that has ended, and however.
+/// Replaces the expiry of a timed key whose holder is superseded while running. The key is released when the holder
+/// finishes, in any state.
 const UNTIL_ITS_END: Timestamp = Timestamp::MAX;
 
-/// Who has a key.
+/// The claims on a unique key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Taken {
-    /// The job that holds it; it may have ended if the key is taken for a time.
+    /// The job that holds the key. For a timed key, it may already have finished.
     holder: JobId,
-    /// Number of the job that gets it next.
+    /// The number of the job that receives the key next.
     next: Option<JobRef>,
 }
 
-/// All keys that are taken.
+/// All unique keys that are held.
 #[derive(Debug, Default)]
 pub(crate) struct UniqueKeys {
     taken: Table<Key, Taken>,
-    /// Those that are taken for a time.
+    /// The timed keys, which are held for a fixed period.
     pub(crate) timed: Rows<UniqueRow>,
-    /// When each of these is free.
+    /// The expiry of each timed key.
     ends: BTreeSet<(Timestamp, <UniqueRow as Stored>::Key)>,
-    /// Memory of the timed keys, which outlive their jobs.
+    /// The memory usage of the timed keys, which outlive their jobs.
     pub(crate) memory: TenantTotals,
 }
 
-/// Memory of a timed key with its entries in three indexes.
+/// Returns the memory usage of a timed key, including its entries in three indexes.
 fn memory(row: &UniqueRow) -> u64 {
     (448 + row.kind.len() + row.key.len()) as u64
 }
@@ -66,7 +67,7 @@ impl UniqueKeys {
         self.timed.restore(row)
     }
 
-    /// When the next key is free that is taken for a time.
+    /// Returns when the next timed key expires.
     pub(crate) fn first_end(&self) -> Option<Timestamp> {
         self.ends
             .first()
@@ -75,7 +76,7 @@ impl UniqueKeys {
     }
 }
 
-/// The key of a job, if it is to be unique.
+/// Returns a job's scoped unique key, if it has one.
 fn key_of(tenant: TenantRef, spec: &JobSpec) -> Option<Key> {
     let unique = spec.unique()?;
     Some((tenant, spec.kind.clone(), unique.key.clone()))
@@ -86,12 +87,13 @@ fn row_key((tenant, kind, key): &Key) -> <UniqueRow as Stored>::Key {
 }
 
 impl Job {
-    /// It waits for the holder of its unique key.
+    /// Returns whether the job is waiting for another job to release its unique key.
     pub(crate) fn awaits_key(&self) -> bool {
         self.rare.as_ref().is_some_and(|rare| rare.awaits_key)
     }
 
-    /// It holds its unique key, as far as it tells itself.
+    /// Returns whether the job's own state shows that it holds its unique key. Always false for a timed key, which has
+    /// its own row.
     fn holds_key(&self) -> bool {
         let until = self.spec.unique().map(|unique| unique.until);
         !self.awaits_key()
@@ -104,12 +106,12 @@ impl Job {
 }
 
 impl Core {
-    /// Whether a job of this description would find its unique key taken.
+    /// Returns whether the unique key of `spec` is currently held.
     pub(crate) fn finds_key_taken(&self, tenant: TenantRef, spec: &JobSpec) -> bool {
         key_of(tenant, spec).is_some_and(|key| self.unique.taken.get(&key).is_some())
     }
 
-    /// Whether the end of a live job leaves its unique key to whoever comes next.
+    /// Returns whether finishing a live job would leave its unique key free for the next enqueue.
     pub(crate) fn leaves_key_free(&self, number: JobRef) -> bool {
         let job = &self.jobs[number];
         let key = key_of(self.dispatch.lanes()[job.lane].tenant, &job.spec);
@@ -118,7 +120,7 @@ impl Core {
             .is_some_and(|taken| taken.holder == job.spec.id && taken.next.is_none())
     }
 
-    /// What a job waits for that is to have a unique key next.
+    /// Describes the wait of a job that is next in line for a unique key.
     pub(crate) fn key_wait(&self, number: JobRef) -> Option<KeyWait> {
         let job = &self.jobs[number];
         let key = key_of(self.dispatch.lanes()[job.lane].tenant, &job.spec).filter(|_| job.awaits_key())?;
@@ -135,7 +137,7 @@ impl Core {
         })
     }
 
-    /// Finds out who has which key, once all jobs are there.
+    /// Rebuilds the claims on all keys, once all jobs have been restored.
     pub(crate) fn restore_unique_keys(&mut self) -> Result<(), RestoreError> {
         let mut taken = Vec::new();
         for row in self.unique.timed.iter() {
@@ -177,7 +179,7 @@ impl Core {
         Ok(())
     }
 
-    /// A job was accepted: it takes its unique key, or waits for it.
+    /// Makes a newly accepted job the holder of its unique key, or the next in line for it.
     pub(crate) fn join_unique_key(&mut self, tenant: TenantRef, number: JobRef) {
         let job = &self.jobs[number];
         let Some(key) = key_of(tenant, &job.spec) else {
@@ -212,7 +214,7 @@ impl Core {
         self.unique.taken.insert(key, Taken { holder, next: None });
     }
 
-    /// A job has started: its unique key is free if it was taken until then.
+    /// Releases the unique key of a job that has just started, if the job holds it only until it starts.
     pub(crate) fn start_frees_key(&mut self, tenant: TenantRef, number: JobRef) {
         let spec = &self.jobs[number].spec;
         let until = spec.unique().map(|unique| unique.until);
@@ -222,7 +224,8 @@ impl Core {
         }
     }
 
-    /// A job with this number has ended and left the live ones: its unique key is free, unless it is taken for a time and the job succeeded.
+    /// Releases the unique key of a job that has finished and been removed from the live jobs, where it had this
+    /// number. A timed key stays held if the job succeeded.
     pub(crate) fn end_frees_key(&mut self, tenant: TenantRef, spec: &JobSpec, number: JobRef, state: JobState) {
         let Some(key) = key_of(tenant, spec) else { return };
         let Some(taken) = self.unique.taken.get(&key).copied() else {
@@ -233,14 +236,14 @@ impl Core {
             return;
         }
         let timed = self.unique.timed.get(&row_key(&key));
-        // A finished replay could not yield the key any more.
+        // A replay does not keep a timed key, because it could no longer yield the key once it has finished.
         let outlasts = timed.is_some_and(|row| row.until != UNTIL_ITS_END) && !self.treats_as_replay(spec);
         if !outlasts || state != JobState::Succeeded {
             self.free_if_held(Some(key), spec.id);
         }
     }
 
-    /// A key that was taken for a time is now held as long as its job lives.
+    /// Converts a timed key into one that is held until its job finishes.
     fn hold_until_end(&mut self, key: &Key) {
         let (key, keys) = (row_key(key), &mut self.unique);
         keys.timed.change(&key, |row| {
@@ -257,7 +260,7 @@ impl Core {
         }
     }
 
-    /// Takes a key from its holder. The job that waits for it has it now.
+    /// Releases a key, and passes it to the job that is waiting for it, if any.
     fn free_unique_key(&mut self, key: &Key) {
         if let Some(row) = self.unique.timed.remove(&row_key(key)) {
             self.unique.ends.remove(&(row.until, Stored::key(&row)));
@@ -274,7 +277,7 @@ impl Core {
         }
     }
 
-    /// Frees all keys of a tenant without live jobs.
+    /// Releases all keys of a tenant that has no live jobs.
     pub(crate) fn forget_unique_keys_of(&mut self, tenant: TenantId) {
         let rows = self
             .unique
@@ -289,7 +292,7 @@ impl Core {
         }
     }
 
-    /// Frees the key that was taken for a time which is over, if there is one.
+    /// Releases the earliest timed key if it has expired. Returns whether a key was released.
     pub(crate) fn free_due_key(&mut self) -> bool {
         let due = self.unique.ends.first().filter(|(until, _)| *until <= self.meta.now);
         let Some((_, (tenant, kind, name))) = due.cloned() else {

@@ -15,7 +15,7 @@ impl Core {
         self.treats_as_replay(&self.jobs[number].spec)
     }
 
-    /// The claims on a key that `spec` has to respect. Live work ignores the claims of replays.
+    /// Returns the claims on a key that `spec` has to respect. Live work ignores the claims of replays.
     pub(super) fn claims_against(&self, spec: &JobSpec, taken: Taken) -> Option<Taken> {
         if self.treats_as_replay(spec) {
             return Some(taken);
@@ -31,7 +31,8 @@ impl Core {
         Some(Taken { next, ..taken })
     }
 
-    /// Whether accepting `spec` cancels a job that holds or awaits the same key. `other` is `None` for a holder that has succeeded.
+    /// Returns whether accepting `spec` cancels a job that holds or awaits the same key. `other` is `None` for a holder
+    /// that has succeeded.
     pub(super) fn displaces(&self, spec: &JobSpec, other: Option<JobRef>) -> bool {
         let supersedes = spec
             .unique()

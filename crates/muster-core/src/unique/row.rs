@@ -4,14 +4,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::protocol::ids::{JobId, Millis, Name, TenantId, Timestamp};
 
-/// Of the jobs of a kind in a tenant that have this key, one at a time holds it.
+/// A job's uniqueness settings. Among a tenant's jobs of one kind, only one at a time holds a given key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unique {
     /// The key, at most 256 bytes.
     pub key: Name,
-    /// How long the job holds it.
+    /// How long the job holds the key.
     pub until: Until,
-    /// What becomes of the job if another one holds it.
+    /// The policy that applies if another job holds the key.
     pub on_conflict: OnConflict,
     /// Debouncing postpones the job by at most this long after it was first accepted; 0 means no limit.
     pub max_wait: Millis,
@@ -20,29 +20,30 @@ pub struct Unique {
 /// How long a job holds its unique key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Until {
-    /// Until it ends, however it does.
+    /// Until the job finishes, in any state.
     #[default]
     Finished,
-    /// Until it starts for the first time, or ends before.
+    /// Until the job starts for the first time, or finishes without having started.
     Started,
-    /// For so long from when it takes it, also when it has succeeded meanwhile. If it ends otherwise, the key is free at once.
+    /// For this long after the job acquires the key, even if the job succeeds in the meantime. If the job finishes in
+    /// any other state, the key is released immediately.
     For(Millis),
 }
 
-/// What becomes of a job whose unique key another one holds.
+/// The policy for a new job whose unique key is held by another job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum OnConflict {
-    /// It is refused.
+    /// The new job is rejected.
     #[default]
     Reject = 0,
-    /// Its caller gets the holder.
+    /// The caller receives the holder instead of a new job.
     ReturnExisting = 1,
-    /// The one that waits, the holder or the next, takes its payload.
+    /// The waiting job, which is either the holder or the next in line, takes the new payload.
     Replace = 2,
-    /// The same, and its time begins again.
+    /// Like `Replace`, but the waiting job's delay also restarts.
     Debounce = 3,
-    /// The holder is cancelled, and it takes its place.
+    /// The holder is cancelled, and the new job replaces it.
     Supersede = 4,
 }
 
@@ -56,23 +57,23 @@ impl OnConflict {
         Self::Supersede,
     ];
 
-    /// Whether a job that waits takes the payload.
+    /// Returns whether the policy replaces the payload of a waiting job.
     pub fn changes_holder(self) -> bool {
         matches!(self, Self::Replace | Self::Debounce)
     }
 }
 
-/// A unique key that is taken for a time.
+/// A unique key that is held for a fixed period.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UniqueRow {
-    /// Owner.
+    /// The tenant that owns the key.
     pub tenant: TenantId,
-    /// Kind of the job.
+    /// The kind of the job.
     pub kind: Name,
     /// The key.
     pub key: Name,
-    /// Who took it. It may have succeeded since.
+    /// The job that acquired the key. It may have succeeded since.
     pub job: JobId,
-    /// When it is free, in replicated time. The greatest time: when its job has ended.
+    /// When the key is released, in replicated time. `Timestamp::MAX` means when the job finishes.
     pub until: Timestamp,
 }

@@ -17,7 +17,8 @@ fn cancel(job: u128) -> Command {
     }
 }
 
-/// Enqueues a job with the key `k`; returns the job that the call stands for and whether it was there.
+/// Enqueues a job with the key `k`. Returns the resulting job and whether it already existed, or the holder if there is
+/// a conflict.
 fn call(bed: &mut Harness, id: u128, until: Until, on_conflict: OnConflict) -> Result<(u128, bool), u128> {
     again(bed, unique(id, "k", until, on_conflict))
 }
@@ -34,7 +35,7 @@ fn payload(bed: &Harness, job: u128) -> Bytes {
     bed.row(job).spec.payload.data.clone()
 }
 
-/// Every way in which a job ends without success frees its key in the same entry; the harness looks for keys that nobody holds.
+/// Every unsuccessful outcome releases the key in the same entry. The harness checks for keys without a holder.
 #[test]
 fn a_key_is_free_however_its_job_ends() {
     let ends: [fn(&mut Harness); 7] = [
@@ -118,7 +119,7 @@ fn a_start_frees_a_key_that_is_taken_until_then() {
     assert_eq!(call(&mut bed, 1, until, policy), Ok((1, false)));
     bed.open(1, 1);
     assert_eq!(call(&mut bed, 2, until, policy), Ok((2, false)));
-    // It does not take the key back when it waits again.
+    // The job does not reacquire the key while it waits for a retry.
     bed.end(1, failed(true, 0));
     assert_eq!(call(&mut bed, 3, until, policy), Err(2));
 }
@@ -143,7 +144,7 @@ fn a_waiting_job_takes_the_payload_and_a_repeat_changes_nothing() {
     let row = bed.row(1);
     assert_eq!((&*row.spec.payload.data, row.spec.schema_version), (&b"3"[..], 2));
     assert_eq!(row.available_at, bed.now + 9_000);
-    // Repeats of all three calls, the last one under its key alone.
+    // Retry all three calls, the last one with only its idempotency key in common.
     debounce.id = JobId(4);
     for spec in [later(1, OnConflict::Reject, 5_000), replace.clone(), debounce] {
         assert_eq!(again(&mut bed, spec), Ok((1, true)));
@@ -159,7 +160,7 @@ fn a_waiting_job_takes_the_payload_and_a_repeat_changes_nothing() {
     ));
 }
 
-/// The job that waits was available, alone in its lane; after the change it is due later.
+/// The job is the only available one in its lane, and debouncing postpones it.
 #[test]
 fn a_debounced_job_waits_again() {
     let mut bed = Harness::new();
@@ -195,7 +196,8 @@ fn one_job_waits_for_a_running_holder_and_later_calls_change_it() {
             until: 0,
         };
         assert_eq!(explained.reasons, [WaitReason::UniqueKey(wait)]);
-        // Not while the holder waits to be tried again, and then in the entry that ends it.
+        // The second job stays blocked while the holder waits for a retry, and starts in the entry that finishes the
+        // holder.
         bed.end(1, failed(true, 0));
         assert_eq!(bed.state(2), Some(JobState::Blocked));
         bed.tick();
@@ -228,7 +230,7 @@ fn a_superseded_job_is_cancelled_and_the_new_one_starts_after_it() {
         (bed.ended(3).state, bed.state(4)),
         (JobState::Cancelled, Some(JobState::Blocked))
     );
-    // The worker does not answer: its lease is over when the session is lost.
+    // The worker does not respond, so its lease ends when the session is lost.
     let session = SessionId(1);
     bed.one(Command::LoseSession { session });
     assert_eq!(
@@ -268,12 +270,12 @@ fn a_key_taken_for_a_time_is_free_to_the_millisecond() {
     assert_eq!(call(&mut bed, 3, until, OnConflict::ReturnExisting), Ok((1, true)));
     bed.now += 1;
     assert_eq!(call(&mut bed, 4, until, reject), Ok((4, false)));
-    // One that is to replace it waits for the end of the time.
+    // With `Replace`, the new job waits until the key expires.
     bed.end(4, succeeded());
     bed.now += 10_000;
     assert_eq!(call(&mut bed, 5, until, OnConflict::Replace), Ok((5, false)));
     assert_eq!((bed.tick(), bed.started()), (50_000, vec![5]));
-    // One that supersedes it does not.
+    // With `Supersede`, it does not wait.
     bed.end(5, succeeded());
     assert_eq!(call(&mut bed, 6, until, OnConflict::Supersede), Ok((6, false)));
     assert_eq!(bed.started(), [6]);
@@ -331,7 +333,7 @@ fn all_or_nothing_counts_keys_that_earlier_items_take() {
     );
 }
 
-/// The tenant may have one job: a replaced or superseded one makes room for what comes instead.
+/// The tenant's quota is one job, which a replacing or superseding job can reuse.
 #[test]
 fn a_job_that_takes_anothers_place_takes_it_in_the_quota() {
     let mut bed = Harness::new();

@@ -11,7 +11,8 @@ use crate::protocol::query::{KindView, UnroutableKey, UnroutableView};
 use crate::tenants::limit::LimitLevel;
 
 impl Core {
-    /// Kinds of a tenant that have had jobs, as far as they are remembered, or settings, by name; at most `limit`, after `after`.
+    /// Returns up to `limit` of a tenant's kinds in order of name, starting after `after`. A kind is listed if it has
+    /// settings, or if it has had jobs and is still tracked.
     pub fn kinds(&self, tenant: TenantId, after: &str, limit: usize) -> Vec<KindView> {
         let Some(state) = self.tenant_by_id(tenant) else {
             return Vec::new();
@@ -34,7 +35,7 @@ impl Core {
             .collect()
     }
 
-    /// One kind, whether it has had jobs or not; `None`: there is no such tenant.
+    /// Returns a kind, whether or not it has had jobs, or `None` if the tenant does not exist.
     pub fn kind_named(&self, tenant: TenantId, name: &Name) -> Option<KindView> {
         self.tenant_by_id(tenant)?;
         Some(self.kind(TenantRef::of(tenant), name))
@@ -71,8 +72,10 @@ impl Core {
         }
     }
 
-    /// Available jobs of a tenant that no open session accepts, by a look at lanes from `from` on. Returns them in groups, and
-    /// where to look on if there is more. Each lane costs one of the `budget`, each group as many as there are worker classes.
+    /// Scans the lanes, starting at `from`, for a tenant's available jobs that no open session accepts. Returns the
+    /// jobs in groups, and the lane at which to continue if the scan is incomplete.
+    ///
+    /// Each lane costs one unit of `budget`, and each group costs one unit per worker class.
     pub fn unroutable_of(&self, tenant: TenantId, from: u32, budget: usize) -> (Vec<UnroutableView>, Option<u32>) {
         let mut groups: BTreeMap<UnroutableKey, UnroutableView> = BTreeMap::new();
         let mut left = budget;

@@ -10,32 +10,34 @@ use crate::protocol::query::{LimitUse, LimitUses, LimiterView};
 use crate::tenants::gcra;
 use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 
-/// Most lanes that are looked at to tell who waits.
+/// The maximum number of lanes that are examined to find waiting jobs.
 const LANES_MAX: usize = 100;
-/// Most lanes that are passed over for want of waiting jobs. The state is locked meanwhile.
+/// The maximum number of lanes that are scanned, including lanes without waiting jobs. The state is locked during the
+/// scan.
 const PASSED_MAX: usize = 2_000;
-/// Most running jobs that are looked at to tell when one ends.
+/// The maximum number of running jobs that are examined to estimate when the first one finishes.
 const LEASES_MAX: usize = 2_000;
 
 impl Core {
-    /// Whether a rule is for names of this tenant.
+    /// Returns whether a rule applies to the cluster or to this tenant.
     pub fn limit_concerns(selector: &LimitSelector, tenant: &str) -> bool {
         selector.level == LimitLevel::Cluster || fits(&selector.tenants, tenant)
     }
 
-    /// The rule book, by selector.
+    /// Returns all limit rules, ordered by selector.
     pub fn limits(&self) -> Vec<LimitRule> {
         let mut rules: Vec<_> = self.dispatch.book().rules().cloned().collect();
         rules.sort_unstable_by(|a, b| a.selector.cmp(&b.selector));
         rules
     }
 
-    /// The rule of this very selector.
+    /// Returns the rule with exactly this selector.
     pub fn limit(&self, selector: &LimitSelector) -> Option<&LimitRule> {
         self.dispatch.book().get(selector)
     }
 
-    /// What goes on behind the rules, of one tenant or of all, by a look at `budget` limiters from `from` on.
+    /// Returns the current usage of each rule, for one tenant or for all. Examines up to `budget` gates, starting at
+    /// `from`.
     pub fn limit_uses(&self, tenant: Option<TenantId>, from: u32, budget: usize) -> LimitUses {
         let mut uses: BTreeMap<&LimitSelector, LimitUse> = BTreeMap::new();
         for (looked, (number, gate)) in self.dispatch.gates().iter_from(GateRef::from_raw(from)).enumerate() {
@@ -86,8 +88,8 @@ impl Core {
         Some(GateKey { level, tenant, name })
     }
 
-    /// The limiter of one name, with at most `limit` of the jobs that wait for it. For the levels of cluster and tenant
-    /// the name means nothing. `None` if there is no such tenant.
+    /// Returns the limiter of one name, with up to `limit` of the jobs that are waiting for it, or `None` if the tenant
+    /// does not exist. `name` is ignored for the cluster and tenant levels.
     pub fn limiter(&self, level: LimitLevel, tenant: TenantId, name: &Name, limit: usize) -> Option<LimiterView> {
         let key = self.gate_of_name(level, tenant, name)?;
         let rules: Vec<LimitRule> = self.rules_of(&key).cloned().collect();
@@ -122,7 +124,7 @@ impl Core {
         })
     }
 
-    /// What the gate of a name that has none would be.
+    /// Builds a temporary gate for a name that has none.
     fn as_gate(&self, key: GateKey) -> Gate {
         let (limit, owner) = (self.limit_of(&key), self.in_use(&key));
         let mut gate = Gate::new(key, limit);
@@ -130,7 +132,7 @@ impl Core {
         gate
     }
 
-    /// The jobs of the lane are among those that a limit of this name counts.
+    /// Returns whether the gate `key` covers the lane's jobs.
     fn is_behind(&self, lane: &Lane, key: &GateKey) -> bool {
         let tenant = &self.tenants[lane.tenant];
         let named = match key.level {
@@ -143,8 +145,11 @@ impl Core {
         named && lane.tenant == key.tenant
     }
 
-    /// Lanes whose jobs wait at a gate and at no other, at most `most` of them, in their turn. At those of queues, kinds and keys they are
-    /// parked; a tenant's and the cluster's hold up lanes where they stand.
+    /// Returns up to `most` lanes (per group, for a wait list) whose jobs wait at this gate and at no other, in order
+    /// of their turns.
+    ///
+    /// At the gate of a queue, kind or limit key, these are the parked lanes. The tenant and cluster gates block lanes
+    /// without parking them, so for those gates they are the ready lanes.
     pub(super) fn lanes_at(&self, gate: &Gate, most: usize) -> Vec<LaneRef> {
         let with_turns = |lanes: &mut dyn Iterator<Item = LaneRef>| -> BTreeSet<(Turn, LaneRef)> {
             let lanes = lanes.take(PASSED_MAX);
@@ -168,8 +173,8 @@ impl Core {
         lanes.into_iter().map(|(_, lane)| lane).collect()
     }
 
-    /// Of the lanes that wait at a gate those that it refuses. Jobs of the others wait for a worker: a tenant's gate and the cluster's have no
-    /// room for those that they hold up.
+    /// Returns the lanes that a gate is rejecting. The tenant and cluster gates do not park lanes, so their lanes are
+    /// filtered to exclude jobs that are only waiting for a worker.
     fn lanes_held_up(&self, gate: &Gate) -> Vec<LaneRef> {
         let mut lanes = self.lanes_at(gate, LANES_MAX);
         if let LimitLevel::Cluster | LimitLevel::Tenant = gate.key.level {
@@ -181,8 +186,8 @@ impl Core {
         lanes
     }
 
-    /// When the first of the jobs ends that run behind a gate, if each takes as long as others of its kind. `None` if nothing of a kind has
-    /// ended yet, or too much runs to look at.
+    /// Estimates when the first running job that a gate covers will finish, based on the mean run time of each kind.
+    /// Returns `None` if a kind has no mean yet, or if too many jobs are running to examine them all.
     pub(super) fn first_end(&self, key: &GateKey) -> Option<Timestamp> {
         let leases = self.sessions.iter().flat_map(|(_, session)| &session.leases);
         let mut first: Option<Timestamp> = None;
@@ -201,7 +206,7 @@ impl Core {
         first
     }
 
-    /// The first available jobs of some lanes, each in its turn within its tenant.
+    /// Returns the first `limit` available jobs of these lanes, ordered by their turns.
     fn first_jobs(&self, lanes: impl Iterator<Item = LaneRef>, limit: usize) -> Vec<JobId> {
         let turns = |lane: &Lane| -> Vec<(Turn, JobRef)> {
             let aging = self.tenants[lane.tenant].row.settings.aging;
@@ -216,8 +221,8 @@ impl Core {
         jobs.into_iter().map(|(_, job)| self.jobs[job].spec.id).collect()
     }
 
-    /// Running jobs behind a limiter, by a look at `budget` leases of sessions after `after`. Returns the jobs, at most
-    /// `limit` of them, and, if there is more to look at, the session to go on after.
+    /// Scans the sessions after `after` for running jobs that a limiter covers, examining about `budget` leases.
+    /// Returns up to `limit` jobs and, if the scan is incomplete, the session after which to continue.
     pub fn holders(
         &self,
         level: LimitLevel,

@@ -25,15 +25,16 @@ pub struct LaneLoad {
     pub delayed: u64,
     /// The replicated time at which the oldest available job became available.
     pub oldest: Option<Timestamp>,
-    /// The slots that each job occupies.
+    /// The number of slots that each job occupies.
     pub slots: u32,
-    /// Whether its jobs require labels.
+    /// Whether the lane's jobs require labels.
     pub requires_labels: bool,
     /// The recent mean run time of the kind, once an attempt has finished.
     pub mean_run: Option<Millis>,
     /// Whether a connected worker accepts these jobs.
     pub served: bool,
-    /// The slots of each worker in the largest group of equivalent workers that accept them; 0 if there is none.
+    /// The number of slots per worker in the largest group of equivalent workers that accept these jobs, or 0 if there
+    /// is none.
     pub worker_slots: u32,
     /// Whether the queue or kind is paused, or the tenant is suspended.
     pub paused: bool,
@@ -48,7 +49,7 @@ pub struct LaneLimit {
     pub level: LimitLevel,
     /// The queue, kind or limit key; empty for the cluster and the tenant.
     pub name: Name,
-    /// The most jobs that may run at a time; 0 means unlimited.
+    /// The maximum number of running jobs, or 0 for no limit.
     pub concurrency: u32,
     /// The rate limit.
     pub rate: Option<RateLimit>,
@@ -59,8 +60,8 @@ pub struct LaneLimit {
 }
 
 impl Core {
-    /// Examines at most `budget` lanes from the position `from`, and returns the loads of those that belong to `tenant`, or of all. The second
-    /// value is the position at which to continue.
+    /// Examines at most `budget` lanes from the position `from`, and returns the loads of the lanes of `tenant`, or of
+    /// all tenants if it is `None`. The second value is the position at which to continue.
     pub fn lane_loads(&self, tenant: Option<TenantId>, from: u32, budget: usize) -> (Vec<LaneLoad>, Option<u32>) {
         let mut lanes = self.dispatch.lanes().iter_from(LaneRef::from_raw(from));
         let examined = lanes.by_ref().take(budget);
@@ -69,7 +70,8 @@ impl Core {
         (loads, lanes.next().map(|(number, _)| number.raw()))
     }
 
-    /// Whether a connected worker handles a lane's tenant, queue and kind, whatever its schema versions, labels, slots and build.
+    /// Returns whether a connected worker handles a lane's tenant, queue and kind, regardless of its schema versions,
+    /// labels, slots and build.
     pub fn has_worker_for_kind(&self, lane: u32) -> bool {
         self.dispatch.lanes().get(LaneRef::from_raw(lane)).is_some_and(|lane| {
             let tenant = &self.tenants[lane.tenant].row.name;

@@ -23,7 +23,7 @@ use crate::tenants::quota::{Quota, QuotaUse};
 use crate::tenants::tenant::Tenant;
 
 impl Core {
-    /// Identity of a tenant.
+    /// Returns the id of the named tenant.
     pub fn tenant_id(&self, name: &str) -> Option<TenantId> {
         let number = self.tenant_of.get(name)?;
         Some(self.tenants[*number].row.id)
@@ -33,18 +33,18 @@ impl Core {
         self.tenants.get(TenantRef::checked(id)?)
     }
 
-    /// One tenant.
+    /// Returns the tenant with this id.
     pub fn tenant(&self, id: TenantId) -> Option<TenantView> {
         self.tenant_by_id(id).map(|tenant| self.tenant_view(tenant))
     }
 
-    /// All tenants, in the order in which they were made.
+    /// Returns all tenants that have not been purged, in order of creation.
     pub fn tenants(&self) -> Vec<TenantView> {
         let there = self.tenants.values().filter(|tenant| tenant.row.purged_at == 0);
         there.map(|tenant| self.tenant_view(tenant)).collect()
     }
 
-    /// The tenants among `count` ids after `after`, and the id to continue after if there are more.
+    /// Returns the tenants among the `count` ids after `after`, and the id after which to continue if there are more.
     pub fn tenants_after(&self, after: TenantId, count: usize) -> (Vec<TenantView>, Option<TenantId>) {
         let rest = self.tenants.values().skip(after.0 as usize);
         let there = rest.clone().take(count).filter(|tenant| tenant.row.purged_at == 0);
@@ -69,24 +69,25 @@ impl Core {
         }
     }
 
-    /// A tenant's quota and what is used of it.
+    /// Returns a tenant's quota and its current usage.
     pub fn quota(&self, id: TenantId) -> Option<(Quota, QuotaUse)> {
         let tenant = self.tenant_by_id(id)?;
         Some((tenant.row.settings.quota, tenant.quota_use()))
     }
 
-    /// Whether an administrative request was done and is remembered: a repeat is answered as the first time.
+    /// Returns whether an administrative request has been applied and is still recorded, in which case a retry receives
+    /// the original reply.
     pub fn has_done(&self, request: RequestId) -> bool {
         self.requests.find(request).is_some()
     }
 
-    /// What an administrative request was answered, if that is remembered.
+    /// Returns the reply to an administrative request, if it is still recorded.
     pub fn answer_to(&self, request: RequestId) -> Option<&Reply> {
         self.requests.find(request).map(|row| &row.reply)
     }
 
-    /// Whether a job may bring nothing new: it is known, live or lately ended, by its id or as the holder of its idempotency key, or another one
-    /// holds its unique key.
+    /// Returns whether an enqueue might not create a new job: its id or idempotency key belongs to a live or recently
+    /// finished job, or another job holds its unique key.
     pub fn knows(&self, tenant: TenantId, spec: &JobSpec) -> bool {
         let key = spec.idempotency_key.as_ref();
         self.known_number(spec.id).is_some()
@@ -94,14 +95,15 @@ impl Core {
             || (spec.unique().is_some() && self.finds_key_taken(TenantRef::of(tenant), spec))
     }
 
-    /// Queues of a tenant that have jobs or settings, by name.
+    /// Returns a tenant's queues that have jobs or settings, in order of name.
     pub fn queues(&self, tenant: TenantId) -> Vec<QueueView> {
         let mut listing = QueueListing::default();
         self.list_queues(tenant, &mut listing, usize::MAX);
         listing.queues
     }
 
-    /// Continues a listing by up to `budget` queues and lanes. Returns whether it is complete. One queue can have 100,000 lanes.
+    /// Continues a listing, examining up to `budget` queues and lanes, and returns whether the listing is complete.
+    /// Lanes count because one queue can have 100,000 of them.
     pub fn list_queues(&self, tenant: TenantId, listing: &mut QueueListing, mut budget: usize) -> bool {
         let Some(state) = self.tenant_by_id(tenant) else {
             return true;
@@ -132,7 +134,7 @@ impl Core {
         false
     }
 
-    /// One queue, whether it has jobs or not; `None`: there is no such tenant.
+    /// Returns a queue, whether or not it has jobs, or `None` if the tenant does not exist.
     pub fn queue(&self, tenant: TenantId, name: &Name) -> Option<QueueView> {
         let mut view = self.queue_without_lanes(tenant, name)?;
         self.add_lanes(&mut view, self.lanes_of_queue(self.tenant_by_id(tenant)?, name));
@@ -172,12 +174,12 @@ impl Core {
         })
     }
 
-    /// Open sessions by id.
+    /// Returns the open sessions, ordered by id.
     pub fn sessions(&self) -> Vec<SessionView> {
         self.session_of.keys().filter_map(|id| self.session(*id)).collect()
     }
 
-    /// One open session.
+    /// Returns the open session with this id.
     pub fn session(&self, id: SessionId) -> Option<SessionView> {
         let session = &self.sessions[*self.session_of.get(&id)?];
         Some(SessionView {
@@ -186,13 +188,14 @@ impl Core {
         })
     }
 
-    /// The rows of the sessions that a node holds, without copying them.
+    /// Returns the rows of the sessions that are attached to a node, without copying them.
     pub fn attached_sessions(&self) -> impl Iterator<Item = &SessionRow> {
         let rows = self.session_of.values().map(|number| &self.sessions[*number].row);
         rows.filter(|row| !row.detached)
     }
 
-    /// Workers by session id. The sessions of a polling worker are combined into one, which is its poller if it has one.
+    /// Returns the workers, ordered by session id. The sessions of a polling worker are combined into one, which is its
+    /// poller if it has one.
     pub fn workers(&self) -> Vec<SessionView> {
         let mut polling: BTreeMap<(ClassRef, &Name), (&SessionRow, u32)> = BTreeMap::new();
         let mut workers = Vec::new();
@@ -214,12 +217,12 @@ impl Core {
         workers.into_iter().map(view).collect()
     }
 
-    /// Slots that an open session has announced and not been given jobs for.
+    /// Returns the number of slots that an open session has announced and that have not been assigned a job.
     pub fn free_slots(&self, session: SessionId) -> Option<u64> {
         Some(self.sessions[*self.session_of.get(&session)?].free())
     }
 
-    /// A live job.
+    /// Returns a live job, including its logs.
     pub fn job(&self, id: JobId) -> Option<Arc<JobRow>> {
         let number = self.live_number(id)?;
         let mut row = self.shown_row(number);
@@ -227,13 +230,14 @@ impl Core {
         Some(Arc::new(row))
     }
 
-    /// As it is persisted.
+    /// Returns a job's row as it is persisted.
     pub(crate) fn job_row(&self, number: JobRef) -> JobRow {
         let job = &self.jobs[number];
         job.row(self.tenants[self.dispatch.lanes()[job.lane].tenant].row.id)
     }
 
-    /// As it is shown: with the times of now.
+    /// Returns a job's row as it is presented to readers, with its current due time, the current clock offset and its
+    /// progress.
     pub(crate) fn shown(&self, number: JobRef) -> Arc<JobRow> {
         Arc::new(self.shown_row(number))
     }
@@ -248,8 +252,8 @@ impl Core {
         row
     }
 
-    /// Live jobs of a tenant that match, those accepted last first, from before `before`; looks at no more than `budget` jobs.
-    /// Returns the jobs and, if there is more to look at, the place to go on from.
+    /// Returns up to `limit` of a tenant's live jobs that match the filter, newest first, starting before `before`.
+    /// Examines at most `budget` jobs. The second value is the cursor from which to continue if the scan is incomplete.
     pub fn jobs(
         &self,
         tenant: TenantId,
@@ -310,18 +314,19 @@ impl Core {
         (page.into_iter().map(|(_, number)| self.shown(number)).collect(), next)
     }
 
-    /// The job that holds an idempotency key, live or lately ended.
+    /// Returns the live or recently finished job that holds an idempotency key.
     pub fn job_of_key(&self, tenant: TenantId, key: &Name) -> Option<JobId> {
         let number = TenantRef::checked(tenant)?;
         self.keys.get(&(number, key.clone())).copied()
     }
 
-    /// Live jobs of all tenants.
+    /// Returns the counts of live jobs across all tenants.
     pub fn live(&self) -> LiveCounts {
         self.live
     }
 
-    /// Available jobs of all tenants that no open session accepts, in up to `budget` lanes from `from` on; and where to look on if there are more.
+    /// Counts the available jobs of all tenants that no open session accepts, in up to `budget` lanes starting at
+    /// `from`. The second value is the lane at which to continue if there are more.
     pub fn unroutable(&self, from: u32, budget: usize) -> (u64, Option<u32>) {
         let mut lanes = self.dispatch.lanes().iter_from(LaneRef::from_raw(from));
         let looked_at = lanes.by_ref().take(budget);

@@ -6,14 +6,15 @@ use crate::protocol::ids::{Name, TenantId};
 use crate::protocol::query::OrderView;
 
 impl Core {
-    /// An ordering key of a queue that has live jobs or is held.
+    /// Returns an ordering key of a queue, if the key has live jobs or is held by a dead job.
     pub fn order(&self, tenant: TenantId, queue: &str, key: &Name) -> Option<OrderView> {
         let queue = *self.tenant_by_id(tenant)?.queues.get(queue)?;
         let number = self.order_of.get(&(queue, key.clone()))?;
         Some(self.order_view(&self.orders[*number]))
     }
 
-    /// Keys of a queue whose jobs wait for a dead one, in order; at most `limit`, after `after`.
+    /// Returns up to `limit` of a queue's ordering keys that are held by a dead job, in order of key, starting after
+    /// `after`.
     pub fn held_orders(&self, tenant: TenantId, queue: &str, after: &str, limit: usize) -> Vec<OrderView> {
         let queue = self.tenant_by_id(tenant).and_then(|tenant| tenant.queues.get(queue));
         let Some(queue) = queue.copied() else {

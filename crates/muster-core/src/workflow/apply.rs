@@ -66,8 +66,8 @@ impl Core {
         Ok(Reply::WorkflowRun { existed: false })
     }
 
-    /// No job of a workflow was accepted before: its id would be that of another tenant's workflow, of one that is not known any more, or near the
-    /// id of a job.
+    /// Checks that the workflow and all its jobs are new. Otherwise its id belongs to another tenant's workflow or to a
+    /// workflow that is no longer retained, or one of the derived job ids collides with an existing job.
     pub(super) fn check_new(&self, id: JobId, jobs: &[JobSpec]) -> Result<(), Refusal> {
         if self.workflows.graphs.contains_key(&id) || jobs.iter().any(|spec| self.known(spec.id).is_some()) {
             return Err(Refusal::WorkflowConflict(id));
@@ -75,7 +75,8 @@ impl Core {
         Ok(())
     }
 
-    /// `own`: the fingerprints of the jobs. `revives`: those whose places they take, if they do.
+    /// Stores a workflow and accepts its jobs. `own` holds the fingerprint of each job, and `revives` the finished job
+    /// that each one redrives, if any.
     pub(super) fn begin_workflow(
         &mut self,
         row: WorkflowRow,
@@ -104,7 +105,7 @@ impl Core {
         let jobs = if row.ended_at == 0 { row.jobs } else { 0 };
         let (mut cancelled, mut running) = (0, 0);
         for position in 0..jobs as usize {
-            // A job that ends leaves the graph at once, so these numbers are those of live jobs.
+            // A finished job leaves the graph immediately, so these are the numbers of live jobs.
             let number = self
                 .workflows
                 .graphs
@@ -124,13 +125,13 @@ impl Core {
         self.jobs[number].spec.member()?.condition()
     }
 
-    /// Whether the job is a step of a workflow that updates the retention of its steps when it finishes.
+    /// Returns whether the job is a step of a workflow that updates the retention of its steps when it finishes.
     pub(crate) fn is_step_of_tracked_workflow(&self, tenant: TenantRef, spec: &JobSpec) -> bool {
         let row = |member: &WorkflowJob| self.workflow(self.tenants[tenant].row.id, member.workflow);
         spec.member().and_then(row).is_some_and(WorkflowRow::tracks_runs)
     }
 
-    /// Whether a job that is about to be accepted waits for others.
+    /// Returns whether a job that is about to be accepted has unfinished parents.
     pub(crate) fn has_live_parents(&self, spec: &JobSpec) -> bool {
         let graph = |member: &WorkflowJob| self.workflows.graphs.get(&member.workflow);
         spec.member().is_some_and(|member| {
@@ -138,7 +139,7 @@ impl Core {
         })
     }
 
-    /// A job was accepted: it has its place in the graph.
+    /// Adds a newly accepted job to its workflow's graph.
     pub(crate) fn join_workflow(&mut self, number: JobRef) {
         let spec = &self.jobs[number].spec;
         if let Some(member) = spec.member()
@@ -149,7 +150,7 @@ impl Core {
         }
     }
 
-    /// A job has ended and left the live ones. What comes of it for others is done at the end of the entry.
+    /// Removes a finished job from its workflow's graph. Its dependants are resolved at the end of the entry.
     pub(crate) fn leave_workflow(&mut self, spec: &Arc<JobSpec>, row: &JobRow) {
         if let Some(member) = spec.member()
             && let Some(graph) = self.workflows.graphs.get_mut(&member.workflow)
@@ -166,7 +167,8 @@ impl Core {
         }
     }
 
-    /// Lets the children go on of the jobs that ended in this entry, or cancels them, and so on.
+    /// Releases or cancels the children of the jobs that finished in this entry. Cancellations cascade to further
+    /// descendants.
     pub(crate) fn follow_workflows(&mut self) {
         while let Some(end) = self.entry.member_ends.pop_front() {
             self.follow_member(end);
@@ -219,7 +221,8 @@ impl Core {
         }
     }
 
-    /// A job that a child waits for has ended.
+    /// Updates a child after one of its parents has finished in `state`: releases the child, cancels it, or leaves it
+    /// waiting for other parents.
     fn parent_ended(&mut self, parent: &WorkflowJob, child: u32, state: JobState) {
         let Some(graph) = self.workflows.graphs.get_mut(&parent.workflow) else {
             return;
@@ -288,7 +291,7 @@ impl Core {
         }
     }
 
-    /// All parents of a job have ended as it demands. Its delay begins.
+    /// Unblocks a job whose parents have all finished with the required outcome. Its delay, if any, starts now.
     fn release_child(&mut self, number: JobRef) {
         let spec = &self.jobs[number].spec;
         let available_at = match spec.start {
@@ -314,7 +317,7 @@ impl Core {
         at
     }
 
-    /// Keeps how a job ended, if it has children that have not.
+    /// Stores the outcome of a finished job if the job has unfinished children.
     pub(super) fn keep_parent(&mut self, mut row: ParentRow) {
         let kept_max = if self.is_memory_exhausted() {
             0
@@ -337,7 +340,7 @@ impl Core {
         self.workflows.parents.insert(row);
     }
 
-    /// A job needs its parents no longer.
+    /// Releases a finished job's references to its parents, and removes the stored outcomes that no other child needs.
     fn release_parents(&mut self, member: &WorkflowJob) {
         let Some(graph) = self.workflows.graphs.get_mut(&member.workflow) else {
             return;
@@ -370,7 +373,7 @@ impl Core {
         }
     }
 
-    /// A tenant is removed, and has no jobs any more.
+    /// Removes the workflows of a tenant that is being purged and has no live jobs left.
     pub(crate) fn forget_workflows_of(&mut self, tenant: TenantId) {
         for retryable in [false, true] {
             for (_, id) in self.workflows.ended.remove(&(tenant, retryable)).unwrap_or_default() {
@@ -384,13 +387,15 @@ pub(super) fn fingerprints(jobs: &[JobSpec]) -> Vec<u64> {
     jobs.iter().map(JobSpec::fingerprint).collect()
 }
 
-/// Tells a repeated call from another one. `own`: the fingerprints of the jobs.
+/// Returns the fingerprint that distinguishes a retry from a different workflow with the same id. `own` holds the
+/// fingerprint of each job.
 fn fingerprint(jobs: &[JobSpec], own: &[u64]) -> u64 {
     let parts = jobs.iter().map(JobSpec::member).zip(own);
     digest(&parts.collect::<Vec<_>>())
 }
 
-/// Whether these jobs can be jobs of this workflow. `all`: how many it has, and how often they may have been retried.
+/// Checks that these jobs are valid steps of the workflow. `all` is the workflow's total number of jobs, and `retries`
+/// is how often a step may have been retried.
 pub(super) fn check_jobs(
     tenant: &Name,
     id: JobId,

@@ -9,7 +9,8 @@ use crate::core::Core;
 use crate::protocol::ids::{JobId, Timestamp};
 
 impl Core {
-    /// A job waits for as many parents as live, and each ended parent is kept as long as it has live children.
+    /// Checks that each job waits for exactly its live parents, and that a finished parent's outcome is stored exactly
+    /// as long as it has live children.
     pub(crate) fn check_workflows(&self) -> Result<(), String> {
         let Workflows {
             rows,

@@ -8,53 +8,56 @@ use crate::jobs::job::JobSpec;
 use crate::protocol::command::Command;
 use crate::protocol::ids::{JobId, Millis, Name};
 
-/// What is done with a workflow.
+/// A command that manages a workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WorkflowCommand {
-    /// Accepts all jobs of a graph, or none. By the API, for a client. A known id is a success if the graph is the same, and refused
-    /// ([`crate::Refusal::WorkflowConflict`]) if not.
+    /// Accepts all jobs of a workflow atomically. Proposed by the API on behalf of a client. If the id already exists,
+    /// the command succeeds if the graph is the same, and is otherwise rejected with
+    /// [`crate::Refusal::WorkflowConflict`].
     Run {
-        /// Owner, as the caller's credential has it.
+        /// The caller's tenant, taken from its credentials.
         tenant: Name,
-        /// Identity; those of its jobs follow from it.
+        /// The workflow's id, from which the ids of its jobs are derived.
         id: JobId,
-        /// What people call it.
+        /// The workflow's display name.
         name: Name,
-        /// The jobs by position, each with its [`super::WorkflowJob`].
+        /// The jobs in order of position, each with its [`super::WorkflowJob`].
         jobs: Vec<JobSpec>,
     },
-    /// Cancels all jobs of a workflow, each as [`Command::Cancel`] does. By the API. A success also when it has ended.
+    /// Cancels the jobs of a workflow as [`Command::Cancel`] does, except for its `Finally` steps. Proposed by the API.
+    /// Succeeds even if the workflow has finished.
     Cancel {
-        /// Owner.
+        /// The tenant that owns the workflow.
         tenant: Name,
-        /// The workflow.
+        /// The workflow to cancel.
         id: JobId,
-        /// After so long running ones lose their leases. `None`: as their kind or queue says, else never.
+        /// The grace period after which running jobs lose their leases. If `None`, the grace period of each job's kind
+        /// or queue applies, and without one the leases are not revoked.
         grace: Option<Millis>,
     },
-    /// Runs jobs of an ended workflow again. By the API, which reads them from the history. Rejected if the workflow still has live
-    /// steps that the retry does not replace.
+    /// Reruns jobs of a finished workflow. Proposed by the API, which reads the jobs from the history. Rejected if the
+    /// workflow still has live steps that the retry does not replace.
     Retry(Box<WorkflowRetry>),
     /// Stores a received event under its `key` for a retry that is too large for one command. Proposed by the API before that retry.
     Stage(Box<NewEvent>),
 }
 
-/// The jobs of a workflow that are to run again, and what they need of the others.
+/// The jobs of a workflow that should run again, and the outcomes of the other jobs that they need.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkflowRetry {
-    /// Owner.
+    /// The tenant that owns the workflow.
     pub tenant: Name,
-    /// The workflow.
+    /// The workflow to retry.
     pub id: JobId,
-    /// How often it was retried before: a repeat changes nothing.
+    /// The number of earlier retries of the workflow, which makes the command idempotent.
     pub retries: u32,
-    /// The jobs by position, under new ids.
+    /// The jobs to rerun, in order of position and with new ids.
     pub jobs: Vec<JobSpec>,
-    /// For each of these the one that ended without success and that it revives, if it does.
+    /// For each job in `jobs`, the unsuccessful job that it redrives, if any.
     pub revives: Vec<Option<JobId>>,
-    /// How the jobs ended that stay as they are.
+    /// The outcome counts of the jobs that are not rerun.
     pub ended: EndCounts,
-    /// Those of them that have children among the jobs.
+    /// The outcomes of the jobs that are not rerun but have children in `jobs`.
     pub parents: Vec<ParentRow>,
     /// The new [`super::WorkflowRow::reruns`]. Empty below `THIRD_RELEASE`.
     pub reruns: Vec<u8>,
@@ -65,7 +68,7 @@ pub struct WorkflowRetry {
 }
 
 impl WorkflowCommand {
-    /// The jobs that it adds.
+    /// Returns the job specs that the command carries.
     pub(crate) fn jobs(&self) -> &[JobSpec] {
         match self {
             Self::Run { jobs, .. } => jobs,
@@ -75,7 +78,7 @@ impl WorkflowCommand {
         }
     }
 
-    /// Bytes of results that it carries.
+    /// Returns the size of the parent results and other retry data that the command carries.
     pub(crate) fn result_bytes(&self) -> usize {
         match self {
             Self::Retry(retry) => {

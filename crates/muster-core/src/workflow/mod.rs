@@ -32,23 +32,25 @@ use crate::protocol::ids::{JobId, TenantId, Timestamp};
 use crate::storage::restore::{RestoreError, wrong};
 use crate::storage::rows::{Rows, Stored};
 
-/// Bytes of results that a job gets with its lease; it learns the ids of the other parents.
+/// The maximum size of the parent results that a job receives with its lease. For the remaining parents, it receives
+/// the ids without the results.
 pub const PARENT_RESULTS_MAX: usize = 1 << 20;
-/// Bytes of results that are kept for the jobs of one workflow.
+/// The maximum size of the parent results that are stored for one workflow.
 const KEPT_RESULTS_MAX: usize = 64 << 20;
-/// Finished workflows that are retained per tenant.
+/// The maximum number of finished workflows that are retained per tenant.
 const ENDED_MAX: usize = 1_000;
-/// The same for workflows that can be retried. They are counted separately, so that successful workflows do not displace them.
+/// The maximum number of retryable finished workflows that are retained per tenant. They are counted separately, so
+/// that successful workflows do not displace them.
 const RETRYABLE_MAX: usize = 10_000;
 
-/// A tenant, and whether the workflows can be retried.
+/// Identifies a list of finished workflows by tenant and by whether the workflows can be retried.
 type EndedList = (TenantId, bool);
 
 fn capacity((_, retryable): EndedList) -> usize {
     if retryable { RETRYABLE_MAX } else { ENDED_MAX }
 }
 
-/// `available_at` of a job that waits for its parents.
+/// The `available_at` of a job that is waiting for its parents.
 pub(crate) const UNKNOWN: Timestamp = Timestamp::MAX;
 /// Replaces the position of a job that has finished.
 const NO_JOB: JobRef = JobRef::LAST;
@@ -58,33 +60,33 @@ const NONE: u32 = u32::MAX;
 /// A job in the graph.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Node {
-    /// Number of the live job.
+    /// The number of the live job, or `NONE`.
     number: JobRef,
-    /// Parents that it waits for.
+    /// The number of parents that the job is waiting for.
     pending: u32,
-    /// Children that have not ended.
+    /// The number of unfinished children.
     children: u32,
-    /// Its first link.
+    /// The index of the first link in the job's list of waiting children.
     links: u32,
 }
 
-// With its name, its parents and its links, a place in a workflow takes half as much memory as a plain job.
+// Including its name, parents and links, a workflow step adds about half the memory of a plain job.
 const _: () = assert!(size_of::<WorkflowJob>() <= 64 && size_of::<Node>() <= 16);
 
-/// From a parent to a child that waits for it, and to the parent's next link.
+/// An element of a parent's linked list of waiting children.
 #[derive(Clone, Copy, Debug)]
 struct Link {
     child: u32,
     next: u32,
 }
 
-/// Who waits for whom. It follows from the live jobs.
+/// The dependency graph of an unfinished workflow. Derived from the live jobs.
 #[derive(Debug)]
 struct Graph {
     tenant: TenantId,
     nodes: Vec<Node>,
     links: Vec<Link>,
-    /// Bytes of results that are kept.
+    /// The total size of the stored parent results.
     kept: usize,
 }
 
@@ -108,7 +110,7 @@ impl Graph {
         self.nodes[position as usize].number != NO_JOB
     }
 
-    /// Lets a job wait for those of its parents that live.
+    /// Adds the edges from a job's parents, so that the job waits for the parents that are still live.
     fn link(&mut self, member: &WorkflowJob) {
         for parent in &member.parents {
             let node = &mut self.nodes[parent.position as usize];
@@ -125,7 +127,8 @@ impl Graph {
         }
     }
 
-    /// Live jobs that wait for this one, by position: links are in no order after a restart.
+    /// Returns the positions of the live jobs that wait for this job. They are sorted, because the order of links
+    /// differs after a restart.
     fn waiting_for(&self, position: u32) -> Vec<u32> {
         let mut found = Vec::new();
         let mut at = self.nodes[position as usize].links;
@@ -145,18 +148,19 @@ impl Graph {
 pub(crate) struct Workflows {
     pub(crate) rows: Rows<WorkflowRow>,
     pub(crate) parents: Rows<ParentRow>,
-    /// Of those that go on.
+    /// The graphs of the unfinished workflows.
     graphs: BTreeMap<JobId, Graph>,
-    /// The others, oldest end first.
+    /// The finished workflows, in order of their finish time.
     ended: BTreeMap<EndedList, BTreeSet<(Timestamp, JobId)>>,
-    /// Memory of the rows, graphs and stored parent results, without the jobs.
+    /// The memory usage of the rows, graphs and stored parent results, excluding the jobs.
     pub(crate) memory: TenantTotals,
 }
 
-/// Memory of a workflow's row, or of a parent's row without its result.
+/// The overhead of a workflow's row, or of a parent's row excluding its result.
 const ROW_MEMORY: u64 = 320;
 
-/// Memory of a workflow. While it is open, it has a graph with a node and about two links for each job, even finished ones.
+/// Returns the memory usage of a workflow. While it is unfinished, it has a graph with a node and about two links for
+/// each job, including finished jobs.
 fn memory(row: &WorkflowRow) -> u64 {
     ROW_MEMORY + row.reruns.len() as u64 + if row.ended_at == 0 { u64::from(row.jobs) * 32 } else { 0 }
 }
@@ -189,45 +193,45 @@ impl Workflows {
     }
 }
 
-/// A job of a workflow that has ended in this entry.
+/// A workflow step that has finished in this entry.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberEnd {
     spec: Arc<JobSpec>,
     state: JobState,
     result: Bytes,
     error: Option<JobError>,
-    /// A parent ended otherwise than it demands.
+    /// Whether the step was cancelled because a parent did not finish with the required outcome.
     skipped: bool,
 }
 
 impl Job {
-    /// It waits for jobs of its workflow.
+    /// Returns whether the job is waiting for its parents in a workflow.
     pub(crate) fn awaits_parents(&self) -> bool {
         self.available_at == UNKNOWN && self.state == JobState::Blocked && self.spec.member().is_some()
     }
 }
 
 impl JobRow {
-    /// It waits for jobs of its workflow.
+    /// Returns whether the job is waiting for its parents in a workflow.
     pub fn awaits_parents(&self) -> bool {
         self.available_at == UNKNOWN && self.state == JobState::Blocked && self.spec.member().is_some()
     }
 }
 
 impl Core {
-    /// A workflow that goes on, or is among those of its tenant that ended last.
+    /// Returns a workflow that is unfinished, or is among the most recently finished workflows of its tenant.
     pub fn workflow(&self, tenant: TenantId, id: JobId) -> Option<&WorkflowRow> {
         self.workflows.rows.get(&(tenant, id))
     }
 
-    /// Workflows of a tenant, the last ones first, from the one before `before`.
+    /// Returns a tenant's workflows in descending order of id, starting before `before`.
     pub fn workflows(&self, tenant: TenantId, before: Option<JobId>) -> impl Iterator<Item = &WorkflowRow> {
         let first = (tenant, JobId(0));
         let end = (tenant, before.unwrap_or(JobId(u128::MAX)));
         self.workflows.rows.between(first, end).rev()
     }
 
-    /// Live jobs of a workflow by position, from one on, at most so many.
+    /// Returns up to `max` live jobs of a workflow with their positions, starting at the position `from`.
     pub fn workflow_jobs(&self, id: JobId, from: u32, max: usize) -> Vec<(u32, Arc<JobRow>)> {
         let nodes = self.workflows.graphs.get(&id).map_or(&[][..], |graph| &graph.nodes);
         let live = (0..)
@@ -239,7 +243,7 @@ impl Core {
             .collect()
     }
 
-    /// How the parents of a job ended, with up to 1 MiB of their results.
+    /// Returns the outcomes of a job's parents, with up to 1 MiB of their results.
     pub fn parents_of(&self, spec: &JobSpec) -> Vec<ParentEnd> {
         let Some(member) = spec.member() else {
             return Vec::new();
@@ -258,13 +262,13 @@ impl Core {
         parents.collect()
     }
 
-    /// How a parent ended whose children have not all ended, with its whole result.
+    /// Returns the outcome of a finished parent that still has unfinished children, including its full stored result.
     pub fn parent_end(&self, tenant: TenantId, workflow: JobId, position: u32) -> Option<&ParentEnd> {
         self.workflow(tenant, workflow)?;
         Some(&self.workflows.parents.get(&(workflow, position))?.end)
     }
 
-    /// The parents that a job waits for: how many, and the first ones.
+    /// Returns the number of parents that a job is waiting for, and the first few of them.
     pub(crate) fn parents_waited_for(&self, number: JobRef) -> Option<(u32, Vec<(JobId, JobState)>)> {
         const SHOWN: usize = 20;
         let job = &self.jobs[number];
@@ -278,7 +282,7 @@ impl Core {
         Some((graph.nodes[member.position as usize].pending, shown.collect()))
     }
 
-    /// Finds out who waits for whom, once all jobs are there.
+    /// Rebuilds the dependency graphs, once all jobs have been restored.
     pub(crate) fn restore_workflows(&mut self) -> Result<(), RestoreError> {
         let flows = &mut self.workflows;
         for row in flows.rows.iter() {

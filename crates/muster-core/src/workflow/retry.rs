@@ -87,7 +87,7 @@ impl Core {
             .collect()
     }
 
-    /// Makes the API read the workflow again and repeat the retry.
+    /// Returns the error that makes the API read the workflow again and resubmit the retry.
     fn stale_search(&self) -> Refusal {
         Refusal::SearchHistoryAgain {
             searched: 0,
@@ -95,7 +95,8 @@ impl Core {
         }
     }
 
-    /// Finishes a workflow by cancelling the steps that a retry replaces. Their `on_cancel` jobs are not enqueued, because the steps still run.
+    /// Finishes a workflow by cancelling the steps that a retry replaces. Their `on_cancel` jobs are not enqueued,
+    /// because the retry still runs those steps.
     fn withdraw(&mut self, steps: &[JobRef]) {
         if steps.is_empty() {
             return;

@@ -6,25 +6,26 @@ use serde::{Deserialize, Serialize};
 use crate::jobs::job::{JobError, JobSpec, JobState};
 use crate::protocol::ids::{JobId, Millis, Name, TenantId, Timestamp};
 
-/// What a job demands of the end of a parent. If that ends otherwise, the job is cancelled.
+/// The outcome that a job requires of a parent. If the parent finishes differently, the job is cancelled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Need {
-    /// It succeeds.
+    /// The parent must succeed.
     #[default]
     Succeeded = 0,
-    /// It ends, however it does.
+    /// The parent may finish in any state.
     Ended = 1,
-    /// It dies or expires. Cancelled is not failed.
+    /// The parent must die or expire. Cancellation does not count as a failure.
     Failed = 2,
-    /// It finishes in any state. Once all dependencies have finished, the job runs only if a step of the workflow died or expired.
+    /// The parent may finish in any state. Once all dependencies have finished, the job runs only if a step of the
+    /// workflow died or expired.
     AnyFailed = 3,
-    /// It finishes in any state. Cancelling the workflow does not cancel the job.
+    /// The parent may finish in any state. Cancelling the workflow does not cancel the job.
     Finally = 4,
 }
 
 impl Need {
-    /// Whether a parent that ended so lets the job go on.
+    /// Returns whether a parent that finished in `state` satisfies this requirement.
     pub fn is_met_by(self, state: JobState) -> bool {
         match self {
             Self::Succeeded => state == JobState::Succeeded,
@@ -37,50 +38,51 @@ impl Need {
 /// A parent of a job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Parent {
-    /// Its position in the workflow, below that of the job.
+    /// The parent's position in the workflow, which is lower than the job's.
     pub position: u32,
-    /// What the job demands of it.
+    /// The outcome that the job requires of the parent.
     pub need: Need,
 }
 
-/// The place of a job in its workflow.
+/// A job's position and dependencies in its workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkflowJob {
     /// The workflow.
     pub workflow: JobId,
-    /// From 0. Parents stand before their children.
+    /// The job's zero-based position. Parents come before their children.
     pub position: u32,
-    /// What the workflow calls it.
+    /// The job's name within the workflow.
     pub name: Name,
-    /// Sorted by position.
+    /// The job's parents, sorted by position.
     pub parents: Vec<Parent>,
 }
 
 impl WorkflowJob {
-    /// [`Need::AnyFailed`] or [`Need::Finally`] if the step waits for the workflow as a whole. All its dependencies then have that need.
+    /// Returns [`Need::AnyFailed`] or [`Need::Finally`] if the step waits for the workflow as a whole. All its
+    /// dependencies then have that need.
     pub fn condition(&self) -> Option<Need> {
         let need = self.parents.first()?.need;
         matches!(need, Need::AnyFailed | Need::Finally).then_some(need)
     }
 }
 
-/// Jobs of a workflow by how they ended.
+/// The number of finished jobs of a workflow, by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndCounts {
-    /// Ended well.
+    /// Jobs that succeeded.
     pub succeeded: u32,
-    /// Died.
+    /// Jobs that died.
     pub dead: u32,
-    /// Were cancelled by somebody.
+    /// Jobs that were cancelled, other than skipped jobs.
     pub cancelled: u32,
-    /// Expired.
+    /// Jobs that expired.
     pub expired: u32,
-    /// Were cancelled since a parent ended otherwise than they demand.
+    /// Jobs that were cancelled because a parent did not finish with the required outcome.
     pub skipped: u32,
 }
 
 impl EndCounts {
-    /// Counts one more. `skipped`: by the end of a parent.
+    /// Counts a finished job. `skipped` is true if a parent's outcome caused the job to be cancelled.
     pub fn add(&mut self, state: JobState, skipped: bool) {
         let count = match state {
             _ if skipped => &mut self.skipped,
@@ -92,47 +94,47 @@ impl EndCounts {
         *count = count.saturating_add(1);
     }
 
-    /// All of them.
+    /// Returns the total number of finished jobs.
     pub fn total(&self) -> u32 {
         self.succeeded + self.dead + self.cancelled + self.expired + self.skipped
     }
 }
 
-/// A workflow. Its graph is told by its jobs.
+/// The stored form of a workflow. The dependency graph is stored in the workflow's jobs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkflowRow {
-    /// Owner.
+    /// The tenant that owns the workflow.
     pub tenant: TenantId,
-    /// Identity.
+    /// The workflow's id.
     pub id: JobId,
-    /// What people call it; need not be unique, may be empty.
+    /// The display name, which may be empty and need not be unique.
     pub name: Name,
-    /// How many jobs it has.
+    /// The total number of jobs.
     pub jobs: u32,
-    /// Those that have ended.
+    /// The counts of finished jobs.
     pub ended: EndCounts,
-    /// Tells a repeated call from another one.
+    /// The hash of the workflow's jobs, which distinguishes a retry from a different workflow with the same id.
     pub fingerprint: u64,
-    /// When it was accepted.
+    /// When the workflow was accepted.
     pub created_at: Timestamp,
-    /// When its last job ended; 0: it goes on.
+    /// When the last job finished, or 0 while the workflow is running.
     pub ended_at: Timestamp,
-    /// How often it was retried.
+    /// The number of times that the workflow has been retried.
     pub retries: u32,
     /// How often each step was run again, by position. Empty before the first retry, and after retries below `THIRD_RELEASE`.
     pub reruns: Vec<u8>,
-    /// How long after its end the workflow can be retried: the longest retention of a step that died, expired or was cancelled. 0 if there
-    /// is no such step, [`Millis::MAX`] for forever.
+    /// How long the workflow can be retried after it finishes: the longest retention of a step that died, expired or
+    /// was cancelled. 0 if there is no such step, and [`Millis::MAX`] for forever.
     pub retry_window: Millis,
 }
 
 impl WorkflowRow {
-    /// Whether [`Self::step`] knows the latest run of each step.
+    /// Returns whether [`Self::step`] can identify the latest run of each step.
     pub fn tracks_runs(&self) -> bool {
         self.retries == 0 || !self.reruns.is_empty()
     }
 
-    /// The id of the latest run of a step.
+    /// Returns the id of the latest run of a step.
     pub fn step(&self, position: u32) -> JobId {
         let reruns = self.reruns.get(position as usize).copied().unwrap_or_default();
         (0..reruns).fold(self.id.member(position), |id, _| id.retried())
@@ -142,38 +144,38 @@ impl WorkflowRow {
         (0..self.jobs).map(|position| self.step(position)).collect()
     }
 
-    /// The list of finished workflows that it belongs to.
+    /// Returns the list of finished workflows to which this workflow belongs.
     pub(super) fn list(&self) -> super::EndedList {
         (self.tenant, self.retry_window != 0)
     }
 }
 
-/// How a parent ended, as its children get it.
+/// The outcome of a parent, as delivered to its children.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParentEnd {
-    /// What the workflow calls it.
+    /// The parent's name within the workflow.
     pub name: Name,
-    /// The job.
+    /// The parent's job id.
     pub job: JobId,
-    /// Its kind.
+    /// The parent's kind.
     pub kind: Name,
-    /// How it ended.
+    /// The parent's final state.
     pub state: JobState,
-    /// What its handler returned.
+    /// The result that the parent's handler returned.
     pub result: Bytes,
-    /// `result`, or the message of `error`, was too much and is left out; the history has it.
+    /// Whether `result` and the message of `error` were omitted because of a size limit. They are still in the history.
     pub left_out: bool,
-    /// What went wrong if it did not succeed.
+    /// The parent's error, if it did not succeed.
     pub error: Option<JobError>,
 }
 
 impl ParentEnd {
-    /// Of what its handler said.
+    /// Returns the size of the result and the error message.
     pub fn bytes(&self) -> usize {
         self.result.len() + self.error.as_ref().map_or(0, |error| error.message.len())
     }
 
-    /// Takes its bytes from the room, or leaves them out if they are more.
+    /// Subtracts the size of the result and error message from `remaining`, or omits both if they do not fit.
     pub fn fit(&mut self, room: &mut usize) {
         if let Some(left) = room.checked_sub(self.bytes()) {
             *room = left;
@@ -186,19 +188,19 @@ impl ParentEnd {
     }
 }
 
-/// An ended job, kept until the last of its children has ended.
+/// The outcome of a finished job, stored until all its children have finished.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParentRow {
     /// The workflow.
     pub workflow: JobId,
-    /// Its position there.
+    /// The job's position in the workflow.
     pub position: u32,
-    /// How it ended.
+    /// The job's outcome.
     pub end: ParentEnd,
 }
 
 impl JobSpec {
-    /// Its place in a workflow, if it is of one.
+    /// Returns the job's position and dependencies in its workflow, if it belongs to one.
     pub fn member(&self) -> Option<&WorkflowJob> {
         self.extras.as_ref()?.member.as_deref()
     }

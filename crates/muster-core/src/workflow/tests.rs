@@ -7,12 +7,12 @@ use crate::*;
 
 const FLOW: JobId = JobId(0x0190_0000_0000_7000_8000_0000_0000_0000);
 
-/// A job of the workflow by its position.
+/// Returns the id of the workflow's job at this position.
 fn at(position: u32) -> u128 {
     FLOW.member(position).0
 }
 
-/// One with these parents.
+/// Returns a workflow step with these parents.
 fn member(position: u32, parents: &[(u32, Need)]) -> JobSpec {
     let parents = parents.iter().map(|(position, need)| Parent {
         position: *position,
@@ -64,7 +64,7 @@ fn flow(bed: &Harness) -> WorkflowRow {
     bed.core.workflow(TenantId(1), FLOW).expect("it is known").clone()
 }
 
-/// What the jobs started in the last entry know of their parents: names, states, results.
+/// Returns the parent names, states and results that were delivered to the jobs that started in the last entry.
 fn parents(bed: &Harness) -> Vec<(String, JobState, Bytes)> {
     let started = bed.events.iter().filter_map(|event| match event {
         Event::Assigned(assignment) => Some(assignment.parents.clone()),
@@ -98,7 +98,7 @@ fn a_job_starts_in_the_entry_in_which_the_last_parent_ends_and_gets_the_results(
     assert_eq!(bed.started(), [at(2)]);
     let done = |name: &str| (name.to_owned(), JobState::Succeeded, Bytes::from_static(b"done"));
     assert_eq!(parents(&bed), [done("job0"), done("job1")]);
-    // Whoever gets it again gets them again.
+    // A retry receives the parent results again.
     bed.end(at(2), failed(true, 50));
     bed.tick();
     assert_eq!(parents(&bed).len(), 2);
@@ -114,7 +114,7 @@ fn a_failure_runs_its_branch_and_cancels_the_others() {
     use Need::{Ended, Failed, Succeeded};
     let mut bed = Harness::new();
     bed.open(1, 9);
-    // 0 fails: 1 and behind it 2 are cancelled, 3 and 4 run; 5 waits for a cancelled one to fail.
+    // Job 0 fails, so 1 and its child 2 are cancelled, and 3 and 4 run. Job 5 is cancelled, because it needs 1 to fail.
     let edges: &[&[_]] = &[
         &[],
         &[(0, Succeeded)],
@@ -256,7 +256,7 @@ fn what_is_no_graph_is_refused() {
     keyed.idempotency_key = Some("k".into());
     assert_eq!(refused(vec![keyed]), "jobs");
     assert_eq!(bed.core.live().total(), 0);
-    // A job alone is of no workflow, whatever it says.
+    // A job that is enqueued on its own belongs to no workflow, even if its spec names one.
     bed.enqueue(member(7, &[(3, Succeeded)]));
     assert_eq!(bed.state(at(7)), Some(JobState::Available));
     let mut old = Harness::at_level(1);
@@ -369,7 +369,7 @@ fn a_job_gets_so_much_of_the_results_and_the_rest_by_id() {
     bed.one(run(jobs));
     let result = Bytes::from(vec![7; 64 << 10]);
     for position in 0..18 {
-        // The 16 slots of the worker are soon free again.
+        // Finishing a job frees one of the worker's 16 slots, so all 18 parents get to run.
         bed.end(at(position), AttemptOutcome::Succeeded { result: result.clone() });
     }
     let found = bed.core.parents_of(&bed.row(at(18)).spec);
@@ -410,7 +410,7 @@ fn a_purged_tenant_has_no_workflows() {
     assert!(!bed.core.rows().iter().any(|row| matches!(row, Row::Workflow(_))));
 }
 
-/// Random graphs whose jobs end at random come to what follows from the edges.
+/// In random graphs with random outcomes, a job runs exactly if all its dependencies are satisfied.
 #[test]
 fn random_graphs_come_to_what_their_edges_say() {
     let mut random = 0x9e37_79b9_7f4a_7c15_u64;
@@ -439,7 +439,7 @@ fn random_graphs_come_to_what_their_edges_say() {
         assert_eq!(bed.one(run(graph.collect())), ACCEPTED);
         let mut ends = vec![None; jobs as usize];
         while let Some(position) = (0..jobs).find(|position| bed.state(at(*position)) == Some(JobState::Running)) {
-            // Every other one that runs, so that they end in many orders.
+            // Pick any running job, so that jobs finish in many different orders.
             let others = (position..jobs).filter(|other| bed.state(at(*other)) == Some(JobState::Running));
             let others: Vec<u32> = others.collect();
             let chosen = others[next(others.len() as u64) as usize];
@@ -643,7 +643,7 @@ fn a_retry_replaces_steps_that_are_blocked_behind_a_dead_step_and_keeps_their_or
 #[test]
 fn steps_are_retained_as_long_as_their_workflow_can_be_retried() {
     const DAY: Millis = 24 * 3_600_000;
-    // The days for which the first step remains after the second one finishes, three days later.
+    // The number of days for which the first step is still retained after the second one finishes, three days later.
     let days = |outcome: AttemptOutcome| {
         before_and_after(|bed| {
             bed.one(HistoryCommand::Set(SetHistory::of_new_cluster()).into());

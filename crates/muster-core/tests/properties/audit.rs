@@ -4,7 +4,7 @@ use muster_core::{Applied, AuditedCall, Command, Core, Event};
 
 use crate::model::Check;
 
-/// The command as a node proposes it for a caller, if such calls are audited.
+/// Wraps a command as a node would when it proposes it for a caller, if such calls are audited.
 pub fn audited(command: Command) -> Command {
     if !leaves_record(&command) {
         return command;
@@ -30,7 +30,7 @@ fn leaves_record(command: &Command) -> bool {
     matches!(command, Command::Once { .. } | Command::Cancel { .. })
 }
 
-/// The end of the chain, as it should be.
+/// The expected last record of the hash chain.
 #[derive(Default)]
 pub struct Chain {
     last: u64,
@@ -38,7 +38,10 @@ pub struct Chain {
 }
 
 impl Chain {
-    /// `fresh`: administrative requests of the entry that were not done before. Each has left one record; a cancel one unless it is a repeat.
+    /// Checks the audit records of one entry and advances the chain.
+    ///
+    /// `fresh` is the number of administrative requests in the entry that are not retries. Each of them must leave one
+    /// record, and so must each cancellation that is not a retry.
     pub fn follow(&mut self, commands: &[Command], fresh: usize, applied: &Applied, core: &Core) -> Check {
         let mut found = 0;
         for event in &applied.events {

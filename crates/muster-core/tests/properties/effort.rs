@@ -9,7 +9,7 @@ use proptest::test_runner::TestRunner;
 use crate::run::Run;
 use crate::script;
 
-/// How often what happened.
+/// The number of times that each kind of event occurred.
 #[derive(Default)]
 pub struct Effort(BTreeMap<String, u32>);
 

@@ -10,15 +10,15 @@ use muster_core::{
 const SESSION: SessionId = SessionId(1);
 const KIND: &str = "work";
 
-/// A core with one session; each tenant keeps it busy.
+/// A core with one session, which every tenant keeps busy.
 struct Bench {
     core: Core,
     now: u64,
     jobs: u128,
     credits: u64,
-    /// Running, oldest first.
+    /// The running jobs, oldest first.
     running: Vec<(JobId, LeaseId, Name)>,
-    /// Starts by tenant.
+    /// The number of starts of each tenant.
     starts: BTreeMap<Name, u64>,
 }
 
@@ -129,7 +129,7 @@ impl Bench {
         }]);
     }
 
-    /// All that runs has run for `length` ms and succeeds; as many start anew.
+    /// Advances the time by `length` ms, reports all running jobs as succeeded, and frees their slots for new jobs.
     fn turn(&mut self, length: u64) {
         self.now += length;
         let results: Vec<_> = std::mem::take(&mut self.running)
@@ -164,7 +164,7 @@ fn two_saturating_tenants_share_by_weight_within_one_job() {
     for _ in 0..400 {
         bench.turn(50);
         let (three, one) = (bench.started("three"), bench.started("one"));
-        // Shares 3:1 of all starts, within one job either way.
+        // The starts must be split 3:1, to within one job.
         let off = (4 * three).abs_diff(3 * (three + one));
         assert!(off <= 4, "{three} and {one} starts");
     }
@@ -207,7 +207,7 @@ fn an_idle_tenant_hoards_no_credit() {
 
 #[test]
 fn long_jobs_are_charged_what_they_cost() {
-    // One tenant's jobs run four times as long as the other's: with equal weights it starts a quarter as many.
+    // One tenant's jobs run four times as long as the other's, so with equal weights it starts a quarter as many.
     let mut bench = Bench::new(&[("long", 100), ("short", 100)]);
     bench.enqueue("long", 1_000);
     bench.enqueue("short", 2_000);

@@ -29,10 +29,11 @@ use proptest::test_runner::{Config, FileFailurePersistence};
 
 use crate::run::Run;
 
-/// Histories of the main test.
+/// The default number of histories in the main test.
 const CASES: u32 = 1_000;
 
-/// How many cases a test runs that usually runs `usual`: `MUSTER_CASES` is for the main test, and the others follow.
+/// Returns the number of cases for a test whose default is `usual`. `MUSTER_CASES` sets the number for the main test,
+/// and the other tests scale in proportion.
 #[allow(
     clippy::disallowed_methods,
     reason = "the number of cases, not the core, depends on the process"
@@ -44,7 +45,7 @@ fn cases(usual: u32) -> u32 {
 }
 
 fn config() -> Config {
-    // The variables of proptest count, e.g. where nobody reads what failed.
+    // Respect proptest's environment variables, which can disable shrinking and saved seeds in unattended runs.
     let defaults = Config::default();
     let seeds = Box::new(FileFailurePersistence::WithSource("seeds"));
     Config {

@@ -4,7 +4,7 @@ use muster_core::{
     JobId, JobOptions, JobSpec, KindVersions, Origin, Payload, Priority, SessionId, SessionSpec, WorkerClass,
 };
 
-/// A worker of any tenant for jobs as [`plain_job`] makes them.
+/// Returns a session that accepts the jobs of [`plain_job`] for any tenant.
 pub fn plain_session(session: SessionId, slots: u32) -> SessionSpec {
     SessionSpec {
         session,
@@ -27,7 +27,7 @@ pub fn plain_session(session: SessionId, slots: u32) -> SessionSpec {
     }
 }
 
-/// A job of tenant `default` with nothing special.
+/// Returns a job of the tenant `default` with default options.
 pub fn plain_job(id: JobId) -> JobSpec {
     JobSpec {
         id,

@@ -22,13 +22,13 @@ struct Arrival {
 }
 
 fn arrivals() -> impl Strategy<Value = Vec<Arrival>> {
-    // More work than two slots can do, so that a line builds up.
+    // Generate more work than two slots can handle, so that a backlog builds up.
     let one = (0..900_u64, 0..5_usize, 1..4_000_u64);
     let one = one.prop_map(|(after, priority, run)| Arrival { after, priority, run });
     prop::collection::vec(one, 1..120)
 }
 
-/// Numbers of the jobs in the order of their starts.
+/// Returns the indexes of the jobs in the order in which they start.
 fn starts(arrivals: &[Arrival], aging: Millis) -> Vec<usize> {
     let mut core = Core::new();
     let mut index = 0;
@@ -104,7 +104,7 @@ fn starts(arrivals: &[Arrival], aging: Millis) -> Vec<usize> {
     order
 }
 
-/// When each arrives.
+/// Returns the arrival time of each job.
 fn times(arrivals: &[Arrival]) -> Vec<Timestamp> {
     let mut at = 1_700_000_000_000;
     let times = arrivals.iter().map(|arrival| {
@@ -123,7 +123,7 @@ proptest! {
         let at = times(&arrivals);
         prop_assert_eq!(order.len(), arrivals.len(), "everything starts");
         for (place, later) in order.iter().enumerate() {
-            // Those that had come before it and started after it.
+            // The jobs that `later` overtook: they arrived before it and started after it.
             for earlier in order[place + 1..].iter().filter(|earlier| *earlier < later) {
                 let levels = arrivals[*earlier].priority as i64 - arrivals[*later].priority as i64;
                 let bound = at[*earlier] as i64 + levels * aging as i64;

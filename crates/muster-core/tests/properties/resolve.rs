@@ -15,13 +15,13 @@ use crate::samples::{
 };
 use crate::script::{Act, End, Job};
 
-/// What the resolver must remember by itself.
+/// Converts actions to commands, and holds the state for doing so that the model does not have.
 #[derive(Default)]
 pub struct Resolver {
     minted: u128,
-    /// Sessions opened and the credits given to each so far.
+    /// The opened sessions, each with its total credits so far.
     sessions: Vec<(SessionId, u64)>,
-    /// All commands so far, for repeats.
+    /// All commands so far, from which duplicates are picked.
     commands: Vec<Command>,
     requests: u128,
 }
@@ -34,7 +34,8 @@ fn pick<T>(items: &[T], at: usize) -> Option<&T> {
     }
 }
 
-/// The tenants, rules and feature level that a run starts with, besides what is always there.
+/// Returns the commands that set up a run: its limit rules, its feature level, and its tenants in addition to the
+/// built-in ones.
 pub fn founding(level: u32) -> Vec<Command> {
     let mut commands = [("acme", 300), ("umbra", 100)]
         .map(|(tenant, weight)| Command::SetTenant {
@@ -50,13 +51,13 @@ pub fn founding(level: u32) -> Vec<Command> {
 }
 
 impl Resolver {
-    /// Spread over the whole range, so that the order of ids is not the order of acceptance.
+    /// Returns a new id. Ids are spread over the whole range, so that their order differs from the order of acceptance.
     fn mint(&mut self) -> u128 {
         self.minted += 1;
         self.minted.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835)
     }
 
-    /// The command for an act, if it makes sense now.
+    /// Returns the command for an action, or `None` if the action does not apply in the current state.
     pub fn resolve(&mut self, act: &Act, model: &Model, clock: u64, floor: u64) -> Option<Command> {
         let command = self.command(act, model, clock, floor)?;
         self.commands.push(command.clone());
@@ -82,8 +83,8 @@ impl Resolver {
             _ => Backoff::default(),
         };
         let key = job.key.map(|key| name(&format!("key-{key}")));
-        // The API searched the history; had it found the holder of the key, it would have answered itself. So a holder
-        // that has ended did so after the search.
+        // If the API's search of the history had found the key's holder, the API would have responded without proposing
+        // a command. A finished holder must therefore have finished after the search.
         let holder = model
             .jobs
             .iter()
@@ -142,7 +143,7 @@ impl Resolver {
         }
     }
 
-    /// The job with one that follows it if it is cancelled.
+    /// Adds an `on_cancel` job to a job.
     fn followed(&mut self, mut spec: JobSpec) -> JobSpec {
         let next = JobSpec {
             id: JobId(self.mint()),
@@ -182,7 +183,7 @@ impl Resolver {
                 by_other,
                 grace,
             } => {
-                // Few jobs run at a time, and what follows a cancel of one that does is to happen as well.
+                // Only a few jobs run at a time, so favour them to cover the cancellation of running jobs too.
                 let running: Vec<_> = model.jobs.iter().filter(|job| job.lease.is_some()).collect();
                 let some = if at % 4 == 0 { pick(&running, at / 4) } else { None };
                 let job = some.copied().or_else(|| pick(&model.jobs, *at))?;
@@ -247,7 +248,8 @@ impl Resolver {
                 self.request(set.into())
             }
             Act::Redrive { pick: at, by_other } => {
-                // The API answers for jobs that the core has forgotten and that cannot be revived or are not the caller's.
+                // The API itself rejects a job that is no longer in the core's memory if the job cannot be redriven or
+                // belongs to another tenant.
                 let may = |job: &&crate::model::Job| {
                     job.ended.is_none_or(|index| index >= floor) || (model.may_revive(job) && !by_other)
                 };
@@ -311,7 +313,7 @@ impl Resolver {
                     .filter_map(|(at, end)| pick(&held, *at).map(|(job, lease)| (*job, *lease, end)))
                     .map(|(job, lease, end)| {
                         let asked = model.job(job).is_some_and(|job| job.cancel_asked);
-                        // A worker that is told of a cancel gives up, rather than fail.
+                        // A worker that was notified of a cancellation reports the job as cancelled instead of failed.
                         let outcome = match end {
                             End::Fail { .. } if asked => AttemptOutcome::Cancelled,
                             end => outcome(end),
@@ -581,7 +583,8 @@ impl Resolver {
         })
     }
 
-    /// Most of them under an id of their own, some under one that was used before, some without.
+    /// Wraps an administrative command as a request. Most get a new request id, some reuse an earlier id, and some get
+    /// none.
     fn request(&mut self, command: Command) -> Command {
         self.requests += 1;
         let request = match self.requests % 8 {

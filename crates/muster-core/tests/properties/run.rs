@@ -13,7 +13,7 @@ use crate::model::{Answer, Check, Model, same_past};
 use crate::resolve::{Resolver, founding};
 use crate::script::{Move, ScriptEntry};
 
-/// Rows as a store would hold them after the changes taken so far.
+/// The rows that a store would hold after writing the changes taken so far.
 #[derive(Default)]
 pub struct Rows(BTreeMap<RowKey, Row>);
 
@@ -32,32 +32,32 @@ impl Rows {
     }
 }
 
-/// All rows of a core in the order of their keys.
+/// Returns all rows of a core, ordered by key.
 fn rows_of(core: &Core) -> BTreeMap<RowKey, Row> {
     core.rows().into_iter().map(|row| (row.key(), row)).collect()
 }
 
-/// What is running.
+/// The state of one test run.
 pub struct Run {
     core: Core,
     replica: Core,
-    /// Made from rows in the middle of the run.
+    /// A core that was restored from rows in the middle of the run.
     restored: Option<Core>,
     rows: Rows,
-    /// Rows taken ahead of the next checkpoint.
+    /// The rows that were taken early, ahead of the next checkpoint.
     ahead: Vec<Row>,
     model: Model,
     resolver: Resolver,
     clock: Timestamp,
     times: BTreeMap<LogIndex, Timestamp>,
-    /// Last state announced of each job.
+    /// The last state that an event announced for each job.
     announced: BTreeMap<JobId, JobState>,
     effort: Effort,
     chain: Chain,
 }
 
 impl Run {
-    /// A cluster that begins at this feature level.
+    /// Creates a cluster that starts at this feature level.
     pub fn new(level: u32) -> Result<Self, String> {
         let core = Core::new();
         let mut model = Model::new();
@@ -80,7 +80,7 @@ impl Run {
         Ok(run)
     }
 
-    /// Runs a script; at step `cut` a core is restored from rows, which then follows the rest of the log.
+    /// Runs a script. At step `cut`, a core is restored from rows and then applies the rest of the log.
     pub fn follow(mut self, script: &[ScriptEntry], cut: usize) -> Result<Effort, String> {
         for (at, step) in script.iter().enumerate() {
             self.step(step)
@@ -90,7 +90,7 @@ impl Run {
                     self.ahead.extend(rows);
                 }
             }
-            // Checkpoints come now and then, with the entries between them written back together.
+            // Take checkpoints only occasionally, so that each one writes the changes of several entries.
             if at % 3 == 0 || at == cut {
                 self.checkpoint()?;
             }
@@ -166,7 +166,7 @@ impl Run {
         model.now = model.now.max(self.clock);
         model.ticked = false;
         self.times.insert(model.index, model.now);
-        // What ended is forgotten at the end of an entry.
+        // Finished jobs and closed sessions are evicted at the end of an entry, so read the floors before applying it.
         let known = Answer {
             ended_floor: self.core.meta().ended_floor,
             closed_floor: self.core.meta().closed_floor,
@@ -236,7 +236,7 @@ impl Run {
         self.agree(Some((&batch, &applied)))
     }
 
-    /// The same entry on the other replicas.
+    /// Applies the same entry to the other replicas, and checks that they agree with the core.
     fn agree(&mut self, entry: Option<(&CommandBatch, &Applied)>) -> Check {
         let index = self.model.index;
         let others = [(2, Some(&mut self.replica)), (3, self.restored.as_mut())];
@@ -294,7 +294,7 @@ impl Run {
         self.effort.count(format!("{state:?}"));
     }
 
-    /// Events in their order: states, ends, leases.
+    /// Checks the entry's events in order against the model: state changes, finished jobs and leases.
     fn events(&mut self, applied: &Applied) -> Check {
         let index = self.model.index;
         let mut position = 0;
@@ -326,7 +326,7 @@ impl Run {
                     } else {
                         row.result.clone()
                     };
-                    // Others wait for it.
+                    // A dead job that holds its ordering key has no expiry.
                     let held = |event: &Event| matches!(event, Event::OrderHeld { job, .. } if *job == row.spec.id);
                     let leaves_at = if applied.events.iter().any(held) {
                         0
@@ -366,7 +366,8 @@ impl Run {
         Ok(())
     }
 
-    /// The core asks for a tick no later than something is due, and asks for no more once all is done.
+    /// Checks that the core requests a tick no later than the next timer, and requests no immediate tick once all due
+    /// timers have fired.
     fn timers(&self, last: Option<&Command>) -> Check {
         let due = self.core.next_due();
         if let Some(timer) = self.model.next_timer()

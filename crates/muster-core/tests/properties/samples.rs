@@ -70,7 +70,7 @@ pub fn class(number: usize) -> WorkerClass {
     }
 }
 
-/// Settings with the `quota`-th of some quotas.
+/// Returns tenant settings with this weight and the predefined quota number `quota`.
 pub fn settings(weight: u32, quota: usize) -> TenantSettings {
     let rate = |count, period, burst| Some(RateLimit { count, period, burst });
     let (jobs_max, bytes_max, enqueue_rate) = match quota {
@@ -93,7 +93,7 @@ pub fn settings(weight: u32, quota: usize) -> TenantSettings {
     }
 }
 
-/// A rule; 0 for the rate is none.
+/// Builds a limit rule. A `rate` of 0 means no rate limit.
 pub fn rule(level: usize, tenants: &str, names: usize, rate: usize, concurrency: u32) -> LimitRule {
     let level = LimitLevel::ALL[level];
     let pattern = |patterns: [&'static str; 6]| patterns[names];
@@ -116,7 +116,7 @@ pub fn rule(level: usize, tenants: &str, names: usize, rate: usize, concurrency:
             names: name(names),
         },
         rate,
-        // The cluster is not to stand still all the time.
+        // Raise the cluster's limit, so that it does not block everything most of the time.
         concurrency: if level == LimitLevel::Cluster && concurrency > 0 {
             concurrency + 2
         } else {
@@ -168,11 +168,11 @@ pub fn limits(job: &Job) -> JobLimits {
     JobLimits { cost: job.cost, keys }
 }
 
-/// How long a running job has after a cancel; the last is too long.
+/// Cancellation grace periods. The last one is out of range.
 pub const GRACES: [Option<Millis>; 5] = [None, None, Some(0), Some(3_000), Some(1 << 50)];
 
-/// When jobs expire that do not say it themselves; the last is too soon.
+/// Default values for `expires_in`. The last one is out of range.
 pub const EXPIRIES: [Option<Millis>; 4] = [None, None, Some(3_000), Some(0)];
 
-/// Slots that a tenant is guaranteed; the last is too many.
+/// Numbers of guaranteed slots. The last one is out of range.
 pub const GUARANTEES: [u32; 6] = [0, 1, 2, 4, 1_000_000, 1_000_001];

@@ -28,11 +28,11 @@ pub const OVERLAPS: [Overlap; 5] = [
 #[derive(Clone, Debug)]
 enum Act {
     Wait(u64),
-    /// A leader looks, and proposes at once or later.
+    /// A leader computes the due ticks, and proposes them immediately or later.
     Look {
         at_once: bool,
     },
-    /// What was found earlier arrives, perhaps again.
+    /// An earlier proposal arrives, possibly as a duplicate.
     Late(usize),
     Set {
         name: usize,
@@ -47,7 +47,7 @@ enum Act {
     Quota(u64),
     Zones(u8),
     Clock(i64),
-    /// From its rows.
+    /// The core is restored from its rows.
     Restore,
 }
 
@@ -85,13 +85,13 @@ pub fn spec(period: u64, overlap: Overlap) -> ScheduleSpec {
     }
 }
 
-/// Instants of a period after one and up to another.
+/// Returns the multiples of `period` after `after`, up to and including `until`.
 fn instants(period: u64, after: Timestamp, until: Timestamp) -> impl Iterator<Item = Timestamp> {
     let first = after / period + 1;
     (first..=until / period).map(move |number| number * period)
 }
 
-/// What a leader finds: the last three instants are to run, those before are missed.
+/// Returns the command that a leader would propose: the last three due ticks run, and earlier ones are missed.
 pub fn look(core: &Core) -> ScheduleCommand {
     let now = core.time_of_day();
     let found = core.due_schedules(now, 10).into_iter().map(|due| {
@@ -116,10 +116,10 @@ struct Run {
     core: Core,
     index: u64,
     now: Timestamp,
-    /// Found, and perhaps yet to arrive.
+    /// The proposals computed so far, which may still arrive.
     found: Vec<ScheduleCommand>,
     decided: BTreeSet<(ScheduleId, Timestamp)>,
-    /// Live jobs whose schedule lets none run beside them.
+    /// The live job of each schedule that does not allow overlaps.
     alone: BTreeMap<ScheduleId, JobId>,
     live: Vec<JobId>,
 }
@@ -198,7 +198,7 @@ impl Run {
         if let Some(twice) = now_decided.intersection(&self.decided).next() {
             return Err(format!("{twice:?} was decided twice"));
         }
-        // Nothing is passed over between what was decided and what is.
+        // Check that no tick between the old and the new `done` was silently skipped.
         for (id, view) in self.views() {
             let Some(old) = before.get(&id).filter(|old| old.row.revision == view.row.revision) else {
                 continue;
@@ -232,7 +232,7 @@ impl Run {
                 return Ok(());
             }
             Act::Look { at_once } => {
-                // Replicated time moves on with each entry.
+                // Replicated time advances only with a log entry.
                 self.entry(Command::Tick)?;
                 let found = look(&self.core);
                 self.found.push(found.clone());

@@ -18,13 +18,13 @@ pub struct ScriptEntry {
 #[derive(Clone, Debug)]
 pub enum Move {
     Forward(u64),
-    /// To the time at which the core wants its next tick.
+    /// Advances to the time at which the core's next tick is due.
     ToDue,
-    /// A new leader's clock is behind.
+    /// Moves backwards, as when a new leader's clock is behind.
     Back(u64),
 }
 
-/// A job, by numbers.
+/// A job whose names and most options are given as indexes.
 #[derive(Clone, Debug)]
 pub struct Job {
     pub tenant: usize,
@@ -39,17 +39,17 @@ pub struct Job {
     pub timeout: u64,
     pub expires: u64,
     pub labelled: bool,
-    /// It prefers workers with the label.
+    /// True if the job prefers workers with the label.
     pub prefers: bool,
     pub key: Option<u8>,
     pub seed: u64,
     pub cost: u32,
     pub slots: u32,
-    /// Limit keys by number, with costs.
+    /// The indexes of the job's limit keys, with their costs.
     pub limit_keys: Vec<(usize, u32)>,
-    /// Ordering key by number, and whether it is strict.
+    /// The index of the job's ordering key, and whether the ordering is strict.
     pub ordering: Option<(usize, bool)>,
-    /// Another job is enqueued if it is cancelled.
+    /// True if cancelling the job enqueues another job.
     pub followed: bool,
 }
 
@@ -73,7 +73,7 @@ pub enum Act {
         all_or_nothing: bool,
         twist: usize,
     },
-    /// An earlier job again: the same, or under another payload.
+    /// Enqueues an earlier job again, either unchanged or with a different payload.
     EnqueueAgain {
         pick: usize,
         altered: bool,
@@ -84,14 +84,14 @@ pub enum Act {
         by_other: bool,
         grace: usize,
     },
-    /// How long running jobs of a queue or kind have after a cancel.
+    /// Sets the cancellation grace period of a queue or kind.
     Grace {
         tenant: usize,
         of_kind: bool,
         name: usize,
         grace: usize,
     },
-    /// What a queue or kind gives to jobs that leave it open.
+    /// Sets the default job options of a queue or kind.
     Defaults {
         tenant: usize,
         of_kind: bool,
@@ -107,23 +107,23 @@ pub enum Act {
         class: usize,
         credits: u64,
     },
-    /// Some of the running jobs of a session end.
+    /// Reports the outcomes of some of a session's running jobs.
     Report {
         session: usize,
         ends: Vec<(usize, End)>,
         credits: u64,
     },
-    /// A report under a lease that is over.
+    /// Reports under a lease that has already ended.
     ReportLate {
         pick: usize,
         end: End,
     },
-    /// A report under a good lease through another session.
+    /// Reports under a valid lease, but through a different session.
     ReportForOther {
         pick: usize,
         end: End,
     },
-    /// A step of a running job, or of one that ran.
+    /// Saves a step for a job that is running or has run.
     Step {
         pick: usize,
         name: usize,
@@ -173,22 +173,22 @@ pub enum Act {
         priority: usize,
         by_other: bool,
     },
-    /// An attempt, mostly one that runs, says how far it is and leaves something for the next one.
+    /// Sends a note with progress and a job checkpoint, usually for an attempt that is still running.
     Say {
         pick: usize,
         late: u64,
         done: Option<u64>,
         checkpoint: Option<u8>,
     },
-    /// How long ended jobs are kept.
+    /// Sets the retention period of finished jobs.
     Keep(u64),
-    /// Redrives of many jobs.
+    /// Starts a bulk redrive.
     RedriveMany(usize),
     StopRedrive(usize),
     Tick,
     Bootstrap(u8),
     Level(u32),
-    /// A command that was proposed before, exactly as it was.
+    /// Proposes an earlier command again, unchanged.
     Repeat(usize),
 }
 
@@ -320,7 +320,7 @@ fn step() -> impl Strategy<Value = ScriptEntry> {
     (time, vec(act(), 0..5)).prop_map(|(time, acts)| ScriptEntry { time, acts })
 }
 
-/// A whole script.
+/// Generates a complete script.
 pub fn script() -> impl Strategy<Value = Vec<ScriptEntry>> {
     vec(step(), 1..70)
 }

@@ -25,12 +25,12 @@ enum Act {
         delay: Millis,
         expires: Millis,
     },
-    /// A call that was made before, as it was.
+    /// Retries an earlier call unchanged.
     Repeat(usize),
     Cancel(usize),
-    /// The oldest attempt ends.
+    /// Ends the oldest running attempt.
     End(How),
-    /// The worker goes; another one comes.
+    /// Replaces the worker with a new one.
     Restart {
         lost: bool,
     },
@@ -65,18 +65,18 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-/// What is known of a job without the core.
+/// The model of a job, tracked independently of the core.
 struct Job {
     spec: JobSpec,
-    /// What its handler gets: the id of the last call that it stands for.
+    /// The payload that the handler must receive: the id of the last call whose payload the job took.
     payload: u128,
     lease: Option<LeaseId>,
     started: bool,
     ended: Option<JobState>,
-    /// When it took its key.
+    /// The time at which the job acquired its key.
     took: Option<Timestamp>,
     superseded: bool,
-    /// Its worker was asked to stop.
+    /// True if cancellation of the running attempt was requested.
     cancelled: bool,
 }
 
@@ -101,9 +101,9 @@ struct Run {
     index: u64,
     now: Timestamp,
     session: u128,
-    /// In the order of their calls.
+    /// The jobs, in the order in which they were enqueued.
     jobs: Vec<Job>,
-    /// Calls that were not refused: as they were, and the job that stands for each.
+    /// The accepted calls, each with the id of the job that it returned.
     calls: Vec<(JobSpec, JobId)>,
 }
 
@@ -133,7 +133,7 @@ impl Run {
         self.entry(vec![Command::OpenSession(Box::new(hello)), credits]);
     }
 
-    /// Applies an entry that begins with a tick, so that what is due is done. Returns the last reply.
+    /// Applies the commands in one entry, after a tick that fires all due timers. Returns the last reply.
     fn entry(&mut self, mut commands: Vec<Command>) -> Reply {
         self.index += 1;
         commands.insert(0, Command::Tick);
@@ -199,7 +199,7 @@ impl Run {
         next.first().copied()
     }
 
-    /// Free keys go to those that wait for them.
+    /// Gives each free key to the job that is waiting for it.
     fn hand_over(&mut self) {
         for key in ["a", "b", "c"] {
             if let (None, Some(next)) = (self.holder(key), self.next(key)) {
@@ -208,7 +208,8 @@ impl Run {
         }
     }
 
-    /// What a call must be answered, by the account: a job and whether it was there, or who stands against it.
+    /// Predicts the reply to a call: the job's id and whether it already existed, or the id of the conflicting holder
+    /// as the error.
     fn expected(&self, spec: &JobSpec) -> Result<(JobId, bool), JobId> {
         let unique = spec.unique().expect("all are");
         let Some(holder) = self.holder(&unique.key) else {
@@ -231,7 +232,7 @@ impl Run {
     }
 
     fn call(&mut self, spec: JobSpec) {
-        // The tick comes first.
+        // Apply a tick first, so that the prediction accounts for the due timers.
         self.entry(vec![]);
         let expected = self.expected(&spec);
         let (job, existed) = match expected {
@@ -250,7 +251,7 @@ impl Run {
             .unique()
             .map(|unique| (unique.key.clone(), unique.on_conflict))
             .expect("all are");
-        // One that has succeeded gives its key up; others do so when they end.
+        // A holder that has already succeeded releases its key now. A live holder releases it when it finishes.
         if policy == OnConflict::Supersede
             && let Some(holder) = self.holder(&key).map(|holder| self.job(holder))
         {
@@ -313,7 +314,7 @@ impl Run {
                     extras: None,
                     ..spec.clone()
                 };
-                // Of older ones the history knows.
+                // Duplicates of older calls are detected through the history, outside the core.
                 if self.core.knows(TENANT, &plain) {
                     let before: BTreeMap<_, _> = self.core.rows().into_iter().map(|row| (row.key(), row)).collect();
                     let due = self.core.next_due().is_some_and(|due| due <= self.now);
@@ -392,7 +393,7 @@ proptest! {
             run.now += wait;
             run.act(act);
         }
-        // Everything ends, and no key is taken any more.
+        // Finish all jobs, after which no key may still be held.
         for id in run.jobs.iter().filter(|job| job.ended.is_none()).map(|job| job.spec.id).collect::<Vec<_>>() {
             let tenant = "default".into();
             run.entry(vec![Command::Cancel { tenant, job: id }]);

@@ -1,4 +1,4 @@
-//! Tests of the time of day and its offset from replicated time.
+//! Tests of wall-clock time and its offset from replicated time.
 
 use crate::testing::*;
 use crate::*;
@@ -29,7 +29,7 @@ fn a_delay_counts_from_the_acceptance_and_an_instant_by_the_time_of_day() {
     assert_eq!((bed.tick(), bed.started()), (2_000, vec![2]));
 }
 
-/// The cluster's time was moved an hour ahead, and the clock is set right.
+/// Replicated time has jumped one hour ahead, and the offset then corrects the clock.
 #[test]
 fn a_clock_that_is_set_moves_the_jobs_that_wait_for_a_time_of_day_and_no_others() {
     let mut bed = Harness::new();
@@ -42,9 +42,9 @@ fn a_clock_that_is_set_moves_the_jobs_that_wait_for_a_time_of_day_and_no_others(
     set_clock(&mut bed, -(HOUR as i64));
     assert_eq!([1, 2].map(|id| bed.row(id).available_at - begun), [2 * HOUR; 2]);
     assert_eq!(bed.row(2).clock_offset, -(HOUR as i64));
-    // Both are due at once now.
+    // Both jobs are now due at the same time.
     assert_eq!((bed.tick(), bed.started()), (2 * HOUR, vec![1, 2]));
-    // One that is accepted from now on goes by the new time, too.
+    // A job that is accepted later also uses the new offset.
     bed.enqueue(starting(3, Start::At(begun + 2 * HOUR)));
     assert_eq!(bed.row(3).available_at - bed.now, HOUR);
     set_clock(&mut bed, 0);

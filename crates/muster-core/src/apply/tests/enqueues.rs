@@ -86,7 +86,7 @@ fn a_repeat_returns_the_first_job_live_or_ended() {
 fn an_id_younger_than_all_forgotten_ones_need_not_be_looked_for() {
     let minted = |at: u128, random: u128| JobId(at << 80 | 7 << 76 | random);
     let mut bed = Harness::new();
-    // The clock of its client was an hour ahead of the log's time.
+    // The client's clock is one hour ahead of replicated time.
     let ahead = u128::from(bed.now) + 3_600_000;
     let first = minted(ahead, 1);
     assert_eq!(first.minted_at(), Some(ahead as u64));

@@ -84,7 +84,7 @@ fn the_feature_level_rises_at_one_entry_and_never_falls() {
     assert_eq!(bed.core.level(), LEVEL_MAX);
 }
 
-/// Two entries with the same effects and other answers.
+/// Compares two entries that have the same effects but different replies.
 #[test]
 fn from_its_level_on_the_hash_covers_the_answers() {
     let hash = |level, commands: Vec<Command>| {

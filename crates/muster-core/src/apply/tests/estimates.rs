@@ -12,7 +12,7 @@ fn of_kind(kind: &str, id: u128) -> JobSpec {
     }
 }
 
-/// A worker for mails, reports, and a kind that never ran.
+/// Opens a session for the kinds `mail`, `report` and `new`, the last of which has never run.
 fn open_for_all(bed: &mut Harness, credit_total: u64) {
     let mut hello = hello(1, bed.index);
     let mail = hello.class.kinds[0].clone();
@@ -24,7 +24,7 @@ fn open_for_all(bed: &mut Harness, credit_total: u64) {
     bed.report(1, vec![], credit_total);
 }
 
-/// Two of three slots are this tenant's by weight. Mails take a second, reports ten.
+/// By weight, the tenant gets two of the three slots. A mail job takes one second and a report takes ten.
 #[test]
 fn how_long_a_backlog_takes_is_estimated() {
     let mut bed = Harness::new();
@@ -42,7 +42,7 @@ fn how_long_a_backlog_takes_is_estimated() {
     bed.end(1, succeeded());
     bed.now += 9_000;
     bed.end(2, succeeded());
-    // All slots are busy, and both tenants wait.
+    // All slots are busy, and both tenants have waiting jobs.
     let others = (10..20).map(|id| {
         enqueue(JobSpec {
             tenant: "other".into(),
@@ -53,10 +53,11 @@ fn how_long_a_backlog_takes_is_estimated() {
     bed.report(1, vec![], 5);
     bed.all((30..34).map(|id| enqueue(of_kind("report", id))).collect());
     bed.all((40..42).map(|id| enqueue(of_kind("mail", id))).collect());
-    // It comes after them, however long it takes.
+    // This job is behind the others, so its unknown run time does not matter.
     bed.enqueue(of_kind("new", 50));
     let backlog = explain(&bed, 41).backlog.expect("workers accept it");
-    // Four reports and a mail come before it, and it takes a slot's second itself: 42 s of work for two slots.
+    // Four reports and one mail job are ahead, and the job itself takes one slot-second, which makes 42 s of work for
+    // two slots.
     assert_eq!((backlog.before, backlog.wait), (5, Some(21_000)));
     assert_eq!(explain(&bed, 30).backlog.expect("workers accept it").before, 0);
     assert_eq!(explain(&bed, 3).backlog, None, "nobody accepts it");
@@ -69,7 +70,7 @@ fn how_long_a_backlog_takes_is_estimated() {
     assert_eq!(explain(&bed, 41).backlog.and_then(|backlog| backlog.wait), None);
 }
 
-/// Two mails may run at once, and one takes four seconds.
+/// Two mail jobs can run concurrently, and each takes four seconds.
 #[test]
 fn how_long_a_full_limit_takes_is_estimated() {
     let mut bed = Harness::new();
@@ -92,7 +93,7 @@ fn how_long_a_full_limit_takes_is_estimated() {
     assert_eq!(wait(&bed, 5), None, "two limits hold it up");
 }
 
-/// A report takes an hour and a mail a second; their queue runs one job at a time.
+/// A report takes an hour and a mail job takes a second. The limit allows one job at a time.
 #[test]
 fn what_runs_is_waited_for_and_not_what_waits() {
     let mut bed = Harness::new();
@@ -144,7 +145,7 @@ fn a_full_limit_waits_for_its_own_jobs() {
     assert_eq!((ends("fast"), ends("slow")), (1_000, 4_000));
 }
 
-/// One slot, which is taken.
+/// There is one slot, and it is in use.
 #[test]
 fn only_what_competes_comes_before_a_job() {
     let mut bed = Harness::new();
@@ -199,7 +200,8 @@ fn a_job_of_several_slots_takes_as_many_times_as_much() {
     assert_eq!(backlog.wait, Some(1_000));
 }
 
-/// Imports and mails share one key; the queue of mails has a weight, so its next job does not wait for all imports.
+/// Imports and mail jobs share a limit key. Once the mail queue has a weight, its next job no longer waits for all the
+/// imports.
 #[test]
 fn a_start_that_depends_on_shares_is_not_told() {
     let mut bed = Harness::new();

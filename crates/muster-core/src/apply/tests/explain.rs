@@ -17,7 +17,7 @@ pub(super) fn expected(bed: &Harness, job: u128) -> Option<u64> {
     Some(at - bed.now)
 }
 
-/// The only reason, which is a limit.
+/// Returns the job's only reason, which must be a limit.
 fn limit(bed: &Harness, job: u128) -> LimitWait {
     match &reasons(bed, job)[..] {
         [WaitReason::Limit(limit)] => limit.clone(),
@@ -25,7 +25,7 @@ fn limit(bed: &Harness, job: u128) -> LimitWait {
     }
 }
 
-/// Of the limits that are all its reasons.
+/// Returns the levels of the job's reasons, which must all be limits.
 fn refusing_levels(bed: &Harness, job: u128) -> Vec<LimitLevel> {
     let level = |reason| match reason {
         WaitReason::Limit(wait) => wait.level,
@@ -332,7 +332,7 @@ fn a_job_that_costs_more_than_the_burst() {
     assert_eq!(expected(&bed, 1), None);
 }
 
-/// Whichever of them it is; of equals at the narrower one. What decides is told first.
+/// This holds at either level, and a tie goes to the narrower limit. The decisive limit is listed first.
 #[test]
 fn a_job_that_two_rates_refuse_waits_at_the_one_that_admits_it_last() {
     use LimitLevel::{Key, Queue};
@@ -401,7 +401,7 @@ fn the_place_in_a_long_queue_is_told() {
     };
     bed.all(vec![cancel(100), cancel(2_050)]);
     assert_eq!([2_000, 2_099].map(|id| before(&bed, id)), [1_999, 2_097]);
-    // All others come before one that is there already.
+    // The last job changes priority first, so all other jobs are inserted ahead of it.
     bed.one(Command::SetPriority {
         tenant: "default".into(),
         jobs: std::iter::once(2_099).chain(0..2_099).map(JobId).collect(),
@@ -410,7 +410,7 @@ fn the_place_in_a_long_queue_is_told() {
     assert_eq!([2_000, 2_099].map(|id| before(&bed, id)), [1_999, 2_097]);
 }
 
-/// So many are looked at.
+/// At most 2,000 tenants are scanned.
 #[test]
 fn tenants_that_were_not_all_counted_are_not_told() {
     let mut bed = Harness::new();
@@ -440,7 +440,7 @@ fn tenants_that_were_not_all_counted_are_not_told() {
     assert_eq!(before, [Some(2_000), None]);
 }
 
-/// The costs are such that the one makes up for the other where lanes are looked up.
+/// The costs are chosen so that the two lanes have the same lookup hash.
 #[test]
 fn jobs_of_other_costs_stand_in_another_lane() {
     let mut bed = Harness::new();

@@ -16,7 +16,8 @@ fn of(tenant: &str, id: u128) -> JobSpec {
     }
 }
 
-/// Tenants by name with what they are guaranteed, and a hundred jobs of each, of ids from 100, 200 and so on.
+/// Creates tenants with the given names and guaranteed slots. Each gets 100 jobs, with ids starting at 100, 200 and so
+/// on.
 fn with_tenants(tenants: &[(&str, u32)]) -> Harness {
     let mut bed = Harness::new();
     for (at, (name, slots)) in (1..).zip(tenants) {
@@ -26,7 +27,7 @@ fn with_tenants(tenants: &[(&str, u32)]) -> Harness {
     bed
 }
 
-/// The job succeeds after 50 ms and its slots are free again. Returns what starts.
+/// Lets the job succeed after 50 ms, frees its slots, and returns the jobs that start.
 fn end(bed: &mut Harness, id: u128) -> Vec<u128> {
     bed.now += 50;
     let row = bed.row(id);
@@ -45,7 +46,7 @@ fn end(bed: &mut Harness, id: u128) -> Vec<u128> {
     bed.started()
 }
 
-/// Running jobs, of which hundred each is.
+/// Returns the ids of the running jobs. The hundreds digit identifies the tenant.
 fn running(bed: &Harness) -> Vec<u128> {
     (100..500)
         .filter(|id| bed.state(*id) == Some(JobState::Running))
@@ -56,7 +57,8 @@ fn count(jobs: &[u128], hundred: u128) -> usize {
     jobs.iter().filter(|id| *id / 100 == hundred).count()
 }
 
-/// `rounds` times the job that has run longest ends. Returns how many of each hundred have started.
+/// Finishes the longest-running job `rounds` times, and returns the number of starts for each of the first three
+/// tenants.
 fn work(bed: &mut Harness, rounds: usize) -> [usize; 3] {
     let mut started = Vec::new();
     for _ in 0..rounds {
@@ -79,7 +81,7 @@ fn what_is_lent_comes_back_as_attempts_end() {
     bed.set_tenant("sure", guaranteed(2));
     bed.open(1, 4);
     assert_eq!(running(&bed), [100, 101, 102, 103], "nothing is reserved");
-    // By their shares it would be the turn of the other one for long.
+    // By weight alone, `busy` would be served for a long time.
     for (name, weight, slots) in [("busy", 10_000, 0), ("sure", 1, 2)] {
         let settings = TenantSettings {
             weight,
@@ -214,14 +216,14 @@ fn who_is_below_shares_by_weight() {
             .collect(),
     );
     bed.open(1, 4);
-    // Until it is known how long the jobs run.
+    // Warm up until the mean run times are known.
     work(&mut bed, 12);
     let [a, b, c] = work(&mut bed, 60);
     assert!(a.abs_diff(15) <= 3 && b.abs_diff(45) <= 3, "{a} and {b}");
     assert_eq!(c, 0, "all is guaranteed to others");
 }
 
-/// One that has run a second ahead of the other waits for as much of its time by the new weight, not by the old one.
+/// A tenant that is one second ahead of the other has that lead valued at its new weight, not its old one.
 #[test]
 fn what_was_used_below_a_guarantee_counts_at_the_new_weight() {
     let mut bed = with_tenants(&[("a", 8), ("b", 8)]);
@@ -238,7 +240,7 @@ fn what_was_used_below_a_guarantee_counts_at_the_new_weight() {
     assert!(b <= 4 && a + b == 15, "{a} and {b}");
 }
 
-/// A tenant that was away does not take all that is guaranteed when it comes back.
+/// A tenant that was idle does not take all the guaranteed slots when it becomes active again.
 #[test]
 fn idle_tenants_save_up_no_guarantee() {
     let mut bed = with_tenants(&[("a", 4)]);

@@ -9,7 +9,7 @@ use super::enqueue;
 use crate::testing::*;
 use crate::*;
 
-/// The hash after some entries.
+/// Returns the state hash after `entries` have been applied.
 fn hash(entries: fn(&mut Harness)) -> u64 {
     let mut bed = Harness::at_level(0);
     entries(&mut bed);
@@ -53,7 +53,7 @@ fn lives_of_jobs(bed: &mut Harness) {
     bed.one(Command::QuietSession { session });
     bed.one(Command::LoseSession { session });
     bed.one(Command::CloseSession { session: SessionId(9) });
-    // What ended is forgotten.
+    // Evict the finished jobs.
     bed.now += 120_000;
     bed.one(Command::Tick);
 }
@@ -219,7 +219,7 @@ fn what_changes_nothing_is_not_in_the_hash() {
         bed.one(last);
         bed.core.meta().hash
     };
-    // The key was not closed.
+    // The key is not throttled, so opening it has no effect.
     let open = Command::OpenKey {
         tenant: "default".into(),
         key: "api".into(),
@@ -227,7 +227,7 @@ fn what_changes_nothing_is_not_in_the_hash() {
     assert_eq!([open, quiet()].map(hash), [hash(Command::Tick); 2]);
 }
 
-/// What an entry forgets is part of the state, so all replicas must stop at the same place.
+/// Eviction changes the replicated state, so all replicas must stop at the same job.
 #[test]
 fn ended_jobs_are_forgotten_a_few_thousand_at_a_time() {
     let mut bed = Harness::new();
@@ -246,7 +246,7 @@ fn ended_jobs_are_forgotten_a_few_thousand_at_a_time() {
     }
 }
 
-/// Of an id's hash the index of known jobs keeps 40 bits, and these two have them in common.
+/// The job index uses 40 bits of an id's hash, and these two ids agree in all of them.
 #[test]
 fn jobs_whose_ids_hash_alike_are_told_apart() {
     let alike: [u128; 2] = [1_525_245, 2_801_519];
@@ -261,7 +261,7 @@ fn jobs_whose_ids_hash_alike_are_told_apart() {
     }
     let kept = alike.map(|id| bed.row(id).spec.payload.content_type.clone());
     assert_eq!(kept, alike.map(media_type));
-    // Each is remembered once it has ended, and then forgotten.
+    // Each job is remembered after it finishes, and is then evicted.
     for id in [alike[1], alike[0]] {
         bed.one(Command::Cancel {
             tenant: "default".into(),

@@ -39,7 +39,7 @@ fn aging(aging: Millis) -> Command {
     }
 }
 
-/// A session that runs two kinds, with a label.
+/// Opens a session that handles two kinds and optionally has a `gpu` label.
 fn open_labelled(bed: &mut Harness, session: u128, label: Option<&str>, credit_total: u64) {
     let mut hello = hello(session, bed.index);
     hello.class.kinds.push(KindVersions {
@@ -94,7 +94,7 @@ fn nothing_of_a_paused_kind_starts_and_what_runs_goes_on() {
     assert_eq!(bed.core.kinds(TenantId(1), "", 10)[0].paused, None);
 }
 
-/// When the pause ends, the first job stands for those of all queues, until another one comes before it.
+/// After the kind is resumed, its first job represents the waiting jobs of all queues until another job overtakes it.
 #[test]
 fn after_a_pause_jobs_start_in_their_turn() {
     let started_after = |change: Command| {
@@ -243,7 +243,8 @@ fn a_worker_with_the_preferred_labels_gets_the_job_if_it_has_room() {
     assert_eq!(holder(&bed, 4), 1);
 }
 
-/// On a node that was just restored no job is parked at its limit yet, which must not change who gets another one.
+/// A node that was just restored has not parked any lanes at their limits yet. That must not affect which worker gets
+/// another job.
 #[test]
 fn a_preference_is_the_same_on_a_restored_node() {
     let mut bed = Harness::new();
@@ -264,7 +265,7 @@ fn a_preference_is_the_same_on_a_restored_node() {
     assert_eq!(holder(&bed, 3), 2);
 }
 
-/// The worker with the label would start another job first, so it does.
+/// The labelled worker's next job is a different one, and the preference does not override that.
 #[test]
 fn a_preference_changes_nobodys_turn() {
     let mut bed = Harness::new();

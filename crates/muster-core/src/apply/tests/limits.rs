@@ -55,7 +55,8 @@ fn limits_hold_where_nothing_is_without_one() {
 
 #[test]
 fn each_level_limits_what_it_is_for() {
-    // Two jobs each of the same name and one of another; the limit of 1 lets one of the two and the other one run.
+    // Two jobs share a queue and kind, and the third has a different queue and kind. A per-name limit of 1 admits the
+    // first and the third.
     let jobs = |id: u128| match id {
         0 | 1 => job(id + 1),
         _ => JobSpec {
@@ -91,7 +92,7 @@ fn each_level_limits_what_it_is_for() {
     }
 }
 
-/// The first that waits for key `a` is let go when it opens, and finds `b` closed. The next one is let go then.
+/// When key `a` opens, its first waiter is woken but finds key `b` closed. The next waiter must then be woken.
 #[test]
 fn who_waits_for_another_key_by_now_makes_room_for_the_next() {
     let mut bed = Harness::new();
@@ -194,7 +195,7 @@ fn what_costs_more_than_the_burst_is_refused_or_waits_for_another_rule() {
     bed.limit(Key, "k", Some((1, 1_000, 1)), 0);
     bed.enqueue(with_keys(job(8), &["k"]));
     bed.enqueue(with_keys(costing(5, job(1)), &["k"]));
-    // The burst becomes smaller than what an accepted job costs.
+    // The burst is lowered below the cost of a job that was already accepted.
     bed.limit(Tenant, "*", Some((10, 1_000, 4)), 0);
     bed.tick();
     assert_eq!(bed.started(), [] as [u128; 0]);
@@ -204,7 +205,7 @@ fn what_costs_more_than_the_burst_is_refused_or_waits_for_another_rule() {
     bed.limit(Tenant, "*", Some((10, 1_000, 5)), 0);
     assert_eq!(bed.tick(), 100);
     assert_eq!(bed.started(), [1]);
-    // One that can never start can be cancelled.
+    // A job that can never start can still be cancelled.
     bed.enqueue(costing(5, job(3)));
     bed.limit(Tenant, "*", Some((10, 1_000, 4)), 0);
     bed.now += 1_000;
@@ -252,7 +253,8 @@ fn the_most_specific_rule_applies_and_changes_at_once() {
     assert_eq!(bed.started(), [3]);
 }
 
-/// Queues and kinds for which there is no rule have no limiter. One that comes later counts what runs already.
+/// Queues and kinds without a rule have no limiter. A limiter that is created later must count the jobs that are
+/// already running.
 #[test]
 fn a_limit_that_comes_later_counts_what_runs_already() {
     for (level, name) in [(Queue, "q"), (Kind, "mail")] {
@@ -277,7 +279,7 @@ fn a_limit_that_comes_later_counts_what_runs_already() {
     }
 }
 
-/// Also a rule that exempts a name tells what goes on behind it.
+/// Usage is reported even for a rule that only exempts a name.
 #[test]
 fn names_without_a_limit_count_for_their_rule() {
     for (level, name) in [(Tenant, "*"), (Queue, "q"), (Kind, "mail")] {
@@ -297,7 +299,8 @@ fn names_without_a_limit_count_for_their_rule() {
     }
 }
 
-/// The same of tenants, which have no limiter either. It is closed from the start if as many run as may.
+/// A tenant without a rule has no limiter either. A new limiter starts closed if the concurrency limit has already been
+/// reached.
 #[test]
 fn a_tenant_is_held_up_by_a_limit_that_comes_later() {
     let mut bed = Harness::new();
@@ -344,7 +347,7 @@ fn a_throttled_key_is_closed_and_the_attempt_not_counted() {
         (bed.state(4), bed.state(5)),
         (Some(JobState::Available), Some(JobState::Running))
     );
-    // A shorter report of another job does not open it earlier.
+    // A shorter throttle from another job does not reopen the key earlier.
     bed.end(2, throttled("api", 1_000));
     assert_eq!(bed.tick(), 5_000);
     assert_eq!(bed.started(), [1, 2, 4]);
@@ -365,8 +368,8 @@ fn a_throttled_key_is_closed_and_the_attempt_not_counted() {
     assert_eq!(bed.started(), [3]);
 }
 
-/// A semaphore that is given back by its holder, or by whoever thinks the holder is gone, is given back twice after a
-/// short loss of heartbeats. Here what runs is what is counted, so nothing can be given back.
+/// A semaphore that can be released both by its holder and by a failure detector is released twice after a brief loss
+/// of heartbeats. Limiters count the running jobs instead, so there is no release that could be duplicated.
 #[test]
 fn a_limit_of_one_survives_lost_heartbeats() {
     let mut bed = Harness::new();
@@ -392,7 +395,7 @@ fn a_limit_of_one_survives_lost_heartbeats() {
             lease,
             outcome: succeeded(),
         });
-        // Its worker is silent for too long, but goes on working.
+        // The worker misses its heartbeats but keeps running the job.
         bed.one(Command::LoseSession {
             session: SessionId(session),
         });
@@ -407,7 +410,7 @@ fn a_limit_of_one_survives_lost_heartbeats() {
     }
 }
 
-/// A job that may lose any number of workers.
+/// Builds a job that survives many lost workers.
 fn poison_proof(id: u128) -> JobSpec {
     let mut spec = job(id);
     spec.options.max_crashes = 100;
@@ -434,7 +437,8 @@ fn a_limiter_is_forgotten_once_it_says_nothing() {
     assert!(bed.core.rows().len() > quiet);
 }
 
-/// The limiter of a queue without jobs is remembered while it has used tokens, and another queue may have its number.
+/// The limiter of a queue without jobs is retained while it has consumed tokens. Another queue can reuse the queue's
+/// number in the meantime.
 #[test]
 fn a_remembered_limiter_does_not_count_for_another_queue() {
     let mut bed = Harness::new();
@@ -571,7 +575,8 @@ fn a_throttled_key_without_jobs_is_forgotten_when_it_is_opened() {
     assert_eq!(bed.core.dispatch.gates().len(), before);
 }
 
-/// A tick does so much and no more. A limiter that is to open has its turn by its time, after jobs of the same instant.
+/// A tick fires a limited number of timers. A limiter's timer fires in time order with the others, after job timers
+/// with the same due time.
 #[test]
 fn a_limiter_opens_in_its_turn_among_all_that_is_due() {
     for (after, next) in [(1_000, 100), (1_001, 2)] {

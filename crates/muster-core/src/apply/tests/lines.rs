@@ -19,7 +19,8 @@ fn jobs_in(queue: &str, ids: std::ops::Range<u128>) -> Vec<Command> {
     ids.map(|id| enqueue(in_queue(queue, job(id)))).collect()
 }
 
-/// Ends what runs after 100 ms, `rounds` times; returns how many jobs of each hundred of ids have ended.
+/// Finishes all running jobs every 100 ms, `rounds` times. Returns the number of finished jobs in each block of 100
+/// ids.
 fn work(bed: &mut Harness, rounds: usize) -> [u64; 4] {
     let mut ended = [0; 4];
     for round in 0..rounds {
@@ -60,7 +61,7 @@ fn queues_share_by_weight_and_the_others_stand_in_one_line() {
     assert!(c.abs_diff(d) <= 2, "first come, first served: {c} {d}");
 }
 
-/// Jobs of the one take four times as long as those of the other, which nobody knows before.
+/// The jobs of queue `a` take four times as long as those of queue `b`, which is not known in advance.
 #[test]
 fn queues_share_time_and_not_jobs() {
     let mut bed = Harness::new();
@@ -107,7 +108,7 @@ fn priorities_count_within_a_line() {
     assert_eq!((a, b, c), (10, 10, 0));
 }
 
-/// Urgent jobs in a queue with a weight have at most its part while others wait, and everything when none do.
+/// Urgent jobs in a weighted queue get at most the queue's share while other jobs are waiting, and all slots otherwise.
 #[test]
 fn a_queue_with_a_weight_caps_urgent_jobs() {
     let ended = |others: u128, rounds| {
@@ -167,7 +168,8 @@ fn a_weight_comes_and_goes_while_jobs_wait() {
     assert_eq!(bed.core.live().total(), 0);
 }
 
-/// Of two queues that wait at a key, the first stands for both. With a weight on either, each has its own turn.
+/// When two queues wait at a limit key, the first represents both. Once either has a weight, they are scheduled
+/// separately.
 #[test]
 fn queues_that_waited_at_a_limit_part_when_one_has_a_weight() {
     for (weighted, next) in [("a", 3), ("b", 2)] {
@@ -204,7 +206,7 @@ fn weights_have_bounds() {
     assert_eq!(bed.one(set_weight("more", 1)), Reply::Done);
 }
 
-/// Of tenant `default`, in the only fleet.
+/// Returns the share of the `default` tenant in the only fleet.
 fn share(bed: &Harness) -> ShareRow {
     let rows = bed.core.rows();
     let share = rows.into_iter().find_map(|row| match row {
@@ -214,7 +216,8 @@ fn share(bed: &Harness) -> ShareRow {
     share.expect("it competes")
 }
 
-/// Two jobs take a millisecond each and were charged a second. Their queue has the time back if others of it waited for it.
+/// Two jobs are each charged one second but take one millisecond. Their queue gets the difference back only if it had
+/// other jobs waiting.
 #[test]
 fn a_queue_may_catch_up_what_it_was_charged_too_much() {
     let owed = |bed: &Harness| share(bed).lines.iter().map(|line| line.owed).sum::<u64>();
@@ -295,7 +298,7 @@ fn what_a_queue_used_at_another_weight_counts_at_the_new_one() {
     }
 }
 
-/// What it is charged for is not in the line's tag: all lines began anew while it ran.
+/// The attempt's charge is not part of the line's tag, because all lines were reset while it was running.
 #[test]
 fn a_long_attempt_does_not_hold_back_its_queue_when_the_weight_changes() {
     let mut bed = Harness::new();
@@ -314,7 +317,7 @@ fn a_long_attempt_does_not_hold_back_its_queue_when_the_weight_changes() {
     bed.all(jobs_in("a", 0..2));
     bed.now += 3_600_000;
     bed.end(0, succeeded());
-    // The next one is thought to take an hour as well, and nothing waits beside it.
+    // The next job is also expected to take an hour, and no other job is waiting.
     bed.report(1, vec![], 2);
     assert_eq!(bed.started(), [1]);
     open(&mut bed, 2);

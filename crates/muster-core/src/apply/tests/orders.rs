@@ -157,7 +157,7 @@ fn a_dead_job_lets_the_next_one_go_unless_the_order_is_strict() {
         (held.len(), held[0].held_by, held[0].first, held[0].jobs),
         (1, Some(JobId(3)), Some(JobId(4)), 2)
     );
-    // A redriven job takes its place, before all others.
+    // The redrive takes the dead job's position, ahead of all other jobs.
     let redrive = |from, id| Command::Redrive {
         from: JobId(from),
         spec: Box::new(strict(id)),
@@ -186,7 +186,7 @@ fn a_dead_job_lets_the_next_one_go_unless_the_order_is_strict() {
     }));
     assert_eq!(bed.one(release("k")), Reply::Done);
     bed.end(5, failed(false, 0));
-    // Nothing waits, and the key is held all the same.
+    // The key stays held even though no jobs are waiting.
     bed.enqueue(strict(8));
     assert_eq!(bed.state(8), Some(JobState::Blocked));
     bed.one(Command::Cancel {

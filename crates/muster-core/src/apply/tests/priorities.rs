@@ -23,7 +23,7 @@ fn changed(reply: Reply) -> u32 {
     }
 }
 
-/// Jobs as they start, one by one, with 10 s between their acceptances; the first is the most lowly.
+/// Returns the order in which three jobs start. They are enqueued 10 s apart, from the lowest priority to the highest.
 fn order_of(aging: Millis) -> Vec<u128> {
     let mut bed = Harness::new();
     bed.set_tenant(
@@ -132,7 +132,7 @@ fn only_the_owner_changes_a_priority_and_within_bounds() {
     assert_eq!(changed(bed.one(set(&many[..10_000], Priority::Low))), 1);
 }
 
-/// A job that waits at a limit keeps its place in the room up to date.
+/// A priority change updates the job's position in the limiter's wait list.
 #[test]
 fn a_job_at_a_limit_is_reordered_where_it_waits() {
     let mut bed = Harness::new();
@@ -147,7 +147,7 @@ fn a_job_at_a_limit_is_reordered_where_it_waits() {
     assert_eq!(bed.started(), [3]);
 }
 
-/// Urgent jobs with a limit key leave room for others, whatever the order.
+/// A limit key on urgent jobs leaves slots for other jobs, even with strict priorities.
 #[test]
 fn a_limit_key_caps_urgent_jobs() {
     let mut bed = Harness::new();

@@ -40,7 +40,7 @@ fn live_jobs_are_bounded_and_an_end_makes_room() {
     bed.enqueue(job(2));
     let over = excess(enqueue(&mut bed, 3));
     assert_eq!((over.bound, over.value, over.limit), (QuotaBound::Jobs, 3, 2));
-    // A repeat of what is there is no new job.
+    // A duplicate of an existing job does not count as a new job.
     assert!(matches!(
         enqueue(&mut bed, 1),
         Reply::Enqueued(Enqueued { existed: true, .. })
@@ -117,7 +117,7 @@ fn the_rate_is_exact_in_replicated_time() {
     bed.enqueue(job(4));
     let (quota_set, used) = bed.core.quota(TenantId(1)).expect("there");
     assert_eq!(quota_set.tokens(&used, bed.now), Some(0));
-    // Half the rate: what is spent stays spent.
+    // After the rate is halved, the consumed tokens remain consumed.
     quota(
         &mut bed,
         Quota {
@@ -254,7 +254,7 @@ fn changes_of_a_tenant_leave_what_others_changed() {
         jobs_max: Some(9),
         ..TenantChanges::default()
     });
-    // Two operators at the same moment.
+    // Two operators make changes at the same time.
     let replies = bed.all(vec![weight, jobs]);
     let mut expected = TenantSettings {
         weight: 7,

@@ -4,7 +4,8 @@ use super::enqueue;
 use crate::testing::*;
 use crate::*;
 
-/// Job 1 has ended, 2 runs, 3 waits; a fleet, a session, and a queue with a row.
+/// Returns the rows of a state with a finished job (1), a running job (2), a waiting job (3), a fleet, a session and a
+/// paused queue.
 fn rows() -> Vec<Row> {
     let mut bed = Harness::new();
     bed.all((1..=3).map(|id| enqueue(job(id))).collect());
@@ -19,7 +20,7 @@ fn rows() -> Vec<Row> {
     bed.core.rows()
 }
 
-/// What is said to the rows after a change.
+/// Applies `change` to the rows and returns the error with which the restore fails.
 fn refusal(change: impl FnOnce(&mut Vec<Row>)) -> String {
     let mut rows = rows();
     change(&mut rows);
@@ -34,7 +35,7 @@ fn with(row: Row) -> String {
     refusal(|rows| rows.push(row))
 }
 
-/// A second copy of a row, with a change.
+/// Returns the restore error after adding copies of the rows that `what` selects and may modify.
 fn again(what: fn(&mut Row) -> bool) -> String {
     refusal(|rows| {
         let mut copies = rows.clone();
@@ -43,7 +44,7 @@ fn again(what: fn(&mut Row) -> bool) -> String {
     })
 }
 
-/// Rows with a change.
+/// Returns the restore error after applying `change` to every row.
 fn changed(change: fn(&mut Row)) -> String {
     refusal(|rows| rows.iter_mut().for_each(change))
 }
@@ -56,7 +57,8 @@ fn change_job(row: &mut Row, id: u128, change: impl FnOnce(&mut JobRow)) {
     }
 }
 
-/// A restored node charges for a kind what all others do, however many other kinds have come and gone without a run.
+/// A restored node must charge the same for a kind as the other nodes, however many other kinds were created and
+/// removed without running.
 #[test]
 fn kinds_that_never_ran_keep_no_others_from_being_learned() {
     let mut bed = Harness::new();
@@ -240,7 +242,7 @@ fn one_session_of_a_class_gathers_slots() {
     assert!(said.contains("a session that reserves slots of tenant 9"), "{said}");
 }
 
-/// A worker keeps its free slot for a job that takes four, and another job waits meanwhile.
+/// A worker reserves its free slot for a job that needs four, while another job is waiting.
 #[test]
 fn nothing_is_due_after_a_restore_that_was_not_before() {
     let mut bed = Harness::new();

@@ -3,7 +3,7 @@
 use crate::testing::*;
 use crate::*;
 
-/// How long a job waits that just came back.
+/// Returns the remaining delay of a job that was just returned.
 fn wait(bed: &Harness, job: u128) -> u64 {
     let row = bed.row(job);
     assert_eq!(row.state, JobState::Scheduled);
@@ -53,7 +53,7 @@ fn a_throttled_job_goes_behind_those_that_wait_for_the_key() {
     bed.end(1, throttled("api", 0));
     bed.report(1, vec![], 2);
     assert_eq!((bed.started(), bed.tick(), bed.started()), (vec![], 1_000, vec![2]));
-    // By the rules of the first release it had its old place.
+    // Under the rules of release 0.1, the job keeps its position.
     let mut bed = Harness::at_level(2);
     bed.open(1, 1);
     bed.all(vec![super::enqueue(with_key(1)), super::enqueue(with_key(2))]);
@@ -109,7 +109,8 @@ fn a_job_that_is_handed_back_again_and_again_waits_between_its_starts() {
     }
     hand_back(&mut bed, 5);
     assert_eq!((wait(&bed, 1), bed.tick()), (1_000, 1_000));
-    // The next time it would be two seconds. One that ran for so long does not go round.
+    // The next interval between starts is two seconds. An attempt that ran for that long is not in a tight loop, so it
+    // is not delayed.
     bed.now += 2_000;
     hand_back(&mut bed, 6);
     assert_eq!(bed.started(), [1]);
@@ -133,7 +134,7 @@ fn an_attempt_without_a_result_is_no_start() {
         bed
     };
     for outcome in [AttemptOutcome::Preempted, snoozed(0), throttled("other", 100)] {
-        // While nobody takes it again.
+        // The job expires while it waits for another worker.
         let mut bed = expiring();
         bed.end(1, outcome.clone());
         while bed.state(1).is_some() {
@@ -144,7 +145,8 @@ fn an_attempt_without_a_result_is_no_start() {
             (JobState::Expired, 1_005_000),
             "{outcome:?}"
         );
-        // Or as soon as it could start again, though another worker has room.
+        // If the time has already passed, the job expires as soon as it could start again, even though another worker
+        // has a free slot.
         let mut bed = late();
         if bed.end(1, outcome.clone()) == ReportReply::Accepted(JobState::Scheduled) {
             bed.tick();
@@ -158,7 +160,7 @@ fn an_attempt_without_a_result_is_no_start() {
     let mut bed = late();
     bed.one(Command::LoseSession { session: SessionId(1) });
     assert_eq!((bed.ended(1).state, bed.started()), (JobState::Expired, vec![]));
-    // A failure is a result.
+    // A failure counts as a result.
     let mut bed = expiring();
     bed.end(1, failed(true, 10_000));
     bed.tick();

@@ -60,7 +60,7 @@ fn credits_are_a_total_and_spread_over_sessions() {
     assert_eq!(bed.started(), [5]);
 }
 
-/// However often the one got credits.
+/// This holds even if one worker announces credits more often.
 #[test]
 fn workers_in_two_zones_get_jobs_in_turn() {
     let mut bed = Harness::new();
@@ -116,7 +116,8 @@ fn a_paused_queue_starts_nothing() {
     assert_eq!(bed.started(), [1]);
 }
 
-/// Two queues wait at a key. When it opens, the first stands for both, until a worker comes that serves the second alone.
+/// Two queues wait at a limit key. When the key opens, the first queue represents both, until a worker connects that
+/// serves only the second.
 #[test]
 fn a_new_worker_finds_what_waits_behind_others() {
     let mut bed = Harness::new();
@@ -133,7 +134,7 @@ fn a_new_worker_finds_what_waits_behind_others() {
     assert_eq!(bed.started(), [3]);
 }
 
-/// The bound on what one entry starts is no multiple of three.
+/// The maximum number of starts per entry is not a multiple of three.
 #[test]
 fn an_entry_starts_no_more_jobs_with_three_classes_of_workers() {
     let mut bed = Harness::new();

@@ -11,7 +11,7 @@ fn of(tenant: &str, id: u128) -> JobSpec {
     }
 }
 
-/// A session of the fleet that takes the queue.
+/// Opens a session in the fleet that serves only `queue`.
 fn open_for(bed: &mut Harness, session: u128, queue: &str, credit_total: u64) {
     let mut hello = hello(session, bed.index);
     hello.class.queues = vec![queue.into()];
@@ -19,7 +19,8 @@ fn open_for(bed: &mut Harness, session: u128, queue: &str, credit_total: u64) {
     bed.report(session, vec![], credit_total);
 }
 
-/// Everything that runs in a session ends after `length` ms, and as many start anew. Returns the tenants that started.
+/// Finishes all of a session's running jobs after `length` ms and announces `credit_total`. Returns the tenants of the
+/// jobs that start.
 fn turn(bed: &mut Harness, session: u128, length: u64, credit_total: u64) -> Vec<String> {
     bed.now += length;
     let running: Vec<JobRow> = bed
@@ -44,7 +45,7 @@ fn turn(bed: &mut Harness, session: u128, length: u64, credit_total: u64) -> Vec
     started.collect()
 }
 
-/// So many that memory is read ahead for them.
+/// There are enough tenants to trigger prefetching.
 #[test]
 fn many_tenants_are_served_in_turn() {
     let mut bed = Harness::new();
@@ -62,7 +63,8 @@ fn many_tenants_are_served_in_turn() {
     assert_eq!(second, names, "each its second");
 }
 
-/// Two tenants share a slow fleet. One of them comes from a fast fleet, where it alone did a thousand times as much.
+/// Two tenants share a slow fleet. One of them has already used a thousand times as much in another fleet that it had
+/// to itself.
 #[test]
 fn what_a_tenant_did_in_one_fleet_says_nothing_in_another() {
     let mut bed = Harness::new();
@@ -100,7 +102,7 @@ fn a_fleet_that_comes_back_goes_on_where_it_was() {
     commands.extend((100..120).map(|id| enqueue(of("b", id))));
     bed.all(commands);
     let mut started = Vec::new();
-    // Each worker takes one job, does it and goes away.
+    // Each worker runs one job and disconnects.
     for session in 1..=20 {
         bed.open(session, 1);
         started.extend(bed.started());
@@ -123,7 +125,7 @@ fn a_fleet_that_comes_back_goes_on_where_it_was() {
     assert_eq!(fleets(&bed), 0);
 }
 
-/// A tenant whose jobs are held up by a limit of their own saves up no credit meanwhile.
+/// A tenant whose jobs are blocked by its own limit does not accumulate credit in the meantime.
 #[test]
 fn who_is_held_up_by_a_limit_hoards_nothing() {
     let mut bed = Harness::new();
@@ -136,7 +138,7 @@ fn who_is_held_up_by_a_limit_hoards_nothing() {
     let mut commands: Vec<Command> = (0..200).map(|id| enqueue(of("busy", id))).collect();
     commands.extend((500..600).map(|id| enqueue(with_keys(of("held", id), &["k"]))));
     bed.all(commands);
-    // One job of the held tenant runs for ever, a hundred of the other one come and go.
+    // One job of `held` runs indefinitely, while 100 jobs of `busy` start and finish.
     assert_eq!(bed.started(), [0, 500]);
     let mut credits = 2;
     for _ in 0..100 {
@@ -163,7 +165,7 @@ fn who_is_held_up_by_a_limit_hoards_nothing() {
     assert!((8..=12).contains(&held), "{held} of 20 starts");
 }
 
-/// The youngest running job ends after 50 ms and another one starts; returns its tenant.
+/// Finishes the most recently started job after 50 ms, and returns the tenant of the job that starts next.
 fn turn_one(bed: &mut Harness, credits: u64) -> String {
     bed.now += 50;
     let rows: Vec<JobRow> = (0..600)
@@ -195,7 +197,7 @@ fn share(bed: &Harness, tenant: &str) -> Vec<ShareRow> {
     rows.flatten().collect()
 }
 
-/// The fleet founded last.
+/// Returns the most recently created fleet.
 fn fleet(bed: &Harness) -> FleetRow {
     let rows = bed.core.rows().into_iter().filter_map(|row| match row {
         Row::Fleet(row) => Some(row),
@@ -204,7 +206,8 @@ fn fleet(bed: &Harness) -> FleetRow {
     rows.max_by_key(|row| row.id).expect("there is one")
 }
 
-/// A job of tenant `late` is thought to take ten seconds and takes one. Meanwhile the other tenant has three times as much.
+/// A job of tenant `late` is expected to take ten seconds but takes one. In the meantime, tenant `other` uses three
+/// times as much.
 #[test]
 fn who_was_charged_too_much_catches_up() {
     for guaranteed_slots in [0, 1_000] {
@@ -231,10 +234,10 @@ fn who_was_charged_too_much_catches_up() {
             assert_eq!(turn(&mut bed, 3, 50, 3 * round), ["other"; 3]);
         }
         turn(&mut bed, 2, 0, 1);
-        // Jobs of another sort do not make it a newcomer.
+        // A job in a new lane does not make the tenant count as newly active.
         bed.enqueue(with_keys(of("late", 150), &["k"]));
         if guaranteed_slots == 0 {
-            // One who comes back after a while has nothing to catch up.
+            // A tenant that returns after being idle has nothing to catch up on.
             bed.enqueue(of("third", 301));
         }
         for credit in 2..=11 {
@@ -242,14 +245,14 @@ fn who_was_charged_too_much_catches_up() {
             assert_eq!(turn(&mut bed, 2, 50, credit), ["late"], "guaranteed {guaranteed_slots}");
             let (after, share) = (fleet(&bed), &share(&bed, "late")[1]);
             assert!(before.virtual_time <= after.virtual_time && before.guarantee_time <= after.guarantee_time);
-            // No further than it is behind.
+            // The tenant is never owed more than the fleet's virtual time.
             assert!(share.owed <= after.virtual_time && share.guarantee_owed <= after.guarantee_time);
         }
     }
 }
 
-/// While slots are gathered for a job of the tenant, jobs of `narrow` go on. Returns the tenant's share, and the fleet's time
-/// before and after.
+/// Runs jobs of `narrow` while slots are reserved for a job of `tenant`. Returns the tenant's share and the fleet's
+/// virtual time before and after.
 fn gather_for(tenant: &str) -> (ShareRow, u64, u64) {
     let mut bed = Harness::new();
     for tenant in ["narrow", "wide"] {
@@ -281,7 +284,7 @@ fn who_waits_for_slots_may_catch_up_with_others() {
     assert_eq!(share.owed, 0, "nobody else had anything");
 }
 
-/// Tenant `busy` works for a second in three slots of session 2.
+/// Lets tenant `busy` use three slots of session 2 for one second.
 fn others_work(bed: &mut Harness) {
     bed.set_tenant("busy", TenantSettings::default());
     bed.all((100..200).map(|id| enqueue(of("busy", id))).collect());
@@ -329,7 +332,7 @@ fn so_many_fleets_without_workers_are_remembered() {
     assert!(fleets.into_iter().eq(2..=1_025), "the first is forgotten");
 }
 
-/// The only job has started.
+/// The only job has already started, so no tenant is competing.
 #[test]
 fn a_share_is_told_while_nobody_competes() {
     for slots in [1, 2] {
@@ -343,7 +346,8 @@ fn a_share_is_told_while_nobody_competes() {
     }
 }
 
-/// One of two attempts began below the guarantee. The usual tag says nothing any more, since others have used more.
+/// One of two attempts started below the guarantee. The normal tag alone would not retain the share, because other
+/// tenants have used more.
 #[test]
 fn what_was_used_of_a_guarantee_is_remembered() {
     let mut bed = Harness::new();
@@ -361,8 +365,8 @@ fn what_was_used_of_a_guarantee_is_remembered() {
     assert_eq!(share.guarantee_tag * 2, share.tag);
 }
 
-/// An attempt runs far longer than foreseen; meanwhile its tenant starts and ends another job. The other tenant has used three
-/// slots all the time.
+/// An attempt runs much longer than estimated. In the meantime, its tenant starts and finishes another job, and the
+/// other tenant uses three slots continuously.
 #[test]
 fn what_an_attempt_uses_beyond_its_charge_is_charged_once() {
     for (slots, expected) in [(1, 14..=16), (6, 0..=0)] {
@@ -386,7 +390,8 @@ fn what_an_attempt_uses_beyond_its_charge_is_charged_once() {
     }
 }
 
-/// The same long attempt; meanwhile its tenant starts jobs that run longer than foreseen as well. Those it gets no cheaper.
+/// During a long attempt, the tenant starts other jobs that also run longer than estimated. Those must still be charged
+/// in full.
 #[test]
 fn what_a_long_attempt_has_paid_is_not_for_others() {
     let mut bed = Harness::new();
@@ -397,7 +402,7 @@ fn what_a_long_attempt_has_paid_is_not_for_others() {
     bed.all((1..31).map(|id| enqueue(of("long", id))).collect());
     let mut of_long = 0;
     for round in 22..32 {
-        // A job that comes back tells nothing about how long its kind runs.
+        // Snoozed attempts do not update the kind's mean run time.
         bed.now += 50;
         let running = (1..200).filter(|id| bed.state(*id) == Some(JobState::Running));
         let results = running.map(|id| AttemptReport {
@@ -412,7 +417,8 @@ fn what_a_long_attempt_has_paid_is_not_for_others() {
     assert!((14..=17).contains(&of_long), "{of_long} of 30 starts");
 }
 
-/// Its other jobs wait for a limit all the while, so it does not seem idle: a start brings it up to the others.
+/// The tenant's other jobs wait at a limit throughout, so it never becomes idle. Its tag is instead raised to the
+/// virtual time by a start.
 #[test]
 fn what_a_start_has_paid_is_not_charged_again() {
     let mut bed = Harness::new();
@@ -432,7 +438,7 @@ fn what_a_start_has_paid_is_not_charged_again() {
     assert!((13..=17).contains(&of_long), "{of_long} of 30 starts");
 }
 
-/// Two attempts of the same length run on; a third job of their tenant waits.
+/// Two attempts have been running for the same time, and a third job of their tenant is waiting.
 #[test]
 fn an_attempt_that_ends_takes_its_part_of_what_was_paid() {
     let mut bed = Harness::new();
@@ -465,7 +471,7 @@ fn what_was_paid_counts_by_the_weight() {
     assert!(paid > 0);
 }
 
-/// With the weights that hold now, whoever has had less comes next, whatever the weights were before.
+/// The tenant with the lower usage at the current weights is served next, whatever the weights were before.
 #[test]
 fn what_was_used_at_another_weight_counts_at_the_new_one() {
     for before in [1, 10_000] {
@@ -505,7 +511,7 @@ fn a_lower_weight_gives_no_credit_for_what_was_charged_before() {
     bed.open(1, 1);
     bed.all((200..202).map(|id| enqueue(of("first", id))).collect());
     turn(&mut bed, 1, 1_000_000, 2);
-    // Jobs of the one are thought to take ten seconds, those of the other one.
+    // Jobs of `lowered` are expected to take ten seconds, and jobs of `other` one second.
     bed.enqueue(of("lowered", 0));
     turn(&mut bed, 1, 50, 3);
     bed.enqueue(of("other", 300));
@@ -524,7 +530,7 @@ fn a_lower_weight_gives_no_credit_for_what_was_charged_before() {
     assert!((25..=45).contains(&of_lowered), "{of_lowered} of 60 starts");
 }
 
-/// What it has used already was paid at the old weight.
+/// The time that the attempt has already used was paid for at the old weight.
 #[test]
 fn a_long_attempt_does_not_hold_back_its_tenant_when_the_weight_changes() {
     let mut bed = Harness::new();
@@ -543,7 +549,7 @@ fn a_long_attempt_does_not_hold_back_its_tenant_when_the_weight_changes() {
     bed.report(1, vec![], 1);
     bed.enqueue(of("long", 0));
     turn(&mut bed, 1, 3_600_000, 1);
-    // Thought to take an hour as well. When that is over, another tenant has used much more.
+    // This job is also expected to take an hour. By the end of that hour, another tenant has used much more.
     bed.enqueue(of("long", 1));
     bed.report(1, vec![], 2);
     assert_eq!(bed.started(), [1]);

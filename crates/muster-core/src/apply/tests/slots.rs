@@ -8,7 +8,7 @@ fn wide(id: u128, slots: u32) -> JobSpec {
     spec
 }
 
-/// A session with so many slots, all of them free.
+/// Opens a session with `slots` slots, all of them free.
 fn open(bed: &mut Harness, session: u128, slots: u32) {
     let mut hello = hello(session, bed.index);
     hello.class.slots = slots;
@@ -24,7 +24,7 @@ fn session_row(bed: &Harness, session: u128) -> SessionRow {
     view.expect("it is open").row
 }
 
-/// The job succeeds, and its slots are free again.
+/// Lets the job succeed and frees its slots.
 fn end(bed: &mut Harness, id: u128) {
     let row = bed.row(id);
     let lease = row.lease.expect("it runs");
@@ -83,15 +83,15 @@ fn a_job_wider_than_every_worker_is_unroutable() {
     );
     let explained = bed.core.explain(TenantId(1), JobId(1)).expect("it lives");
     assert_eq!(explained.reasons, [WaitReason::NoWorker]);
-    // It starts with the first worker that is wide enough, and holds nobody up until then.
+    // The job blocks no other jobs, and starts on the first worker that has enough slots.
     bed.enqueue(wide(2, 1));
     assert_eq!(holder(&bed, 2), Some(1));
     open(&mut bed, 2, 8);
     assert_eq!(holder(&bed, 1), Some(2));
 }
 
-/// Two workers with four slots each are kept busy by a stream of narrow jobs. The wide one has its turn: one of the workers
-/// starts nothing more until it has four slots free, the other goes on.
+/// A stream of narrow jobs keeps two workers with four slots each busy. When it is the wide job's turn, one worker
+/// starts nothing until it has four free slots, while the other continues.
 #[test]
 fn a_wide_job_is_not_starved_by_narrow_ones() {
     let mut bed = Harness::new();
@@ -141,7 +141,7 @@ fn gathering_ends_with_what_it_is_for() {
     bed.enqueue(wide(5, 1));
     end(&mut bed, 1);
     assert!(session_row(&bed, 1).gathers.is_some());
-    // A pause is looked at in the very entry.
+    // A pause takes effect in the same entry.
     let pause = |paused| Command::PauseKind {
         tenant: "default".into(),
         kind: "mail".into(),
@@ -160,7 +160,8 @@ fn gathering_ends_with_what_it_is_for() {
     assert_eq!(holder(&bed, 5), Some(1));
 }
 
-/// The worker said that it has four slots and makes three free. A job that takes four waits and keeps nothing from others.
+/// The worker declared four slots but returns credits for only three. A job that needs four waits without blocking
+/// other jobs.
 #[test]
 fn a_worker_that_gives_less_than_it_said_does_not_gather() {
     let mut bed = Harness::new();
@@ -169,7 +170,7 @@ fn a_worker_that_gives_less_than_it_said_does_not_gather() {
         bed.enqueue(wide(id, 1));
     }
     bed.enqueue(wide(100, 4));
-    // The slot of the first does not come back.
+    // The first job's slot is not returned.
     assert_eq!(bed.end(1, succeeded()), ReportReply::Accepted(JobState::Succeeded));
     end(&mut bed, 2);
     assert_eq!(session_row(&bed, 1).gathers, None);
@@ -177,7 +178,7 @@ fn a_worker_that_gives_less_than_it_said_does_not_gather() {
     assert_eq!((holder(&bed, 5), holder(&bed, 100)), (Some(1), None));
 }
 
-/// Lost or quiet, the session gathers no longer; another one does.
+/// A session that is lost or quiet stops gathering, and another session takes over.
 #[test]
 fn another_worker_takes_over() {
     let mut bed = Harness::new();
@@ -203,7 +204,7 @@ fn another_worker_takes_over() {
         session: SessionId(second),
     });
     open(&mut bed, 3, 2);
-    // A narrow job of the lost session has its turn before.
+    // A narrow job from the lost session starts first.
     assert_eq!(session_row(&bed, 3).granted_total, 1);
     assert!(session_row(&bed, 3).gathers.is_some());
 }
@@ -212,8 +213,8 @@ fn gathers(bed: &Harness) -> [bool; 2] {
     [1, 2].map(|id| session_row(bed, id).gathers.is_some())
 }
 
-/// Two workers with four slots each, one of them free, and the first gathers for a job that takes four. Returns what each began
-/// with; the first of either has ended.
+/// Sets up two workers with four slots each, one of which is free. The first worker gathers for a job that needs four
+/// slots. Also returns the jobs that each worker started, the first of which has finished.
 fn one_of_two_gathers() -> (Harness, [Vec<u128>; 2]) {
     let mut bed = Harness::new();
     open(&mut bed, 1, 4);
@@ -229,7 +230,7 @@ fn one_of_two_gathers() -> (Harness, [Vec<u128>; 2]) {
     (bed, [first, second])
 }
 
-/// Both have as much to begin with at first. What gathers is looked at again when more becomes free.
+/// Both workers initially have the same number of free slots. The choice is made again when more slots become free.
 #[test]
 fn the_worker_with_most_room_gathers() {
     let (mut bed, [_, second]) = one_of_two_gathers();
@@ -241,7 +242,7 @@ fn the_worker_with_most_room_gathers() {
     assert_eq!(gathers(&bed), [false, false], "the job cannot start");
 }
 
-/// The worker that gathers ends its jobs and makes none of their slots free again.
+/// The gathering worker finishes its jobs without returning credits for their slots.
 #[test]
 fn a_worker_that_will_not_have_the_slots_gathers_no_longer() {
     let (mut bed, [first, _]) = one_of_two_gathers();
@@ -251,7 +252,8 @@ fn a_worker_that_will_not_have_the_slots_gathers_no_longer() {
     assert_eq!(gathers(&bed), [false, true]);
 }
 
-/// Somebody else whose turn it is by now takes what the first one had gathered.
+/// When another worker takes over the gathering, the slot that the first worker had reserved goes to the tenant whose
+/// turn it is now.
 #[test]
 fn a_gathering_that_moves_keeps_its_turn() {
     let mut bed = Harness::new();
@@ -301,8 +303,8 @@ fn a_worker_gathers_for_a_tenant_and_a_number_of_slots() {
     assert_eq!(explained, [(true, 2), (false, 2), (false, 2), (false, 2)]);
 }
 
-/// Workers of one fleet in three zones gather, in two of them for the same tenant, while another one starts a job of a
-/// millisecond.
+/// Three workers of one fleet, each in its own zone, are gathering, two of them for the same tenant. Meanwhile, a
+/// fourth worker starts a job that is charged one millisecond.
 #[test]
 fn those_for_whom_workers_gather_may_catch_up_once() {
     let mut bed = Harness::new();
@@ -336,7 +338,7 @@ fn those_for_whom_workers_gather_may_catch_up_once() {
     assert_eq!(owed.collect::<Vec<_>>(), [100, 100]);
 }
 
-/// Equal weights, jobs of equal length: the tenant whose jobs take four slots starts a quarter as many.
+/// With equal weights and run times, a tenant whose jobs use four slots starts a quarter as many jobs.
 #[test]
 fn shares_count_slots() {
     let mut bed = Harness::new();
@@ -368,7 +370,7 @@ fn shares_count_slots() {
     );
 }
 
-/// The report that a running job of session 1 has succeeded.
+/// Builds the report that a running job of session 1 has succeeded.
 fn success(bed: &Harness, id: u128, credit_total: u64) -> Command {
     let result = AttemptReport {
         job: JobId(id),
@@ -382,7 +384,7 @@ fn success(bed: &Harness, id: u128, credit_total: u64) -> Command {
     }
 }
 
-/// Three jobs run in session 1, and one that takes `slots` slots waits.
+/// Sets up three jobs that run in session 1 and a waiting job that needs `slots` slots.
 fn with_a_wide_job(slots: u32, keys: &[&str]) -> Harness {
     let mut bed = Harness::new();
     bed.open(1, 3);
@@ -402,7 +404,8 @@ fn a_job_that_has_gathered_its_slots_waits_for_the_cluster_too() {
     assert_eq!(bed.started(), [4]);
 }
 
-/// The first of two jobs closes the key of the one for which session 1 gathers slots. The second gets them.
+/// The first new job closes the limit key of the job for which session 1 is gathering, so the second new job gets the
+/// gathered slots.
 #[test]
 fn slots_gathered_for_what_a_limit_stops_are_free_at_once() {
     let mut bed = with_a_wide_job(3, &["k"]);
@@ -415,7 +418,8 @@ fn slots_gathered_for_what_a_limit_stops_are_free_at_once() {
     assert_eq!([5, 6].map(|id| holder(&bed, id)), [Some(2), Some(1)]);
 }
 
-/// Session 1 begins to gather slots, then session 4 has enough of them at once. Workers of both classes take turns all the same.
+/// Session 1 starts gathering, and then session 4 connects with enough free slots. The two classes must still take
+/// turns.
 #[test]
 fn a_class_that_gathers_slots_keeps_its_turn() {
     let mut bed = with_a_wide_job(3, &[]);

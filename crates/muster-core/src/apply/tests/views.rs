@@ -10,7 +10,7 @@ fn ids(jobs: &[std::sync::Arc<JobRow>]) -> Vec<u128> {
     jobs.iter().map(|row| row.spec.id.0).collect()
 }
 
-/// Five jobs, of which one is of another queue, another kind and scheduled each.
+/// Enqueues five jobs, of which one is in another queue, one has another kind and one is scheduled.
 fn some_jobs() -> Harness {
     let mut bed = Harness::new();
     let later = bed.now + 1_000;
@@ -69,7 +69,8 @@ fn jobs_are_listed_by_queue_kind_and_state() {
     );
 }
 
-/// Key `a` admits two of its three jobs, one of which each session runs; `b` has one, and tenant `other` has its own `a`.
+/// Key `a` admits two of its three jobs, one in each session. Key `b` has one job, and tenant `other` has its own key
+/// `a`.
 fn limited() -> Harness {
     let mut bed = Harness::new();
     bed.set_tenant("other", TenantSettings::default());
@@ -127,8 +128,8 @@ fn the_use_of_the_clusters_limit_is_told_to_every_tenant() {
     assert_eq!(bed.core.limit_uses(Some(TenantId(2)), 0, 100).uses.len(), 1);
 }
 
-/// Its last job goes while it is closed, with a bucket that is full when it opens or without one; or when the bucket is full;
-/// or the rule goes after it.
+/// Covers three cases: the last job is removed while the limiter is closed, with or without a rate; it finishes when
+/// the bucket is full; and the rule is deleted after it has finished.
 #[test]
 fn a_limiter_without_jobs_is_remembered_no_longer_than_need_be() {
     let gates = |bed: &Harness| bed.core.rows().iter().filter(|row| matches!(row, Row::Gate(_))).count();
@@ -222,7 +223,7 @@ fn a_limiter_is_not_closed_for_a_job_that_is_gone() {
     assert_eq!(bed.started(), [3]);
 }
 
-/// Others pass the same limiter, so it stays when the job leaves that it was closed for.
+/// Other jobs use the same limiter, so it still exists after the job that it was closed for is removed.
 #[test]
 fn a_limiter_opens_when_the_job_is_gone_that_it_was_closed_for() {
     let levels = [
@@ -260,7 +261,7 @@ fn a_limiter_opens_when_the_job_is_gone_that_it_was_closed_for() {
     }
 }
 
-/// Nothing starts for an hour because of a job, and then that job cannot start either, or does not come next.
+/// A costly job closes the limiter for an hour, and then becomes unable to start or is no longer next in line.
 #[test]
 fn a_limiter_is_not_closed_for_a_job_that_cannot_start() {
     let (tenant, name): (Name, Name) = ("default".into(), "other".into());
@@ -311,7 +312,7 @@ fn a_limiter_is_not_closed_for_a_job_that_cannot_start() {
     }
 }
 
-/// Its workers are busy with something else, and cheaper jobs would take the tokens meanwhile.
+/// The workers are busy with other jobs. If the limiter reopened, cheaper jobs could take its tokens in the meantime.
 #[test]
 fn a_limiter_stays_closed_for_a_job_that_becomes_more_urgent() {
     let mut bed = Harness::new();
@@ -405,7 +406,7 @@ fn sessions_are_counted_by_node_and_by_kind() {
     assert_eq!(sessions, [("mail", 2), ("other", 0)]);
 }
 
-/// Two jobs of 5 bytes, one with metadata, one with a failure that is kept.
+/// Uses two jobs with 5-byte payloads. One has metadata, and the other gets a stored error.
 #[test]
 fn memory_is_counted_as_it_is_foretold() {
     let mut bed = Harness::new();
@@ -417,7 +418,7 @@ fn memory_is_counted_as_it_is_foretold() {
     let foretold = job(1).memory() + described.memory();
     bed.enqueue(job(1));
     bed.enqueue(described);
-    // They share a lane and a queue.
+    // The jobs share a lane and a queue.
     let shared = [320 + 256, 320];
     let counted = |bed: &Harness| [bed.core.memory(), bed.core.memory_of(TENANT)];
     // A tenant's share does not include the overhead of metadata pairs.
@@ -434,7 +435,7 @@ fn memory_is_counted_as_it_is_foretold() {
     );
 }
 
-/// A dead job's ordering key is held without any live job.
+/// A dead job's ordering key stays held even if it has no live jobs.
 #[test]
 fn memory_of_keys_is_counted() {
     let ordered = |id: u128| {
@@ -461,7 +462,7 @@ fn memory_of_keys_is_counted() {
     assert_eq!(bed.core.memory(), 2 * 288 + 256, "two held keys, and their queue");
 }
 
-/// Names take memory, too: a job with limit keys that no other has takes more than its bytes.
+/// A job with limit keys that no other job uses also needs memory for its lane and gates.
 #[test]
 fn memory_of_names_is_counted_while_they_are_in_use() {
     let mut bed = Harness::new();
@@ -549,7 +550,7 @@ fn jobs_differ_by_kind_version_and_payload() {
     }
 }
 
-/// What nodes act on: the events of a worker that comes, is lost, and of a limit that closes.
+/// Nodes act on these events, which are emitted when a worker connects, a limit closes and the worker is lost.
 #[test]
 fn the_shell_is_told_what_concerns_it() {
     let mut bed = Harness::new();
@@ -603,7 +604,7 @@ fn repeats_of_administrative_requests_are_named() {
     assert!(core.has_done(RequestId(1)));
 }
 
-/// More kinds than are kept by their names.
+/// Uses more kinds than the number of unused routes that are retained.
 #[test]
 fn routes_without_jobs_are_forgotten() {
     let mut bed = Harness::new();

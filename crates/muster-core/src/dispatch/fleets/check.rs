@@ -41,7 +41,7 @@ impl Fleets {
         same("changed fleets", self.marked_count, dirty)
     }
 
-    /// The timers that there must be.
+    /// Returns the timers that should exist for the idle fleets.
     pub(crate) fn timers(&self) -> impl Iterator<Item = Timer> {
         self.idle.iter().map(|(since, id)| timer(*since, *id))
     }

@@ -14,18 +14,18 @@ use crate::protocol::hash::FixedState;
 use crate::protocol::ids::{Millis, Timestamp};
 use crate::storage::row::{Changes, FleetKey, FleetRow, Row, RowKey};
 
-/// Identity of a fleet, never reused.
+/// Id of a fleet. Ids are never reused.
 pub(crate) type FleetId = u64;
 
-/// How long a fleet without sessions is remembered, so that a restart of all its workers does not start the shares anew.
+/// How long a fleet without sessions is retained, so that restarting all of its workers does not reset the shares.
 const KEPT_FOR: Millis = 3_600_000;
-/// Most fleets without sessions that are remembered.
+/// The maximum number of fleets without sessions that are retained.
 const KEPT_MAX: usize = 1_024;
 
 #[derive(Debug)]
 struct Fleet {
     row: FleetRow,
-    /// Classes of it.
+    /// The classes in the fleet.
     classes: BTreeSet<ClassRef>,
     dirty: bool,
     written: bool,
@@ -36,13 +36,13 @@ struct Fleet {
 pub(crate) struct Fleets {
     by_id: HashMap<FleetId, Fleet, FixedState>,
     by_key: BTreeMap<FleetKey, FleetId>,
-    /// Those without sessions, longest first.
+    /// The fleets without sessions, longest idle first.
     idle: BTreeSet<(Timestamp, FleetId)>,
-    /// Those that were marked to be written; some may be gone.
+    /// The fleets that have been marked dirty. Some may have been removed since.
     marked: Vec<FleetId>,
-    /// Marked and still there.
+    /// The number of dirty fleets that still exist.
     marked_count: usize,
-    /// Rows to delete.
+    /// The fleets whose rows must be deleted.
     deleted: Vec<FleetId>,
 }
 
@@ -56,7 +56,7 @@ impl FleetKey {
     }
 }
 
-/// The timer by which a fleet without sessions is forgotten.
+/// Returns the timer that removes a fleet that has had no sessions since `since`.
 fn timer(since: Timestamp, id: FleetId) -> Timer {
     Timer::fleet(since.saturating_add(KEPT_FOR), id)
 }
@@ -66,12 +66,12 @@ impl Fleets {
         self.by_id.get(&id).map(|fleet| &fleet.row)
     }
 
-    /// The tag of the start made last.
+    /// Returns the fleet's virtual time: the tag of its most recent start.
     pub(super) fn virtual_time(&self, id: FleetId) -> u64 {
         self.get(id).map_or(0, |fleet| fleet.virtual_time)
     }
 
-    /// The same among starts below guarantees.
+    /// Returns the fleet's virtual time for guaranteed starts.
     pub(super) fn guarantee_time(&self, id: FleetId) -> u64 {
         self.get(id).map_or(0, |fleet| fleet.guarantee_time)
     }
@@ -93,7 +93,8 @@ impl Fleets {
         }
     }
 
-    /// The fleet that a new class belongs to; made with the id `next` if it is not there.
+    /// Adds a new class to its fleet and returns the fleet's id. If the fleet does not exist, creates it with the id
+    /// `next`.
     pub(super) fn join(&mut self, key: FleetKey, class: ClassRef, next: &mut FleetId, timers: &mut Timers) -> FleetId {
         let id = match self.by_key.get(&key) {
             Some(id) => *id,
@@ -142,14 +143,14 @@ impl Fleets {
         }
     }
 
-    /// A class of the fleet is gone. Without any it is remembered for a while.
+    /// Removes a class from its fleet. A fleet without classes is retained for a limited time.
     pub(super) fn leave(&mut self, id: FleetId, class: ClassRef, now: Timestamp, timers: &mut Timers) {
         let Some(fleet) = self.by_id.get_mut(&id) else { return };
         fleet.classes.remove(&class);
         if !fleet.classes.is_empty() {
             return;
         }
-        // Time 0 would be "it has sessions".
+        // An `idle_since` of 0 would mean that the fleet has sessions.
         let since = now.max(1);
         self.change(id, |fleet| fleet.idle_since = since);
         self.idle.insert((since, id));
@@ -161,7 +162,7 @@ impl Fleets {
         }
     }
 
-    /// Forgets a fleet without sessions. What tenants have of it goes when they are next charged.
+    /// Removes a fleet without sessions. The tenants' shares in it are pruned lazily.
     pub(crate) fn forget(&mut self, id: FleetId, timers: &mut Timers) {
         let Some(fleet) = self.by_id.remove(&id) else { return };
         let since = fleet.row.idle_since;
@@ -174,7 +175,7 @@ impl Fleets {
         }
     }
 
-    /// Puts a stored fleet in. False if it is there already.
+    /// Restores a stored fleet. Returns false if the fleet already exists.
     pub(crate) fn restore(&mut self, row: FleetRow, timers: &mut Timers) -> bool {
         let new = !self.by_id.contains_key(&row.id);
         if new {
@@ -183,20 +184,20 @@ impl Fleets {
         new
     }
 
-    /// Whether sessions of this description had a fleet that was in use.
+    /// Returns whether the fleet with this key exists and is not idle.
     pub(crate) fn is_in_use(&self, key: &FleetKey) -> bool {
         let fleet = self.by_key.get(key).and_then(|id| self.get(*id));
         fleet.is_some_and(|fleet| fleet.idle_since == 0)
     }
 
-    /// All rows, by id.
+    /// Returns all rows, ordered by id.
     pub(crate) fn rows(&self) -> Vec<FleetRow> {
         let mut rows: Vec<_> = self.by_id.values().map(|fleet| fleet.row.clone()).collect();
         rows.sort_unstable_by_key(|row| row.id);
         rows
     }
 
-    /// Number of rows that `take_changes` would give.
+    /// Returns the number of rows that `take_changes` would produce.
     pub(crate) fn changes_len(&self) -> usize {
         self.marked_count + self.deleted.len()
     }

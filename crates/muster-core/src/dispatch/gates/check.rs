@@ -152,7 +152,7 @@ impl Core {
         same("changed limiters", self.dispatch.gates.marked_count, dirty)
     }
 
-    /// A tenant, queue or kind in use knows its gate, and has one if a rule is for it.
+    /// Checks that a tenant, queue or kind in use refers to its gate, and has a gate if a rule matches it.
     fn check_own_gate(
         &self,
         level: LimitLevel,
@@ -172,7 +172,8 @@ impl Core {
         })
     }
 
-    /// Every parked lane is in the room of one of its gates, which refuses it, or another stands for it.
+    /// Checks that every parked lane is in the wait list of one of its gates, and that either the gate rejects the lane
+    /// or a ready lane represents it.
     pub(in crate::dispatch) fn check_rooms(&self) -> Result<(), String> {
         let mut rooms: BTreeMap<(GateRef, ReadyKey), BTreeSet<_>> = BTreeMap::new();
         let mut never: BTreeMap<GateRef, BTreeSet<LaneRef>> = BTreeMap::new();

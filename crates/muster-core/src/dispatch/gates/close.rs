@@ -11,7 +11,8 @@ use crate::tenants::gcra;
 use crate::tenants::limit::LimitLevel;
 
 impl Core {
-    /// This job's start would have come too early: nothing starts here before `at`, unless the job is gone.
+    /// Shuts a gate because its rate has rejected `job`. Nothing starts through the gate before `at`, unless the job is
+    /// removed or can no longer start.
     pub(crate) fn shut(&mut self, number: GateRef, at: Timestamp, job: JobId) {
         let digest = self.dispatch.gates[number].digest;
         self.effects.note(Effect::Shut, digest, at);
@@ -22,7 +23,7 @@ impl Core {
         self.announce_closed(number, at, false);
     }
 
-    /// A job of the lane is gone, or may not come next any more: gates that are shut for it open.
+    /// Reopens the lane's gates that are shut for `job`, because the job was removed or may no longer be next.
     pub(in crate::dispatch) fn unshut_for(&mut self, job: JobId, lane: LaneRef) {
         let mut at = 0;
         while let Some((gate, _)) = self.next_gate(&self.dispatch.lanes[lane], &mut at) {
@@ -32,22 +33,25 @@ impl Core {
         }
     }
 
-    /// Opens gates that are shut for jobs which could not start anyway: nobody accepts them any more, their queue or kind is
-    /// paused, or they cost more than a new rule admits. Looks at all gates that are shut, once an entry, if something in it may have led to that.
+    /// Reopens the gates that are shut for jobs that cannot start anyway: no worker accepts them, their queue or kind
+    /// is paused, or they cost more than a new rule admits.
+    ///
+    /// Scans all shut gates once per entry, but only if the entry made a change that could have had this effect.
     pub(crate) fn unshut_for_stuck(&mut self) {
         if !std::mem::take(&mut self.entry.may_stick) {
             return;
         }
         let mut stuck: Vec<GateRef> = self.dispatch.gates.shut.iter().copied().collect();
         stuck.retain(|gate| !self.is_shut_for_one_that_may_start(*gate));
-        // Numbers of gates differ after a restore; their keys do not.
+        // Sort by key, because gate numbers can differ after a restore.
         stuck.sort_by(|a, b| self.dispatch.gates[*a].key.cmp(&self.dispatch.gates[*b].key));
         for gate in stuck {
             self.change_gate(gate, Gate::unshut);
         }
     }
 
-    /// Whether the gate is shut, and the job it is shut for waits and would start if there were tokens and a free slot.
+    /// Returns whether the gate is shut for an available job that would start if there were enough tokens and free
+    /// slots.
     pub(super) fn is_shut_for_one_that_may_start(&self, gate: GateRef) -> bool {
         let job = self.dispatch.gates[gate].shut_for.and_then(|id| self.live_number(id));
         job.is_some_and(|job| {
@@ -61,7 +65,7 @@ impl Core {
         })
     }
 
-    /// A worker says that nothing should start here before `at`.
+    /// Closes a gate until `at` because a worker reported that it was throttled.
     pub(crate) fn throttle(&mut self, number: GateRef, at: Timestamp) {
         let digest = self.dispatch.gates[number].digest;
         self.effects.note(Effect::Throttled, digest, at);
@@ -81,7 +85,7 @@ impl Core {
         });
     }
 
-    /// A worker's word that a limit key is throttled counts no longer.
+    /// Lifts the throttle that a worker reported for a limit key.
     pub(crate) fn open_key_gate(&mut self, tenant: TenantRef, name: Name) {
         let level = LimitLevel::Key;
         if let Some(number) = self.dispatch.gates.number(&GateKey { level, tenant, name })
@@ -113,7 +117,7 @@ impl Core {
         }
     }
 
-    /// The time of the first gate with a timer has come.
+    /// Fires the earliest gate timer.
     pub(crate) fn open_due_gate(&mut self) {
         let Some((_, key)) = self.dispatch.gates.timers.pop_first() else {
             return;
@@ -124,7 +128,7 @@ impl Core {
         let now = self.meta.now;
         self.dispatch.gates[number].timer = 0;
         self.change_gate(number, |gate| {
-            // A gate that only waited to be forgotten is full by now.
+            // If the gate is not closed, the timer was set for its removal, and its token bucket is full by now.
             if gate.closed_until() == 0 {
                 gate.arrival = 0;
             }
@@ -138,7 +142,7 @@ impl Core {
         self.drop_gate_if_new(number);
     }
 
-    /// Changes what decides whether the gate refuses, and does what follows from it.
+    /// Modifies a gate, then updates its timer, its dirty flag, the indexes, and the lanes or tenants that it blocks.
     pub(in crate::dispatch) fn change_gate(&mut self, number: GateRef, change: impl FnOnce(&mut Gate)) {
         let was_closed = self.is_closed(number);
         let gates = &mut self.dispatch.gates;
@@ -170,7 +174,8 @@ impl Core {
         self.follow_gate(number, was_closed);
     }
 
-    /// Call after a gate may have opened or closed, with how it stood before.
+    /// Updates the lanes, tenants or classes behind a gate that may have opened or closed. `was_closed` is the gate's
+    /// previous state.
     pub(in crate::dispatch) fn follow_gate(&mut self, number: GateRef, was_closed: bool) {
         let closed = self.is_closed(number);
         let gate = &self.dispatch.gates[number];
@@ -183,7 +188,7 @@ impl Core {
         }
     }
 
-    /// The rule book may have another limit for the name.
+    /// Looks up a gate's limit in the rule set again, and applies any change.
     pub(in crate::dispatch) fn refresh_limit(&mut self, number: GateRef) {
         let gate = &self.dispatch.gates[number];
         let (old, new) = (gate.limit, self.limit_of(&gate.key));
@@ -194,7 +199,7 @@ impl Core {
         self.change_gate(number, |gate| {
             gate.limit = new;
             if old.rate != new.rate {
-                // If the new rate refuses as well, it shuts the gate again when it is tried.
+                // If the new rate also rejects the job, the next try shuts the gate again.
                 gate.arrival = gcra::convert(old.rate.as_ref(), new.rate.as_ref(), gate.arrival, now);
                 gate.unshut();
             }

@@ -9,26 +9,27 @@ use crate::protocol::ids::{JobId, Name, Timestamp};
 use crate::tenants::gcra;
 use crate::tenants::limit::{LimitLevel, LimitRule, RateLimit};
 
-/// Owner of the gate of a queue or kind that is not in use: no number of one.
+/// The owner of a gate whose queue or kind is not in use. No queue or kind has this number.
 pub(crate) const NOBODY: OwnerRef = OwnerRef::LAST;
-/// Number of the gate of the whole cluster.
+/// The number of the cluster's gate.
 pub(crate) const CLUSTER: GateRef = GateRef::FIRST;
 
-/// What a gate is of. Ordered so that timers of the same instant fire in the same order everywhere.
+/// Identifies the subject of a gate. Keys are ordered so that timers with the same time fire in the same order on every
+/// node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct GateKey {
     pub(crate) level: LimitLevel,
-    /// Number of the tenant; 0 for the cluster.
+    /// The tenant's number, or 0 for the cluster's gate.
     pub(crate) tenant: TenantRef,
-    /// Name of the queue, kind or key; empty for cluster and tenant.
+    /// The name of the queue, kind or limit key. Empty for the gate of the cluster or a tenant.
     pub(crate) name: Name,
 }
 
-/// The limit in force at a gate.
+/// The limit that a gate enforces.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Limit {
     pub(crate) rate: Option<RateLimit>,
-    /// 0 = none.
+    /// The maximum number of running jobs, or 0 for no limit.
     pub(crate) concurrency: u32,
 }
 
@@ -45,39 +46,44 @@ impl Limit {
     }
 }
 
-/// The limiter of one name. How many run is a count of job states, never taken or given back by itself; of the rate there
-/// is the theoretical arrival time and nothing else.
+/// The limiter for one name.
+///
+/// Concurrency is derived from job states, not from permits that are acquired and released. The only state of a rate is
+/// its theoretical arrival time.
 #[derive(Debug)]
 pub(crate) struct Gate {
     pub(crate) key: GateKey,
-    /// Number of the queue, or of the kind within its tenant, whose own it is, or `NOBODY`; of all others that of the tenant.
+    /// For a queue's or kind's gate, the number of the queue or of the kind within its tenant, or `NO_OWNER` if it is
+    /// not in use. For all other gates, the tenant's number.
     pub(crate) owner: OwnerRef,
-    /// Hash of the key, as it goes into the hash of effects.
+    /// The hash of the key, which is included in the hash of effects.
     pub(crate) digest: u64,
     pub(crate) limit: Limit,
-    /// Theoretical arrival time of the rate; 0 = full, or no rate.
+    /// The theoretical arrival time of the rate, or 0 if the token bucket is full or there is no rate.
     pub(crate) arrival: u128,
-    /// Closed until a `Tick` at or after this time, because the next start would have come too early, or until the job of that start is
-    /// gone or cannot start any more; 0 = not.
+    /// The time until which the gate is *shut*, meaning closed because its rate rejected a job, or 0 if it is not shut.
+    /// It reopens with the first `Tick` at or after this time, or earlier if that job is removed or can no longer
+    /// start.
     pub(crate) shut_until: Timestamp,
-    /// The job whose start that was.
+    /// The job for which the gate is shut.
     pub(crate) shut_for: Option<JobId>,
-    /// The same, by a worker's word.
+    /// The time until which the gate is closed because a worker reported a throttle, or 0.
     pub(crate) throttled_until: Timestamp,
-    /// An operator paused it, and why. Of kinds; queues are paused by settings of their own.
+    /// The reason why an operator paused the kind or suspended the tenant. A queue stores its own pause state instead.
     pub(crate) paused: Option<Name>,
-    /// Running jobs, of limit keys; those of all others are counted elsewhere.
+    /// The number of running jobs, for a limit key's gate. Other levels count their jobs elsewhere.
     pub(crate) running: u32,
-    /// Available jobs, of limit keys.
+    /// The number of available jobs, for a limit key's gate.
     pub(crate) waiting: u64,
-    /// Lanes that lead through it, of limit keys; for all others 1, as long as they are in use.
+    /// The reference count. For a limit key, this is the number of lanes that use the gate. For other levels, it is 1
+    /// while the owner is in use.
     pub(crate) lanes: u32,
-    /// When its timer is set; 0 = it has none.
+    /// The time of the gate's timer, or 0 if it has none.
     pub(crate) timer: Timestamp,
     pub(crate) room: WaitList,
-    /// Its row is to be written or deleted.
+    /// Whether the gate's row must be written or deleted.
     pub(crate) dirty: bool,
-    /// A row of it has been taken.
+    /// Whether a row for the gate has been handed to the store.
     pub(crate) written: bool,
 }
 
@@ -109,41 +115,42 @@ impl Gate {
         }
     }
 
-    /// Its rate may be tried again.
+    /// Clears the shut state, so that the rate is checked again.
     pub(super) fn unshut(&mut self) {
         self.shut_until = 0;
         self.shut_for = None;
     }
 
-    /// It is worth asking.
+    /// Returns whether the gate could reject a job, and so needs to be checked.
     pub(in crate::dispatch) fn may_refuse(&self) -> bool {
         !self.limit.is_none() || self.closed_until() != 0 || self.paused.is_some()
     }
 
-    /// Until when a `Tick` must have come before anything starts; 0 = it is not closed.
+    /// Returns the time until which the gate is shut or throttled, or 0 if it is neither. The gate reopens with the
+    /// first `Tick` at or after that time.
     pub(super) fn closed_until(&self) -> Timestamp {
         self.shut_until.max(self.throttled_until)
     }
 
-    /// It costs more than can ever be taken at once.
+    /// Returns whether `cost` exceeds the burst, so that the rate can never admit it.
     pub(crate) fn never(&self, cost: u32) -> bool {
         self.limit.rate.is_some_and(|rate| cost > rate.burst)
     }
 
-    /// The first time at which its rate admits a start.
+    /// Returns the earliest time at which the rate admits a start that costs `cost`.
     pub(crate) fn admits_at(&self, cost: u32) -> Timestamp {
         self.limit
             .rate
             .map_or(0, |rate| gcra::admits_at(&rate, self.arrival, cost))
     }
 
-    /// There is something about it that its lanes do not tell: a row.
+    /// Returns whether the gate has state that cannot be derived from its lanes, and so needs a row.
     pub(crate) fn kept(&self) -> bool {
         self.arrival != 0 || self.closed_until() != 0 || self.paused.is_some()
     }
 
-    /// When it is to be looked at again: to open it, or, when no lane leads through it any more, to forget it once its
-    /// bucket is full.
+    /// Returns when the gate's timer should fire, or 0 if it needs none. The timer either reopens the gate or, if no
+    /// lane uses the gate, removes it once its token bucket is full.
     pub(crate) fn due(&self) -> Timestamp {
         let closed = self.closed_until();
         if closed != 0 || self.lanes > 0 {
@@ -156,14 +163,16 @@ impl Gate {
     }
 }
 
-/// Lanes that were refused at a gate and wait there. They cost nothing until the gate opens; then of each worker class,
-/// number of slots and line the one whose turn is first is let go, and the next one when that one has started or waits elsewhere.
+/// The lanes that a gate has rejected. They cost nothing until the gate opens.
+///
+/// When it opens, the first lane for each worker class, width and line becomes ready and *represents* the lanes behind
+/// it. The next lane follows when that lane has started a job or is parked elsewhere.
 #[derive(Debug, Default)]
 pub(crate) struct WaitList {
-    /// By class that serves them, slots that their jobs take and line of their tenant, so that one that waits for more slots or
-    /// for its line's turn holds up no others. All are few.
+    /// The parked lanes, grouped by class, width and line, so that a lane that waits for more slots or for its line's
+    /// turn does not block the others. There are few groups, so they are searched linearly.
     places: Vec<(ReadyKey, BTreeSet<(Turn, LaneRef)>)>,
-    /// Lanes whose jobs cost more than the burst: they wait for another rule.
+    /// The lanes whose jobs cost more than the burst. They wait for the rule to change.
     pub(crate) never: BTreeSet<LaneRef>,
 }
 
@@ -194,17 +203,17 @@ impl WaitList {
         self.places.len()
     }
 
-    /// Places whose lanes wait here.
+    /// Returns the keys of the groups that have parked lanes.
     pub(crate) fn places(&self) -> impl Iterator<Item = ReadyKey> {
         self.places.iter().map(|(place, _)| *place)
     }
 
-    /// The first lane of the `at`-th place.
+    /// Returns the first lane of the group at index `at`.
     pub(in crate::dispatch) fn first_of(&self, at: usize) -> Option<(Turn, LaneRef)> {
         self.places.get(at)?.1.first().copied()
     }
 
-    /// The lanes of one place in their turn.
+    /// Returns the lanes of one group, in order of their turns.
     pub(crate) fn lanes(&self, place: ReadyKey) -> impl Iterator<Item = (Turn, LaneRef)> {
         let lanes = self.places.iter().find(|(own, _)| *own == place);
         lanes.into_iter().flat_map(|(_, lanes)| lanes.iter().copied())

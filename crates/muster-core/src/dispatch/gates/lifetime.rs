@@ -9,14 +9,14 @@ use crate::tenants::gcra;
 use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 
 impl Core {
-    /// Makes the gate of the whole cluster, the first of all.
+    /// Creates the cluster's gate, which must be the first gate.
     pub(crate) fn make_cluster_gate(&mut self) {
         let cluster = self.gate_number(LimitLevel::Cluster, TenantRef::FIRST, &"".into());
         self.hold_gate(cluster);
         debug_assert_eq!(cluster, CLUSTER);
     }
 
-    /// The gate of a name; made if it is not there.
+    /// Returns the number of a name's gate, creating the gate if necessary.
     pub(crate) fn gate_number(&mut self, level: LimitLevel, tenant: TenantRef, name: &Name) -> GateRef {
         let key = GateKey {
             level,
@@ -42,8 +42,8 @@ impl Core {
         number
     }
 
-    /// Lets a tenant, queue or kind that comes into use find its gate. There is one only if a rule is for the name, or if something about it is
-    /// remembered: most have none.
+    /// Links a tenant, queue or kind that has come into use to its gate. Most have none: a gate exists only if a rule
+    /// matches the name or the gate has state to retain.
     pub(crate) fn find_gate(&mut self, level: LimitLevel, tenant: TenantRef, name: &Name) -> Option<GateRef> {
         let key = GateKey {
             level,
@@ -59,7 +59,7 @@ impl Core {
         Some(self.make_gate(key, limit))
     }
 
-    /// Tells the tenant, queue or kind of a gate, if it is in use, where its gate is.
+    /// Stores a gate's number in its tenant, queue or kind, if that owner is in use.
     fn show_gate(&mut self, number: GateRef) {
         let key = &self.dispatch.gates[number].key;
         let Some(owner) = self.in_use(key) else { return };
@@ -76,7 +76,7 @@ impl Core {
         self.hold_gate(number);
     }
 
-    /// Number of the tenant, queue or kind of this name, if it is in use.
+    /// Returns the number of the tenant, queue or kind that `key` names, if it is in use.
     pub(crate) fn in_use(&self, key: &GateKey) -> Option<OwnerRef> {
         let tenant = self.tenants.get(key.tenant)?;
         match key.level {
@@ -90,7 +90,7 @@ impl Core {
         }
     }
 
-    /// Makes the gates that tenants, queues and kinds in use need for a new rule; looks at each of them once.
+    /// Creates the gates that a new rule requires for the tenants, queues or kinds in use. Scans each of them once.
     pub(in crate::dispatch) fn make_missing_gates(&mut self, selector: &LimitSelector) {
         let level = selector.level;
         let concerns = |tenant: TenantRef, name: &Name| {
@@ -121,13 +121,13 @@ impl Core {
         };
         for (tenant, name) in missing {
             if let Some(gate) = self.find_gate(level, tenant, &name) {
-                // It may be closed from the start.
+                // The new gate may already be closed.
                 self.follow_gate(gate, false);
             }
         }
     }
 
-    /// A queue or kind is no longer in use.
+    /// Unlinks a gate from a queue or kind that is no longer in use.
     pub(in crate::dispatch) fn leave_gate(&mut self, number: GateRef) {
         self.release_gate(number);
         if let Some(gate) = self.dispatch.gates.slab.get_mut(number) {
@@ -135,7 +135,7 @@ impl Core {
         }
     }
 
-    /// The rules for a name, the one that applies first.
+    /// Returns the rules that match a gate, most specific first. Only the first one applies.
     pub(crate) fn rules_of<'a>(&'a self, key: &'a GateKey) -> impl Iterator<Item = &'a LimitRule> {
         let tenant = match key.level {
             LimitLevel::Cluster => "",
@@ -144,12 +144,12 @@ impl Core {
         self.dispatch.book.of(key.level, tenant, &key.name)
     }
 
-    /// The limit that the rule book has for a name.
+    /// Returns the limit that the rule set specifies for a gate.
     pub(crate) fn limit_of(&self, key: &GateKey) -> Limit {
         Limit::of(self.rules_of(key).next())
     }
 
-    /// Something leads through the gate.
+    /// Increments the gate's reference count.
     pub(in crate::dispatch) fn hold_gate(&mut self, number: GateRef) {
         if self.dispatch.gates[number].lanes == 0 {
             self.change_gate(number, |gate| gate.lanes = 1);
@@ -158,7 +158,7 @@ impl Core {
         }
     }
 
-    /// Something leads through the gate no longer. Without any it goes, unless there is something to remember.
+    /// Decrements the gate's reference count. At zero, removes the gate unless it has state to retain.
     pub(in crate::dispatch) fn release_gate(&mut self, number: GateRef) {
         if self.dispatch.gates[number].lanes > 1 {
             self.dispatch.gates[number].lanes -= 1;
@@ -167,7 +167,7 @@ impl Core {
         let now = self.meta.now;
         self.change_gate(number, |gate| {
             gate.lanes = 0;
-            // It was shut for a lane that is gone.
+            // If the gate is shut, the lane that caused it no longer exists.
             gate.unshut();
             if let Some(rate) = &gate.limit.rate
                 && gcra::full_at(rate, gate.arrival) <= now
@@ -178,7 +178,7 @@ impl Core {
         self.drop_gate_if_new(number);
     }
 
-    /// Frees a gate that nothing leads through and that is as new.
+    /// Removes a gate if it has no references and no state to retain.
     pub(in crate::dispatch) fn drop_gate_if_new(&mut self, number: GateRef) {
         let gate = &self.dispatch.gates[number];
         if gate.lanes > 0 || gate.kept() {

@@ -31,24 +31,24 @@ use crate::storage::row::RowKey;
 
 pub(crate) use self::gate::{CLUSTER, Gate, GateKey};
 
-/// All gates, by number.
+/// All gates, indexed by number.
 #[derive(Debug, Default)]
 pub(crate) struct Gates {
-    /// The cluster's is number 0 and always there.
+    /// The cluster's gate is number 0 and always exists.
     slab: Slab<GateRef, Gate>,
     by_key: Table<GateKey, GateRef>,
-    /// Those of tenants.
+    /// The number of tenant gates.
     of_tenants: u32,
     timers: BTreeSet<(Timestamp, GateKey)>,
-    /// Those that are shut for a job.
+    /// The gates that are shut because their rate rejected a job.
     shut: BTreeSet<GateRef>,
-    /// Those that may refuse a start, and paused queues.
+    /// The number of gates that could reject a start, plus the number of paused queues.
     limited: u32,
-    /// Those that were marked to be written; some may be gone, or their numbers reused.
+    /// The gates that have been marked dirty. Some may have been removed since, and their numbers reused.
     marked: Vec<GateRef>,
-    /// Marked and still there.
+    /// The number of dirty gates that still exist.
     marked_count: usize,
-    /// Rows of gates that are gone.
+    /// The rows to delete for gates that have been removed.
     deleted: BTreeSet<RowKey>,
 }
 
@@ -75,27 +75,27 @@ impl Gates {
         self.slab.len()
     }
 
-    /// How many there are for jobs: the cluster's and those of tenants are there without.
+    /// Returns the number of gates, excluding those of the cluster and of tenants, which exist even without jobs.
     pub(crate) fn of_jobs(&self) -> usize {
         self.len().saturating_sub(1 + self.of_tenants as usize)
     }
 
-    /// From a number on.
+    /// Returns the gates whose number is at least `from`.
     pub(crate) fn iter_from(&self, from: GateRef) -> impl Iterator<Item = (GateRef, &Gate)> {
         self.slab.iter_from(from)
     }
 
-    /// Some gate may refuse a start. As long as there is none, no gate is looked at.
+    /// Returns whether any gate could reject a start. If none could, gates are not checked at all.
     pub(super) fn may_refuse(&self) -> bool {
         self.limited > 0
     }
 
-    /// A queue is paused, or was.
+    /// Updates the count of paused queues when a queue is paused or resumed.
     pub(super) fn count_paused(&mut self, paused: bool, was_paused: bool) {
         self.limited = self.limited + u32::from(paused) - u32::from(was_paused);
     }
 
-    /// When the first of them is due.
+    /// Returns the time of the earliest gate timer.
     pub(super) fn first_timer(&self) -> Option<Timestamp> {
         self.timers.first().map(|(at, _)| *at)
     }

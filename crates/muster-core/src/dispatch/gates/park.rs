@@ -5,7 +5,7 @@ use crate::core::Core;
 use crate::dispatch::lane::LaneState;
 
 impl Core {
-    /// Takes a shown lane away from its classes; it waits where `stand` says.
+    /// Removes a ready lane from its classes and parks it in the wait list that `lane_state` names.
     pub(in crate::dispatch) fn park(&mut self, number: LaneRef, stand: LaneState) {
         let Some(turn) = self.dispatch.lanes[number].head else {
             return;
@@ -18,7 +18,7 @@ impl Core {
         self.refill_rooms_of(number);
     }
 
-    /// Notes where a lane stands; returns where it stood.
+    /// Sets a lane's state and returns the previous state.
     pub(in crate::dispatch) fn set_stand(&mut self, number: LaneRef, stand: LaneState) -> LaneState {
         let before = std::mem::replace(&mut self.dispatch.lanes[number].stand, stand);
         self.dispatch.parked += u32::from(stand != LaneState::Ready);
@@ -26,7 +26,7 @@ impl Core {
         before
     }
 
-    /// Puts a lane that is not before its classes into a room.
+    /// Adds a lane to a gate's wait list. The lane must not be listed as ready for its classes.
     pub(in crate::dispatch) fn enter_room(&mut self, number: LaneRef, stand: LaneState) {
         let Some(turn) = self.dispatch.lanes[number].head else {
             return;
@@ -48,7 +48,7 @@ impl Core {
         }
     }
 
-    /// Lets a parked lane go, to stand before its classes.
+    /// Removes a parked lane from its wait list and makes it ready for its classes.
     pub(crate) fn show(&mut self, number: LaneRef) {
         let Some(turn) = self.dispatch.lanes[number].head else {
             return;
@@ -74,14 +74,14 @@ impl Core {
         }
     }
 
-    /// If the gate is open, shows the first lane of each place that waits there.
+    /// Unparks the first lane of each group in a gate's wait list, if the gate is open.
     pub(super) fn refill(&mut self, number: GateRef) {
         let room = &self.dispatch.gates[number].room;
         if room.is_empty() || self.is_closed(number) {
             return;
         }
-        // From the last on, since a place whose last lane goes is replaced by the last place. One that is met twice shows
-        // a lane more than need be, which does no harm.
+        // Iterate backwards, because a group that becomes empty is replaced by the last group. Visiting a group twice
+        // only unparks one more lane than necessary, which is harmless.
         for at in (0..room.places_len()).rev() {
             if let Some((_, lane)) = self.dispatch.gates[number].room.first_of(at) {
                 self.show(lane);
@@ -89,7 +89,7 @@ impl Core {
         }
     }
 
-    /// The same for all gates of a lane.
+    /// Unparks the first waiting lanes at each open gate of a lane.
     pub(in crate::dispatch) fn refill_rooms_of(&mut self, lane: LaneRef) {
         if self.dispatch.parked == 0 {
             return;

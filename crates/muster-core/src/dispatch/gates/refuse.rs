@@ -10,7 +10,7 @@ use crate::tenants::kind::Kind;
 use crate::tenants::limit::LimitLevel;
 
 impl Core {
-    /// Nothing starts through this gate, whatever it costs.
+    /// Returns whether the gate rejects every job, regardless of its cost.
     pub(crate) fn is_closed(&self, number: GateRef) -> bool {
         let gate = &self.dispatch.gates[number];
         if gate.closed_until() != 0 {
@@ -23,7 +23,7 @@ impl Core {
         self.pause_note(gate).is_some()
     }
 
-    /// Why an operator lets nothing start through this gate, if one does so.
+    /// Returns the operator's reason if the gate is paused.
     pub(crate) fn pause_note<'a>(&'a self, gate: &'a Gate) -> Option<&'a Name> {
         if gate.key.level == LimitLevel::Queue {
             let queue = self.queues.get(gate.owner.queue()).filter(|queue| queue.paused);
@@ -32,17 +32,17 @@ impl Core {
         gate.paused.as_ref()
     }
 
-    /// As many run as may.
+    /// Returns whether the gate has reached its concurrency limit.
     pub(crate) fn is_full(&self, gate: &Gate) -> bool {
         gate.limit.concurrency != 0 && self.running_at(gate) >= u64::from(gate.limit.concurrency)
     }
 
-    /// The kind of a gate of that level, while it is in use.
+    /// Returns the kind that owns a kind-level gate, if the kind is in use.
     fn kind_at(&self, gate: &Gate) -> Option<&Kind> {
         self.tenants[gate.key.tenant].kinds.get(gate.owner.kind())
     }
 
-    /// How many run behind this gate.
+    /// Returns the number of running jobs that the gate covers.
     pub(crate) fn running_at(&self, gate: &Gate) -> u64 {
         match gate.key.level {
             LimitLevel::Cluster => self.live.running,
@@ -56,7 +56,7 @@ impl Core {
         }
     }
 
-    /// How many available jobs there are behind this gate.
+    /// Returns the number of available jobs that the gate covers.
     pub(crate) fn waiting_at(&self, gate: &Gate) -> u64 {
         match gate.key.level {
             LimitLevel::Cluster => self.live.available,
@@ -70,14 +70,14 @@ impl Core {
         }
     }
 
-    /// The tenant's own gate is open.
+    /// Returns whether the tenant's own gate is open or absent.
     pub(in crate::dispatch) fn tenant_is_open(&self, number: TenantRef) -> bool {
         let gate = self.tenants[number].gate;
         self.dispatch.gates.limited == 0 || gate.is_none_or(|gate| !self.is_closed(gate))
     }
 
-    /// The next gate of a lane from place `at` on, which moves behind it; with what a start takes of its rate. Narrowest first: keys, kind,
-    /// queue, tenant, cluster.
+    /// Returns the lane's next gate at or after the cursor `at`, with the tokens that a start takes from it, and
+    /// advances the cursor. Gates are ordered narrowest first: limit keys, kind, queue, tenant, cluster.
     pub(super) fn next_gate(&self, lane: &Lane, at: &mut usize) -> Option<(GateRef, u32)> {
         let cost = lane.limits.cost;
         loop {
@@ -97,14 +97,17 @@ impl Core {
         }
     }
 
-    /// All gates of a lane, narrowest first.
+    /// Returns all gates of a lane, narrowest first, each with the tokens that a start takes from it.
     pub(crate) fn gates_of<'a>(&'a self, lane: &'a Lane) -> impl Iterator<Item = (GateRef, u32)> + use<'a> {
         let mut at = 0;
         std::iter::from_fn(move || self.next_gate(lane, &mut at))
     }
 
-    /// Where the lane would be refused without looking at rates. Gates of tenant and cluster are not looked at but for
-    /// their bursts: closed, they hold up the tenant or everything, not the lane.
+    /// Returns the state in which to park the lane if one of its gates is closed or its cost exceeds a burst. Available
+    /// tokens are not checked.
+    ///
+    /// Only the bursts of the tenant and cluster gates are checked, because closing those gates blocks the whole tenant
+    /// or cluster instead of parking the lane.
     pub(in crate::dispatch) fn closed_gate(&self, number: LaneRef) -> Option<LaneState> {
         if self.dispatch.gates.limited == 0 {
             return None;
@@ -123,7 +126,8 @@ impl Core {
         never.map(|(gate, _)| LaneState::Never(gate))
     }
 
-    /// Of the rates that refuse a start of this lane now, the one that admits it last, and when.
+    /// Returns the gate whose rate would admit the lane's next job last, and the time at which it would. Returns `None`
+    /// if all rates admit the job now.
     pub(in crate::dispatch) fn refusing_rate(&self, number: LaneRef) -> Option<(GateRef, Timestamp)> {
         if self.dispatch.gates.limited == 0 {
             return None;
@@ -138,7 +142,7 @@ impl Core {
         last
     }
 
-    /// Takes the tokens of a start from all rates of its lane.
+    /// Takes the tokens for one start from every rate that applies to the lane.
     pub(in crate::dispatch) fn take_tokens(&mut self, lane: LaneRef) {
         if self.dispatch.gates.limited == 0 {
             return;

@@ -11,8 +11,8 @@ use crate::storage::row::{Changes, GateRow, Row, RowKey};
 use crate::tenants::limit::LimitLevel;
 
 impl Gates {
-    /// Marks a gate's row to be written, or deleted if the gate is as new; a gate that neither has nor needs one is not
-    /// marked.
+    /// Marks a gate as dirty, so that its row is written, or deleted if the gate has no state to retain. A gate that
+    /// neither has nor needs a row is not marked.
     pub(super) fn note(&mut self, number: GateRef) {
         let gate = &mut self.slab[number];
         let wanted = gate.kept() || gate.written;
@@ -25,7 +25,7 @@ impl Gates {
         gate.dirty = wanted;
     }
 
-    /// After a restore: the gates that are not as new have rows, and none is to be written.
+    /// Marks the gates as clean after a restore, when every gate with state to retain already has a row.
     pub(in crate::dispatch) fn are_written(&mut self) {
         let kept = self.slab.iter().filter(|(_, gate)| gate.kept());
         for number in kept.map(|(gate, _)| gate).collect::<Vec<_>>() {
@@ -37,7 +37,7 @@ impl Gates {
         self.marked_count = 0;
     }
 
-    /// Keeps the list of marks in proportion to what is marked.
+    /// Compacts the list of dirty gates if it has too many stale entries.
     pub(in crate::dispatch) fn compact_marks(&mut self) {
         if self.marked.len() > 2 * self.marked_count + 4096 {
             let gates = &self.slab;
@@ -48,7 +48,7 @@ impl Gates {
         }
     }
 
-    /// Number of rows that `take_gates` would give.
+    /// Returns the number of rows that `take_gates` would produce.
     pub(in crate::dispatch) fn changes_len(&self) -> usize {
         self.marked_count + self.deleted.len()
     }
@@ -64,7 +64,7 @@ impl Core {
         RowKey::Gate(key.level, self.gate_tenant(key), key.name.clone())
     }
 
-    /// The owner of a gate; 0 for the cluster.
+    /// Returns the id of a gate's tenant, or 0 for the cluster's gate.
     pub(super) fn gate_tenant(&self, key: &GateKey) -> TenantId {
         match key.level {
             LimitLevel::Cluster => TenantId(0),
@@ -72,7 +72,7 @@ impl Core {
         }
     }
 
-    /// A gate as persisted, if it is not as new.
+    /// Returns the row for a gate, or `None` if the gate has no state to retain.
     fn gate_row(&self, number: GateRef) -> Option<GateRow> {
         let gate = self.dispatch.gates.slab.get(number).filter(|gate| gate.kept())?;
         Some(GateRow {
@@ -87,13 +87,13 @@ impl Core {
         })
     }
 
-    /// All rows.
+    /// Returns the rows of all gates.
     pub(crate) fn gate_rows(&self) -> impl Iterator<Item = GateRow> {
         let numbers = self.dispatch.gates.slab.iter().map(|(number, _)| number);
         numbers.filter_map(move |number| self.gate_row(number))
     }
 
-    /// Takes the rows that changed.
+    /// Moves the changed gate rows into `changes`.
     pub(in crate::dispatch) fn take_gates(&mut self, changes: &mut Changes) {
         self.dispatch.gates.marked_count = 0;
         for number in std::mem::take(&mut self.dispatch.gates.marked) {
@@ -110,7 +110,7 @@ impl Core {
         changes.delete.extend(std::mem::take(&mut self.dispatch.gates.deleted));
     }
 
-    /// Puts a stored gate in.
+    /// Restores a gate from its row.
     pub(crate) fn restore_gate(&mut self, row: GateRow) -> Result<(), RestoreError> {
         let tenant = match row.level {
             LimitLevel::Cluster => TenantRef::FIRST,

@@ -11,8 +11,8 @@ use crate::protocol::ids::Millis;
 use crate::session::Session;
 
 impl Core {
-    /// `reasons` and `share`: as the job's explanation has them. `None` unless it is available and workers accept it, or if its tenant has
-    /// too many lanes to look at.
+    /// Estimates the backlog ahead of a job. `reasons` and `share` come from the job's explanation. Returns `None` if
+    /// the job is not available, if no worker accepts it, or if its tenant has too many lanes to examine.
     pub(super) fn backlog(&self, number: JobRef, reasons: &[WaitReason], share: Option<&ShareView>) -> Option<Backlog> {
         let job = &self.jobs[number];
         let own = &self.dispatch.lanes()[job.lane];
@@ -60,7 +60,7 @@ impl Core {
         Some(Backlog { before, wait })
     }
 
-    /// How long until a limit that is full has let through what comes before the job, and lets the job through.
+    /// Estimates how long a concurrency limit that is full takes to admit the job, after the jobs ahead of it.
     fn time_at_full(&self, gate: GateRef, number: JobRef) -> Option<Millis> {
         let mean = |lane: &Lane| self.tenants[lane.tenant].kinds.mean_run(lane.kind);
         let first = self
@@ -76,13 +76,14 @@ impl Core {
         first.checked_add(rest)
     }
 
-    /// Slots that a job of the lane takes, times how long; `None` if none of its kind has ended yet.
+    /// Returns the expected slot time of a job in this lane, or `None` if no attempt of its kind has finished yet.
     fn slot_time_of(&self, lane: &Lane) -> Option<u128> {
         let mean = self.tenants[lane.tenant].kinds.mean_run(lane.kind)?;
         Some(u128::from(mean) * u128::from(lane.slots))
     }
 
-    /// How long the workers of the lane take for so much slot time, with the part of them that the tenant's queue has now.
+    /// Estimates how long the lane's workers take to process `work` slot time, given the current share of the tenant
+    /// and of the lane's line.
     fn time_for(&self, work: u128, lane: &Lane, share: &ShareView) -> Option<Millis> {
         let sessions = self.sessions.iter().map(|(_, session)| session);
         let accepting = sessions.filter(|session| lane.classes.contains(&session.class));

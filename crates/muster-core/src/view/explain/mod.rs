@@ -16,12 +16,12 @@ use crate::protocol::ids::{JobId, SessionId, TenantId};
 use crate::tenants::gcra;
 use crate::tenants::limit::LimitLevel;
 
-/// Most lanes or tenants that are looked at one by one.
+/// The maximum number of lanes or tenants that are examined individually.
 const LOOK_MAX: usize = 2_000;
 
 impl Core {
-    /// Why a live job of the tenant does not run now, and when it starts if that can be known. `None` if the tenant has no
-    /// such live job.
+    /// Explains why a tenant's live job is not running, and when it will start if that can be predicted. Returns `None`
+    /// if the tenant has no such live job.
     pub fn explain(&self, tenant: TenantId, id: JobId) -> Option<Explanation> {
         let number = self.live_number(id)?;
         let job = &self.jobs[number];
@@ -48,7 +48,7 @@ impl Core {
         })
     }
 
-    /// Who an open session is.
+    /// Describes the worker of an open session.
     pub fn session_holder(&self, id: SessionId) -> Option<Holder> {
         self.holder(*self.session_of.get(&id)?)
     }
@@ -63,7 +63,8 @@ impl Core {
         })
     }
 
-    /// Who gathers slots for jobs like this one, of its tenant. By description, since numbers of classes differ.
+    /// Returns the session that is gathering slots for jobs of this job's tenant and width. Ties are broken by
+    /// subscription, because class numbers differ between nodes.
     fn gatherer_for(&self, number: JobRef) -> Option<Holder> {
         let job = &self.jobs[number];
         let lane = &self.dispatch.lanes()[job.lane];
@@ -115,7 +116,7 @@ impl Core {
         reasons
     }
 
-    /// What holds a job up within its ordering key.
+    /// Describes what blocks a job within its ordering key, if anything.
     fn order_wait(&self, number: JobRef) -> Option<OrderWait> {
         let job = &self.jobs[number];
         if job.order == NO_ORDER {
@@ -132,7 +133,8 @@ impl Core {
         })
     }
 
-    /// Pauses and limits that refuse a start of the job now: that at which it waits first, then from narrow to wide.
+    /// Returns the pauses and limits that currently block the job: first the gate at which its lane is parked, then the
+    /// others from narrowest to widest.
     fn refusing_gates(&self, job: &Job) -> Vec<WaitReason> {
         let lane = &self.dispatch.lanes()[job.lane];
         let parked_at = match lane.stand {
@@ -188,7 +190,7 @@ impl Core {
     }
 }
 
-/// It does not pass by itself.
+/// Returns whether the reason persists until an operator acts.
 fn lasts(reason: &WaitReason) -> bool {
     match reason {
         WaitReason::Paused { .. } => true,

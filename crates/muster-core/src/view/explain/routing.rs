@@ -12,9 +12,9 @@ use crate::rollout::{RolloutKey, RolloutRow, RolloutState, Side};
 use crate::storage::rows::Stored;
 use crate::tenants::limit::LimitLevel;
 
-/// The most queues that a problem names.
+/// The maximum number of queues that a problem names.
 const QUEUES_MAX: usize = 5;
-/// The most problems that are reported for one rollout.
+/// The maximum number of problems that are reported for one rollout.
 const PROBLEMS_MAX: usize = 10;
 
 fn excluded_by(row: &RolloutRow, build: &Name, rule: RolloutRule) -> RoutingCause {
@@ -37,7 +37,7 @@ impl Core {
         })
     }
 
-    /// The rule that excludes the workers which accept the jobs of an unserved lane.
+    /// Returns the rollout rule that excludes the workers that would accept the jobs of an unserved lane.
     fn rollout_cause(&self, lane: &Lane) -> Option<RoutingCause> {
         let rollout = self.rollout_of(lane)?;
         let candidates = || {
@@ -60,7 +60,8 @@ impl Core {
         Some(excluded_by(rollout, &rollout.build, rule))
     }
 
-    /// The queues of the workers for a lane's kind, if none of them serves the lane's queue.
+    /// Returns the queues that the workers for a lane's kind subscribe to, if none of those workers serves the lane's
+    /// queue.
     fn queue_cause(&self, lane: &Lane) -> Option<RoutingCause> {
         let route = &self.dispatch.routes().get(lane.route).key;
         let tenant = &self.tenants[lane.tenant].row.name;
@@ -80,8 +81,9 @@ impl Core {
         })
     }
 
-    /// The kinds that a rollout leaves without a worker until an operator acts. They are derived from the kinds of the connected
-    /// workers, so no job has to be waiting yet. `with_backlog` also examines every lane, which covers versions, labels and tenants.
+    /// Returns the kinds that a rollout leaves without a worker until an operator acts. They are derived from the kinds
+    /// of the connected workers, so no job has to be waiting yet. `with_backlog` also examines every lane, which covers
+    /// versions, labels and tenants.
     pub fn rollout_problems(&self, row: &RolloutRow, with_backlog: bool) -> Vec<RoutingProblem> {
         let key = row.key();
         let mut problems = self.uncovered_kinds(row, &key);
@@ -104,7 +106,7 @@ impl Core {
             .collect()
     }
 
-    /// The kinds that only workers which the rollout excludes can run.
+    /// Returns the kinds that are handled only by workers that the rollout excludes.
     fn uncovered_kinds<'a>(&'a self, row: &'a RolloutRow, key: &RolloutKey) -> BTreeMap<&'a Name, RoutingCause> {
         let strands_stable_jobs = row.state == RolloutState::Active && row.percent < 100 && !row.stable_fallback;
         let cause = |class: &WorkerClass| match class.build() {
@@ -134,7 +136,7 @@ impl Core {
         excluded
     }
 
-    /// The next job of each lane under a rollout that no undrained worker serves, in the order of their ids.
+    /// Returns the next job of each lane under a rollout that no undrained worker serves, ordered by id.
     pub fn unserved_jobs_in_rollouts(&self) -> Vec<UnservedJob> {
         let unserved = |number: LaneRef| {
             let lane = &self.dispatch.lanes()[number];

@@ -24,8 +24,10 @@ impl Core {
         })
     }
 
-    /// When the job starts as things stand, if they tell. Only time that passes is looked ahead to: due times, tokens and
-    /// throttled keys. When an attempt ends or an operator acts is unknown.
+    /// Predicts when the job will start, if the current state determines that.
+    ///
+    /// Only the passage of time is considered: due times, rate limit tokens and throttled keys. It is not known when an
+    /// attempt will end or an operator will act.
     pub(super) fn expected_start(&self, number: JobRef, workers: &WorkerMatch) -> Option<Timestamp> {
         let job = &self.jobs[number];
         let (due, mut at) = match job.state {
@@ -69,7 +71,8 @@ impl Core {
         })
     }
 
-    /// Tokens that jobs with earlier turns take of a gate's rate. `None` if not all that wait for it are known to do so.
+    /// Returns the tokens that jobs with earlier turns will take from a gate's rate, or `None` if the order of the
+    /// waiting jobs cannot be determined.
     fn tokens_before(&self, gate: GateRef, number: JobRef) -> Option<u64> {
         let mut tokens = 0_u64;
         for (lane, before) in self.before_at(gate, number)? {
@@ -79,8 +82,10 @@ impl Core {
         Some(tokens)
     }
 
-    /// The lanes that wait at a gate, each with how many of its jobs have earlier turns. `None` if not all of them are known, or if turns alone
-    /// do not decide between them: tenants, and queues with weights, are served by their shares.
+    /// Returns the lanes that wait at a gate, each with the number of its jobs that have an earlier turn than this job.
+    ///
+    /// Returns `None` if not all waiting lanes were found, or if turns alone do not determine their order, because
+    /// different tenants and weighted queues are served by their shares.
     pub(super) fn before_at(&self, gate: GateRef, number: JobRef) -> Option<Vec<(&Lane, u64)>> {
         let job = &self.jobs[number];
         let gate = &self.dispatch.gates()[gate];

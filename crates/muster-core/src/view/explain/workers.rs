@@ -51,7 +51,7 @@ impl Core {
                 found.running += session.leases.len() as u64;
                 let free = session.free();
                 found.free += free;
-                // What a session gathers is for the job that it gathers for.
+                // A gathering session's free slots are reserved for the wide job.
                 if session.row.gathers.is_none() {
                     found.most_free = found.most_free.max(free);
                 }
@@ -60,7 +60,7 @@ impl Core {
         found
     }
 
-    /// The weight of a lane's line, and the sum of those of all lines that compete with it.
+    /// Returns the weight of a lane's line, and the total weight of that line and all lines that compete with it.
     fn line_share(&self, lane: &Lane) -> (u32, u64) {
         let queues = self.tenants[lane.tenant].weighted.values().copied();
         let waiting = queues
@@ -74,14 +74,14 @@ impl Core {
     pub(super) fn share_view(&self, lane: LaneRef) -> Option<ShareView> {
         let lane = &self.dispatch.lanes()[lane];
         let classes = lane.classes.iter().map(|class| &self.dispatch.classes()[*class]);
-        // Numbers of classes differ between nodes; their descriptions do not.
+        // Break ties by subscription, because class numbers differ between nodes.
         let class = classes.max_by(|a, b| (a.sessions, &a.what).cmp(&(b.sessions, &b.what)))?;
         let tenant = &self.tenants[lane.tenant];
         let weight = tenant.row.settings.weight;
         let own = self.standing(lane.tenant, class.fleet);
         let mut shelves = class.shelves.iter();
         let first = shelves.next()?;
-        // Most jobs take one slot. Tenants that have wider ones only come on top.
+        // Most jobs take one slot, so start with that group and add the tenants that have only wider jobs.
         let wider: BTreeSet<TenantRank> = shelves
             .flat_map(|shelf| &shelf.runnable)
             .filter(|other| !first.runnable.contains(other))
@@ -97,7 +97,7 @@ impl Core {
             Some(count(&first.runnable, end) + count(&wider, end)).filter(|before| *before <= LOOK_MAX)
         };
         let before = up_to(own);
-        // The first of those that have what they are guaranteed would stand here.
+        // `(true, 0, 0)` is the lowest possible rank of a tenant whose guarantee is met.
         let by_guarantee = if own.0 {
             up_to((true, 0, TenantRef::FIRST))
         } else {

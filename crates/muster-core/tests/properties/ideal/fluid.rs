@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// A job to come.
+/// A job that arrives during the run.
 #[derive(Clone, Debug)]
 pub(super) struct Arrival {
     pub(super) after: u64,
@@ -12,16 +12,16 @@ pub(super) struct Arrival {
     pub(super) run: u64,
 }
 
-/// What is set up once.
+/// The fixed configuration of a run.
 #[derive(Clone, Debug)]
 pub(super) struct Fleet {
-    /// Slots of each worker.
+    /// The number of slots of each worker.
     pub(super) workers: Vec<u32>,
-    /// Weights of tenants.
+    /// The weight of each tenant.
     pub(super) weights: Vec<u32>,
-    /// Slots that they are guaranteed.
+    /// The guaranteed slots of each tenant.
     pub(super) guarantees: Vec<u32>,
-    /// Weight of the second queue, 0: none. The first has none.
+    /// The weight of the second queue, or 0 for none. The first queue never has a weight.
     pub(super) queue_weight: u32,
 }
 
@@ -37,7 +37,7 @@ impl Fleet {
         }
     }
 
-    /// The line of a queue: without weights there is one.
+    /// Returns the line of a queue. Without queue weights, all queues share one line.
     pub(super) fn line(&self, queue: usize) -> usize {
         if self.queue_weight == 0 { 0 } else { queue }
     }
@@ -46,8 +46,9 @@ impl Fleet {
 /// Worker time received by tenant and line, in slots × ms.
 pub(super) type Service = BTreeMap<(usize, usize), f64>;
 
-/// Divides a capacity by weights. Each has a weight, a floor and a want: nobody gets more than it wants, nor less than its floor
-/// or its want as long as the capacity reaches; where it does not, the floors are divided by weights.
+/// Divides `capacity` by water filling among claimants, each given as (weight, floor, demand). No claimant receives
+/// more than its demand. Each receives at least the smaller of its floor and its demand, unless the capacity is too
+/// small for that, in which case the capacity is divided by weight up to those amounts.
 pub(super) fn fill(capacity: f64, wants: &[(f64, f64, f64)]) -> Vec<f64> {
     let floors: f64 = wants.iter().map(|(_, floor, want)| floor.min(*want)).sum();
     let parts = |level: f64| {
@@ -60,7 +61,8 @@ pub(super) fn fill(capacity: f64, wants: &[(f64, f64, f64)]) -> Vec<f64> {
         };
         wants.iter().map(part).collect::<Vec<f64>>()
     };
-    // The sum is a broken line of the level; it bends where a tenant comes above its floor or has what it wants.
+    // The total allocation is a piecewise linear function of the water level. Its breakpoints are where a claimant
+    // rises above its floor or reaches its demand.
     let bends = wants
         .iter()
         .flat_map(|(weight, floor, want)| [floor / weight, want / weight]);
@@ -77,17 +79,17 @@ pub(super) fn fill(capacity: f64, wants: &[(f64, f64, f64)]) -> Vec<f64> {
     parts(low)
 }
 
-/// The ideal: jobs are fluids.
+/// The ideal scheduler, which treats jobs as infinitely divisible.
 #[derive(Default)]
 pub(super) struct Ideal {
     pub(super) now: f64,
-    /// By tenant and line: slots and work left of each job, oldest first.
+    /// The slots and remaining work of each job, by tenant and line, oldest first.
     pub(super) lines: BTreeMap<(usize, usize), Vec<(f64, f64)>>,
     pub(super) service: Service,
 }
 
 impl Ideal {
-    /// Rates of all jobs just now, by line, in the order of its jobs.
+    /// Returns the current service rate of each job, by line and in the line's order.
     fn rates(&self, fleet: &Fleet, slots: u32) -> BTreeMap<(usize, usize), Vec<f64>> {
         let demand = |line: &(usize, usize)| self.lines[line].iter().map(|(slots, _)| *slots).sum::<f64>();
         let tenants: Vec<usize> = (0..fleet.weights.len()).collect();
@@ -119,7 +121,7 @@ impl Ideal {
         rates
     }
 
-    /// Goes on to a time, with so many slots.
+    /// Advances the model to time `until`, with a capacity of `slots`.
     pub(super) fn run_until(&mut self, until: f64, fleet: &Fleet, slots: u32) {
         while self.now < until {
             let rates = self.rates(fleet, slots);

@@ -19,8 +19,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use self::fluid::{Arrival, Fleet};
 use self::real::error;
 
-/// Two tenants of the same weight, one with narrow jobs in two queues of weights 1:4, the other with wide jobs; more than can be
-/// done, in runs of about the same length that end at different times.
+/// Returns an overloaded fleet with two tenants of equal weight. One has single-slot jobs in two queues with weights
+/// 1:4, and the other has multi-slot jobs. The run times are similar, but vary so that jobs finish at different times.
 fn busy() -> (Fleet, Vec<Arrival>) {
     let fleet = Fleet {
         workers: vec![8],
@@ -38,8 +38,8 @@ fn busy() -> (Fleet, Vec<Arrival>) {
     (fleet, arrivals.collect())
 }
 
-/// Narrow jobs, more than can be done from the beginning; `jobs`: how many of each tenant. Those of which there are less come
-/// first, so that all compete until one has no more.
+/// Returns a fleet with an initial backlog of single-slot jobs, where `jobs` is the number of jobs per tenant. The
+/// tenants' jobs arrive in turns, so all tenants compete until one runs out of jobs.
 fn backlog(weights: &[u32], guarantees: &[u32], jobs: &[usize]) -> (Fleet, Vec<Arrival>) {
     let fleet = Fleet {
         workers: vec![8],
@@ -59,7 +59,7 @@ fn backlog(weights: &[u32], guarantees: &[u32], jobs: &[usize]) -> (Fleet, Vec<A
     (fleet, arrivals.collect())
 }
 
-/// Two slots, one of them guaranteed, and runs of anything up to twice their mean.
+/// Returns a fleet with two slots, one of them guaranteed, and run times that vary up to twice their mean.
 fn one_slot_guaranteed() -> (Fleet, Vec<Arrival>) {
     let (mut fleet, mut arrivals) = backlog(&[110, 100], &[1, 0], &[900, 900]);
     fleet.workers = vec![2];
@@ -69,7 +69,7 @@ fn one_slot_guaranteed() -> (Fleet, Vec<Arrival>) {
     (fleet, arrivals)
 }
 
-/// Cases with what each is about.
+/// Returns the fixed test cases, each with a description.
 fn cases() -> [(&'static str, (Fleet, Vec<Arrival>)); 6] {
     [
         ("a guarantee of one slot, and uneven runs", one_slot_guaranteed()),
@@ -115,10 +115,11 @@ fn fleet_and_arrivals() -> impl Strategy<Value = (Fleet, Vec<Arrival>)> {
         guarantees: tenants.iter().map(|(_, guarantee)| *guarantee).collect(),
         queue_weight,
     });
-    // Some have little to do, most more than they can.
+    // Some runs have a light load, and most are overloaded.
     let pace = prop_oneof![1 => Just(100u64), 2 => Just(20u64), 2 => Just(3u64)];
     (fleet, pace).prop_flat_map(|(fleet, pace)| {
-        // A wide job may take more than is left of a guarantee, and then has it all the same: no fluid does that.
+        // Do not combine guarantees with multi-slot jobs. Such a job can start under a guarantee although it needs more
+        // slots than remain of it, which the fluid model cannot represent.
         let guaranteed = fleet.guarantees.iter().any(|slots| *slots > 0);
         let widest = fleet.workers.iter().copied().max().unwrap_or(1);
         let widest = if guaranteed { 1 } else { widest };
@@ -135,7 +136,7 @@ fn fleet_and_arrivals() -> impl Strategy<Value = (Fleet, Vec<Arrival>)> {
     })
 }
 
-/// Random arrivals, run times, weights and workers; guarantees, or jobs of several slots.
+/// Uses random arrivals, run times, weights and workers, with either guarantees or multi-slot jobs.
 #[test]
 fn random_fleets_are_near_the_ideal() {
     let defaults = Config::default();

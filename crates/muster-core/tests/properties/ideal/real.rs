@@ -13,14 +13,14 @@ use crate::plain::{plain_job, plain_session};
 const START: u64 = 1_700_000_000_000;
 const QUEUES: [&str; 2] = ["mail", "media"];
 
-/// The core, with workers that do what they get.
+/// The real core, with simulated workers that run every job that they receive.
 struct Real {
     core: Core,
     index: u64,
     credits: Vec<u64>,
-    /// By the time of their end: lease, worker, arrival, start.
+    /// The lease, worker and start time of each running attempt, keyed by end time and job id.
     running: BTreeMap<(u64, u128), (LeaseId, usize, u64)>,
-    /// Of ended attempts.
+    /// The worker time of the finished attempts.
     service: Service,
 }
 
@@ -88,7 +88,7 @@ impl Real {
         }
     }
 
-    /// No worker runs more than it has slots for.
+    /// Returns true if no worker uses more slots than it has.
     fn nobody_is_overloaded(&self, arrivals: &[Arrival], fleet: &Fleet) -> bool {
         let mut taken = vec![0; fleet.workers.len()];
         for ((_, job), (_, worker, _)) in &self.running {
@@ -97,7 +97,7 @@ impl Real {
         taken.iter().zip(&fleet.workers).all(|(taken, slots)| taken <= slots)
     }
 
-    /// What each line has received by now, running attempts included.
+    /// Returns the worker time that each line has received by `now`, including running attempts.
     fn received(&self, now: u64, arrivals: &[Arrival], fleet: &Fleet) -> Service {
         let mut service = self.service.clone();
         for ((_, job), (_, _, since)) in &self.running {
@@ -109,8 +109,8 @@ impl Real {
     }
 }
 
-/// The greatest difference between a tenant's worker time and its ideal one, and between a line's and its, in units of all slots
-/// for the longest run.
+/// Runs the workload and returns the largest deviation from the ideal worker time for any tenant and for any line. The
+/// unit is a round: all slots for the longest run time.
 pub(super) fn error(fleet: &Fleet, arrivals: &[Arrival]) -> Result<(f64, f64), String> {
     let mut real = Real::new(fleet);
     let mut ideal = Ideal {

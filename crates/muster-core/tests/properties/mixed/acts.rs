@@ -6,7 +6,7 @@ use proptest::option::weighted;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 
-/// What a job has. Keys are few, so that jobs meet.
+/// The options of a job. There are few distinct keys, so that jobs conflict with each other.
 #[derive(Clone, Debug, Default)]
 pub struct Shape {
     pub delay: Option<u64>,
@@ -16,9 +16,9 @@ pub struct Shape {
     pub unique: Option<(Until, OnConflict)>,
     pub ordering: Option<OrderingPolicy>,
     pub on_cancel: bool,
-    /// Which of the batches.
+    /// Selects the batch that the job joins.
     pub batch: Option<usize>,
-    /// The timeout of its wait for an event, and whether it runs then.
+    /// The timeout of the job's wait for an event, and whether the job runs after that timeout.
     pub wait: Option<(u64, bool)>,
 }
 
@@ -31,7 +31,7 @@ pub enum End {
     Stop,
 }
 
-/// One command. A number picks one of the things that there are by then.
+/// One command. A number selects one of the objects that exist at that point.
 #[derive(Clone, Debug)]
 pub enum Act {
     Enqueue(Vec<Shape>),
@@ -40,7 +40,7 @@ pub enum Act {
     Redrive(usize),
     Replay(usize),
     RunNow(usize),
-    /// Each job with one of those before it as its parent, and with the first one too.
+    /// Runs a workflow. Each job depends on one earlier job, and optionally also on the first job.
     RunWorkflow(Vec<(Shape, usize, Need, bool)>),
     CancelWorkflow(usize),
     OpenBatch(Option<usize>, Vec<Occasion>, Shape),
@@ -51,15 +51,15 @@ pub enum Act {
     SetSchedule(bool, Overlap, Shape),
     TriggerSchedule(bool),
     Backfill(bool),
-    /// A leader finds the instants that have come.
+    /// Advances the schedules that are due, as the leader would.
     Look,
     SetDefaults(Shape),
     Quota(u64),
     Suspend(bool),
-    /// A step of a purge.
+    /// Performs one step of purging the tenant.
     Empty,
     ReleaseOrder,
-    /// The worker vanishes, and another one comes.
+    /// Loses the worker and replaces it with a new one.
     LoseWorker,
     Tick,
 }
@@ -129,7 +129,7 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-/// Log entries: the time that passes before each, and its commands.
+/// Generates log entries, each with the time that passes before it and its actions.
 pub fn history() -> impl Strategy<Value = Vec<(u64, Vec<Act>)>> {
     vec((prop_oneof![2 => 0..100u64, 1 => 0..3_000u64], vec(act(), 1..4)), 1..40)
 }

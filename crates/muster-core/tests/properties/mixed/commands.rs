@@ -15,7 +15,7 @@ use super::{Run, TENANT, tenant};
 use crate::plain::{plain_job, plain_session};
 use crate::schedules::{look, spec};
 
-/// Slots of the worker.
+/// The worker's number of slots.
 const SLOTS: u32 = 3;
 
 pub(super) fn pick<T>(all: impl IntoIterator<Item = T, IntoIter: ExactSizeIterator>, number: usize) -> Option<T> {
@@ -24,7 +24,7 @@ pub(super) fn pick<T>(all: impl IntoIterator<Item = T, IntoIter: ExactSizeIterat
     all.nth(at)
 }
 
-/// Of a rule or a schedule.
+/// Returns one of the two names used for rules and schedules.
 pub(super) fn name(which: bool) -> Name {
     if which { "a" } else { "b" }.into()
 }
@@ -35,7 +35,7 @@ impl Run {
         JobId(self.minted.wrapping_mul(0x2545_f491_4f6c_dd1d_9e6c_63d0_676a_9a99))
     }
 
-    /// One that the cluster is to make jobs of later.
+    /// Returns a job template, from which the cluster creates jobs later.
     fn template(shape: &Shape) -> JobSpec {
         let mut job = plain_job(JobId(0));
         job.options.max_attempts = 2;
@@ -108,7 +108,7 @@ impl Run {
         }
     }
 
-    /// A worker in place of the one before.
+    /// Returns the commands that replace the current worker with a new one.
     pub(super) fn new_worker(&mut self) -> Vec<Command> {
         let lost = Command::LoseSession { session: self.session };
         (self.session, self.freed) = (SessionId(self.session.0 + 1), 0);
@@ -170,7 +170,7 @@ impl Run {
         }
     }
 
-    /// None if the act makes no sense now.
+    /// Returns the commands for an action, or no commands if the action does not apply in the current state.
     pub(super) fn commands(&mut self, act: &Act) -> Vec<Command> {
         match act {
             Act::LoseWorker => self.new_worker(),

@@ -21,7 +21,7 @@ use crate::model::Check;
 use crate::run::Rows;
 
 const TENANT: TenantId = TenantId(1);
-/// Entries within which all work ends; no history makes half as many jobs.
+/// The number of final entries within which all jobs must finish. No history creates even half as many jobs.
 const LAST_ENTRIES: usize = 1_000;
 
 fn tenant() -> Name {
@@ -35,7 +35,7 @@ struct Run {
     now: Timestamp,
     minted: u128,
     session: SessionId,
-    /// Attempts of that session that have ended.
+    /// The number of attempts that have ended in the current session.
     freed: u64,
     running: BTreeMap<LeaseId, JobId>,
     live: BTreeSet<JobId>,
@@ -144,7 +144,7 @@ impl Run {
         Ok(())
     }
 
-    /// Nothing new comes and nothing is held up from outside any more: all must end.
+    /// Stops all sources of new jobs and removes all external blockers, and then checks that every job finishes.
     fn wind_down(&mut self) -> Check {
         let mut commands = self.new_worker();
         for name in [false, true].map(commands::name) {

@@ -22,7 +22,7 @@ impl Model {
         }
     }
 
-    /// The state after it; `None`: the tenant has no such job.
+    /// Cancels one job and returns its new state, or `None` if the tenant has no such job.
     fn cancel_one(&mut self, tenant: &Name, id: JobId, grace: Option<Millis>, known: Answer) -> Option<JobState> {
         let owner = self.tenant(tenant).map(|tenant| tenant.id)?;
         let job = self.known(id, known).filter(|job| job.tenant == owner)?;
@@ -74,7 +74,8 @@ impl Model {
         }
     }
 
-    /// At the end of an entry: what its cancels bring, by id.
+    /// Enqueues the `on_cancel` jobs of the jobs that this entry cancelled, in order of id, and returns them. Called at
+    /// the end of an entry.
     pub fn follow(&mut self) -> Vec<JobSpec> {
         let mut followers = std::mem::take(&mut self.followers);
         followers.sort_by_key(|spec| spec.id);

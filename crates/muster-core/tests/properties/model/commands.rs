@@ -8,7 +8,8 @@ use muster_core::{
 use super::limits::Bucket;
 use super::{Check, How, Job, Model, Redrive, Session, Tenant};
 
-/// What the shell knows and the model cannot: how far back the core remembers ended jobs and closed sessions.
+/// The log indexes from which the core still remembers finished jobs and closed sessions. The model cannot predict
+/// them, so the test harness supplies them.
 #[derive(Clone, Copy)]
 pub struct Answer {
     pub ended_floor: LogIndex,
@@ -24,7 +25,7 @@ pub fn expect(condition: bool, wanted: &str, reply: &impl std::fmt::Debug) -> Ch
 }
 
 impl Model {
-    /// Checks the reply to one command and does to the model what the command says.
+    /// Checks the reply to one command, and applies the command to the model.
     pub fn command(&mut self, command: &Command, reply: &Reply, known: Answer) -> Check {
         match command {
             Command::Bootstrap { cluster, .. } => {
@@ -141,7 +142,7 @@ impl Model {
                     );
                 };
                 let (id, settings) = (tenant.id, changes.on(&tenant.settings));
-                // Told as a change, made like a setting.
+                // Convert the reply, so that the change can be checked and applied like a `SetTenant`.
                 let reply = match reply {
                     Reply::TenantChanged(told) if **told == settings => &Reply::Tenant(id),
                     other => other,
@@ -295,8 +296,8 @@ impl Model {
                 expect(*reply == Reply::Done, "Done", reply)
             }
             Command::Notes { said_at, notes } => self.notes(*said_at, notes, reply),
-            // Not part of these histories, or of the model's: `audit.rs` looks after calls that leave records, and schedules have histories of
-            // their own.
+            // These commands are not generated or not modelled. `audit.rs` tests audited calls, and schedules have
+            // their own property tests.
             Command::Cluster(_)
             | Command::Identity(_)
             | Command::Schedule(_)
@@ -395,7 +396,7 @@ impl Model {
         Ok(())
     }
 
-    /// A job the core still knows: live, or ended not before the floor of its memory.
+    /// Returns the job if the core still knows it: it is live, or finished at or after `ended_floor`.
     pub fn known(&self, id: JobId, known: Answer) -> Option<&Job> {
         self.job(id)
             .filter(|job| job.ended.is_none_or(|index| index >= known.ended_floor))

@@ -4,7 +4,7 @@ use muster_core::{AttemptEnd, Attempts, Core, JobFilter, JobRow, JobState, Lease
 
 use super::{Check, How, Job, Model};
 
-/// Live jobs by state in the order of [`LiveCounts`].
+/// Counts live jobs by state, in the field order of [`LiveCounts`].
 fn by_state(states: impl Iterator<Item = JobState>) -> [u64; 5] {
     let mut counts = [0; 5];
     for state in states {
@@ -20,7 +20,7 @@ fn by_state(states: impl Iterator<Item = JobState>) -> [u64; 5] {
     counts
 }
 
-/// Counters of the core as an array.
+/// Returns the core's counters as an array.
 fn counters(live: LiveCounts) -> [u64; 5] {
     [
         live.scheduled,
@@ -32,7 +32,8 @@ fn counters(live: LiveCounts) -> [u64; 5] {
 }
 
 impl Model {
-    /// Settles what the rules left open: by a job's row, or by its lease if it got one in the same entry.
+    /// Resolves the choices that the rules leave open by adopting each job's state and start time from the core. A job
+    /// that was leased in the same entry counts as having been available.
     pub fn settle(&mut self, core: &Core) -> Check {
         for job in self.jobs.iter_mut().filter(|job| job.ended.is_none()) {
             let Some(row) = core.job(job.spec.id) else {
@@ -63,7 +64,7 @@ impl Model {
         Ok(())
     }
 
-    /// Compares everything that can be read.
+    /// Compares all state that can be read from the core with the model.
     pub fn compare(&self, core: &Core) -> Check {
         if core.meta().now != self.now || core.meta().applied != self.index || core.meta().cluster != self.cluster {
             return Err(format!("meta is {:?}", core.meta()));
@@ -154,7 +155,8 @@ impl Model {
         }
         let failures: u64 = mine().map(|job| u64::from(job.failures)).sum();
         let crashes: u64 = mine().map(|job| u64::from(job.crashes)).sum();
-        // Whether the end of a job whose cancel was asked for counts as a failure too is left open.
+        // The rules do not specify whether the last attempt of a job with a pending cancellation also counts as a
+        // failure.
         let open = mine().filter(|job| job.cancel_asked && !job.is_live()).count() as u64;
         let near = |seen: u64, wanted: u64| seen <= wanted + open && wanted <= seen + open;
         if !near(totals.failures, failures) || !near(totals.crashes, crashes) {
@@ -216,7 +218,7 @@ impl Model {
                 return Err(format!("queue {} is missing", job.spec.queue));
             }
         }
-        // By pages of two, with a filter, those accepted last first.
+        // List the jobs in pages of two, newest first, with and without a filter.
         for states in [vec![], vec![JobState::Available, JobState::Retrying]] {
             let filter = JobFilter {
                 queue: queues.first().cloned().filter(|_| !states.is_empty()),
@@ -404,7 +406,8 @@ impl Model {
         Ok(())
     }
 
-    /// The memory of lately ended jobs holds all that ended since its floor, and nothing is forgotten too early.
+    /// Checks that the core remembers exactly the jobs that finished at or after `floor`, and that it forgot none too
+    /// early.
     pub fn compare_memory(&self, rows: &[Row], floor: u64, ended_at: impl Fn(u64) -> u64) -> Check {
         let mut remembered: Vec<_> = rows
             .iter()
@@ -439,7 +442,8 @@ impl Model {
     }
 }
 
-/// The attempts that are kept are those that ended, but for some in the middle.
+/// Returns true if the stored attempts match the finished attempts, except for the omitted range after the first
+/// attempt.
 pub fn same_past(past: &[(LeaseId, How)], kept: &Attempts) -> bool {
     let left_out = kept.left_out as usize;
     let known = past.iter().enumerate().filter(|(at, _)| *at == 0 || *at > left_out);

@@ -8,12 +8,12 @@ use muster_core::{
 use super::commands::{Answer, expect};
 use super::{Check, Job, Model, Redrive};
 
-/// Kind, version and payload: what makes two requests the same.
+/// Returns true if two requests count as the same, because they have the same kind, version and payload.
 fn alike(a: &JobSpec, b: &JobSpec) -> bool {
     a.kind == b.kind && a.schema_version == b.schema_version && a.payload == b.payload
 }
 
-/// What an enqueue must say.
+/// The expected reply to an enqueue.
 enum Verdict {
     New,
     Existed(JobId),
@@ -21,7 +21,7 @@ enum Verdict {
 }
 
 impl Model {
-    /// Without a look at the quota.
+    /// Predicts the reply to an enqueue, ignoring the quota.
     fn judge_but_quota(&self, spec: &JobSpec, known: Answer) -> Verdict {
         let Some(tenant) = self.tenant(&spec.tenant) else {
             return Verdict::Refused(|refusal| matches!(refusal, Refusal::UnknownTenant(_)), "UnknownTenant");
@@ -160,7 +160,7 @@ impl Model {
         });
     }
 
-    /// When a job that is accepted now may start.
+    /// Returns the earliest start time of a job that is accepted now.
     pub fn start_of(&self, spec: &JobSpec) -> Timestamp {
         match spec.start {
             Start::Available => spec.available_at,
@@ -171,7 +171,7 @@ impl Model {
 
     pub fn enqueue_many(&mut self, jobs: &[JobSpec], all_or_nothing: bool, reply: &Reply, known: Answer) -> Check {
         let Reply::EnqueuedMany(answers) = reply else {
-            // A tenant that does not exist may be told once for all.
+            // An unknown tenant may be reported with one error for the whole call.
             let nobody = jobs.iter().all(|spec| self.tenant(&spec.tenant).is_none());
             return expect(nobody && matches!(reply, Reply::Refused(_)), "EnqueuedMany", reply);
         };
@@ -186,11 +186,11 @@ impl Model {
             }
             return Ok(());
         }
-        // None was accepted. Each refusal must be deserved, by what was there before or by an earlier item.
+        // No job was accepted. Each rejection must be justified by the previous state or by an earlier item.
         let first = refused.unwrap_or_default();
-        // Items that would be new, so that they count for the quota before those behind them.
+        // The items that would be new jobs, which count towards the quota of later items.
         let mut new: Vec<&JobSpec> = Vec::new();
-        // The same with those that the quota refuses: repeats of either bring nothing.
+        // Like `new`, but including the items that the quota rejects. A duplicate of any of them adds no job.
         let mut seen: Vec<&JobSpec> = Vec::new();
         for (at, (spec, answer)) in jobs.iter().zip(answers).enumerate() {
             let within = seen.iter().any(|earlier| {
@@ -243,7 +243,7 @@ impl Model {
         let Some(tenant) = self.tenant(&spec.tenant) else {
             return expect(answer.is_err(), "UnknownTenant", reply);
         };
-        // A repeat gets the first job whatever became of the dead one.
+        // A retry returns the first redriven job, whatever has happened to the dead job since.
         if self.known(spec.id, known).is_some() {
             return self.enqueue(spec, &answer, known, Some(from));
         }
@@ -297,13 +297,15 @@ impl Model {
         if self.level < SECOND_RELEASE || self.tenant(&key.0).is_none() || command.set.expires_in == Some(0) {
             return expect(matches!(reply, Reply::Refused(_)), "a refusal", reply);
         }
-        // These histories always set or clear all that they use.
+        // The generated commands always set or clear every option that the tests use, so the entry can simply be
+        // replaced.
         self.defaults.insert(key, command.set.clone());
         let wanted = Reply::DefaultsSet(Box::new(command.set.clone()));
         expect(*reply == wanted, &format!("{wanted:?}"), reply)
     }
 
-    /// A job of these histories leaves open what it does not set.
+    /// Applies the defaults of the job's kind and queue. In these tests, an option that has its built-in default value
+    /// counts as unset.
     fn fill_in(&self, spec: &mut JobSpec) {
         let of = |level, name: &Name| self.defaults.get(&(spec.tenant.clone(), level, name.clone()));
         let (kind, queue) = (of(LimitLevel::Kind, &spec.kind), of(LimitLevel::Queue, &spec.queue));

@@ -6,7 +6,7 @@ use super::limits::HeldUp;
 use super::{Check, Job, Model};
 
 impl Model {
-    /// Every live job is explained, with the reasons that it has and no others.
+    /// Checks that the core explains every live job with exactly the reasons that apply.
     pub fn same_explanations(&self, core: &Core) -> Check {
         let due = core.next_due().is_some_and(|due| due <= self.now);
         for job in self.jobs.iter().filter(|job| job.is_live()) {

@@ -6,7 +6,7 @@ use super::limits::HeldUp;
 use super::{Check, Job, Lease, Model, Session};
 
 impl Model {
-    /// The place of a job among those of its tenant.
+    /// Returns the key that orders a job among its tenant's jobs.
     pub(super) fn turn(&self, job: &Job) -> (u64, u64) {
         let aging = self
             .tenants
@@ -23,7 +23,7 @@ impl Model {
             && job.expires_at().is_none_or(|instant| instant > self.now)
     }
 
-    /// Checks one lease against the state before it, and takes it over.
+    /// Checks one lease against the preceding state, and applies it to the model.
     pub fn grant(&mut self, position: u32, given: &Assignment) -> Check {
         let fault = |what: &str| Err(format!("lease {:?} of job {}: {what}", given.lease, given.spec.id));
         if (given.lease.index, given.lease.position) != (self.index, position) {
@@ -115,7 +115,7 @@ impl Model {
         Ok(())
     }
 
-    /// Slots that the tenant's running jobs take.
+    /// Returns the number of slots that the tenant's running jobs use.
     pub(super) fn running_slots(&self, tenant: TenantId) -> u64 {
         let jobs = self
             .jobs
@@ -124,14 +124,15 @@ impl Model {
         jobs.map(|job| u64::from(job.spec.options.slots)).sum()
     }
 
-    /// The tenant runs jobs in fewer slots than it is guaranteed.
+    /// Returns true if the tenant uses fewer slots than it is guaranteed.
     fn is_below_guarantee(&self, id: TenantId) -> bool {
         let tenant = self.tenants.iter().find(|tenant| tenant.id == id);
         tenant.is_some_and(|tenant| self.running_slots(id) < u64::from(tenant.settings.guaranteed_slots))
     }
 
-    /// A job of another tenant that is below its guarantee and could start in the session instead of this one, whose tenant is
-    /// not. What was gathered, by this session or by one that had less, is for whom it was gathered.
+    /// Returns a job that should have started in `session` instead of `job`, because its tenant is below its guarantee
+    /// and the tenant of `job` is not. Returns `None` if a session of the same class gathered slots for the tenant of
+    /// `job`, because those slots are reserved for that tenant.
     fn waits_below_guarantee(&self, job: &Job, session: &Session) -> Option<&Job> {
         let gathers = |other: &Session| {
             let own = other.gathers.is_some_and(|gathers| gathers.tenant == job.tenant);
@@ -151,7 +152,7 @@ impl Model {
         })
     }
 
-    /// Takes over which sessions gather slots, and for what.
+    /// Copies from the core which sessions are gathering slots, and for which tenants.
     pub fn take_gathers(&mut self, core: &Core) {
         for view in core.sessions() {
             let id = view.row.spec.session;
@@ -161,11 +162,12 @@ impl Model {
         }
     }
 
-    /// No session waits while a job that it takes could start. A job held up for a time needs a tick to come.
+    /// Checks that no session has free slots while a job that it accepts could start. If a job is blocked only until a
+    /// certain time, a tick must be scheduled.
     pub fn work_is_conserved(&self, next_due: Option<muster_core::Timestamp>) -> Check {
         let waiting = |session: &&Session| session.free() > 0;
         for session in self.sessions.iter().filter(waiting) {
-            // One that gathers has work to wait for, and too little for it.
+            // A session that is gathering slots must have a waiting job for which it has too few.
             if let Some(gathers) = session.gathers {
                 self.gathers_for_something(session, gathers)?;
                 continue;
@@ -191,9 +193,10 @@ impl Model {
         Ok(())
     }
 
-    /// A job waits for as many slots as the session gathers, it has less as yet, and none of its like gathers as well.
+    /// Checks that a gathering session is justified: a job needs that many slots, the session does not have them yet,
+    /// and no other session of its class is gathering.
     fn gathers_for_something(&self, session: &Session, gathers: GatherRow) -> Check {
-        // As long as nothing starts at all, nobody looks.
+        // While the cluster's limit blocks all starts, the core does not re-evaluate gathering.
         if self.cluster_may_be_closed() {
             return Ok(());
         }
@@ -210,7 +213,7 @@ impl Model {
             job.tenant == gathers.tenant
                 && job.spec.options.slots == gathers.slots
                 && job.is_live()
-                // One whose time has run out waits until a tick takes it away.
+                // An expired job keeps waiting until a tick removes it.
                 && job.states == [JobState::Available]
                 && !self.is_paused(job)
                 && job.matches(&session.spec.class)
@@ -234,7 +237,8 @@ impl Model {
         Ok(())
     }
 
-    /// A job that takes more slots than any session has free, and whose turn it is, has one gather them.
+    /// Checks that a session gathers slots whenever a startable job needs more slots than the sessions of its class
+    /// have free.
     pub fn wide_jobs_come_to_their_turn(&self) -> Check {
         for session in self
             .sessions

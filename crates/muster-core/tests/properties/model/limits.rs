@@ -4,7 +4,7 @@ use muster_core::{JobId, JobSpec, JobState, LimitLevel, LimitRule, Name, RateLim
 
 use super::{Job, Model};
 
-/// The limiter of one name.
+/// Identifies one limiter by its level, tenant and name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limiter {
     pub level: LimitLevel,
@@ -16,21 +16,22 @@ pub struct Limiter {
 #[derive(Clone, Debug)]
 pub struct Bucket {
     pub rate: RateLimit,
-    /// Theoretical arrival time in 1/count ms.
+    /// The theoretical arrival time of the generic cell rate algorithm, in units of 1/`count` ms.
     pub arrival: u128,
-    /// Jobs that were, or may have been, refused, and until when; only a tick ends that, or the end of the job.
+    /// The jobs that this bucket has or may have blocked, and until when. A block ends only with a tick or when the job
+    /// stops waiting.
     pub shut_for: Vec<(JobId, Timestamp)>,
 }
 
-/// Whether something holds a job up.
+/// Whether a limit prevents a job from starting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HeldUp {
     No,
-    /// A rate that may be closed for a job that costs more.
+    /// A rate limit may be closed because of a job with a higher cost.
     Perhaps,
-    /// Certainly, until a time that comes by itself.
+    /// The job is blocked until a certain time.
     ForAWhile,
-    /// Certainly, until something happens.
+    /// The job is blocked until the state changes, for example when another job finishes.
     Certainly,
 }
 
@@ -52,7 +53,7 @@ impl Bucket {
         after <= self.units(now) + u128::from(self.rate.burst) * u128::from(self.rate.period)
     }
 
-    /// When it allows a start that it does not allow now.
+    /// Returns the earliest time at which the bucket allows a start with this cost.
     fn allows_at(&self, now: Timestamp, cost: u32) -> Timestamp {
         let mut at = now;
         let mut step = 1_u64 << 40;
@@ -73,7 +74,7 @@ impl Bucket {
         self.shut_for.retain(|(_, until)| *until > now);
     }
 
-    /// Tokens left.
+    /// Returns the number of remaining tokens.
     pub fn level(&self, now: Timestamp) -> u32 {
         (0..=self.rate.burst)
             .rev()
@@ -81,7 +82,7 @@ impl Bucket {
             .unwrap_or(0)
     }
 
-    /// What was used of the old rate counts as as many tokens of the new one.
+    /// Converts the bucket to a new rate, preserving the number of tokens used.
     pub fn converted(&self, rate: RateLimit, now: Timestamp) -> Self {
         let used = self.arrival.saturating_sub(self.units(now));
         let used = (used * u128::from(rate.period)).div_ceil(u128::from(self.rate.period));
@@ -107,7 +108,7 @@ impl Limiter {
     }
 }
 
-/// The limiters that a start of this job must pass, with what it takes.
+/// Returns the limiters that a start of this job must pass, each with its cost.
 pub fn limiters(spec: &JobSpec) -> Vec<(Limiter, u32)> {
     let limits = &spec.options.limits;
     let at = |level, tenant: &Name, name: &Name| Limiter {
@@ -127,7 +128,8 @@ pub fn limiters(spec: &JobSpec) -> Vec<(Limiter, u32)> {
 }
 
 impl Model {
-    /// The rule for a name: exact before beginnings, longer before shorter, tenants before names.
+    /// Returns the rule that applies to a limiter. An exact match takes precedence over a prefix, and a longer prefix
+    /// over a shorter one. The tenant pattern is compared before the name pattern.
     pub fn rule_for(&self, limiter: &Limiter) -> Option<&LimitRule> {
         fn rank(pattern: &str, name: &str) -> Option<(bool, usize)> {
             match pattern.strip_suffix('*') {
@@ -170,7 +172,7 @@ impl Model {
         }
     }
 
-    /// The bucket of a limiter whose rule has a rate.
+    /// Returns the limiter's bucket, if its rule has a rate.
     pub fn bucket(&self, limiter: &Limiter) -> Option<Bucket> {
         let rate = self.rule_for(limiter)?.rate?;
         let known = self.buckets.iter().find(|(other, _)| other == limiter);
@@ -191,7 +193,7 @@ impl Model {
         }
     }
 
-    /// It costs more than the rules of now let it take at once.
+    /// Returns true if the job costs more than the burst of a current rule.
     pub fn too_costly(&self, spec: &JobSpec) -> bool {
         limiters(spec).iter().any(|(limiter, cost)| {
             let rate = self.rule_for(limiter).and_then(|rule| rule.rate);
@@ -205,7 +207,8 @@ impl Model {
             .count()
     }
 
-    /// The limit of the cluster lets nothing start, or may do so: a rate that was refused stays shut until a tick.
+    /// Returns true if the cluster's limit blocks all starts or might do so. A rate limit that has blocked a job stays
+    /// closed until the next tick.
     pub fn cluster_may_be_closed(&self) -> bool {
         let cluster = Limiter {
             level: LimitLevel::Cluster,
@@ -219,7 +222,7 @@ impl Model {
         rule.rate.is_some() || (rule.concurrency != 0 && running >= rule.concurrency as usize)
     }
 
-    /// What its limiters say to a start of this job now.
+    /// Returns whether the job's limiters prevent it from starting now.
     pub fn held_up(&self, job: &Job) -> HeldUp {
         if self.too_costly(&job.spec) {
             return HeldUp::Certainly;
@@ -258,7 +261,8 @@ impl Model {
         limiters(&job.spec).iter().map(held).max().unwrap_or(HeldUp::No)
     }
 
-    /// At the end of an entry: rates that may be closed until a tick, for a job that waits.
+    /// Records the rate limits that may stay closed until a tick because they block a waiting job. Called at the end of
+    /// an entry.
     pub fn note_shut(&mut self) {
         let now = self.now;
         let waiting: Vec<(JobId, Limiter, u32)> = self

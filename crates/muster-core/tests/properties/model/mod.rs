@@ -30,16 +30,16 @@ use self::orders::Hold;
 pub use self::commands::Answer;
 pub use self::compare::same_past;
 
-/// A fault found by the model, in words.
+/// The result of a check, with a description of the failure as the error.
 pub type Check = Result<(), String>;
 
-/// The state.
+/// The model's state.
 #[derive(Default)]
 pub struct Model {
     pub index: LogIndex,
     pub now: Timestamp,
     pub cluster: u128,
-    /// Feature level in force.
+    /// The active feature level.
     pub level: u32,
     pub tenants: Vec<Tenant>,
     pub jobs: Vec<Job>,
@@ -50,38 +50,38 @@ pub struct Model {
     pub weights: Vec<((Name, Name), u32)>,
     /// Paused kinds.
     pub paused_kinds: Vec<(Name, Name)>,
-    /// The rule book.
+    /// The limit rules.
     pub rules: Vec<LimitRule>,
-    /// What was taken of rates.
+    /// The token buckets of the rate limits that have been used.
     pub buckets: Vec<(Limiter, Bucket)>,
-    /// Keys that workers reported, and until when.
+    /// The limit keys that workers reported as throttled, and until when.
     pub throttled: Vec<(Limiter, Timestamp)>,
-    /// Ordering keys that wait for a dead job.
+    /// The ordering keys that are blocked by a dead job.
     pub holds: Vec<Hold>,
-    /// Administrative requests done, what they were and how they were answered.
+    /// The completed administrative requests, with their fingerprints and replies.
     pub requests: Vec<(RequestId, u64, Reply)>,
-    /// Live leases that were taken back in this entry, with the reason.
+    /// The leases that were revoked in this entry, with the reason.
     pub revoked: Vec<(JobId, LeaseId, How)>,
-    /// A tick was in this entry.
+    /// True if this entry contained a tick.
     pub ticked: bool,
-    /// How long ended jobs are kept; 0: for ever.
+    /// The retention period of finished jobs, or 0 to retain them indefinitely.
     pub keep: u64,
-    /// Graces by tenant, level and name.
+    /// The cancellation grace periods by tenant, level and name.
     pub graces: BTreeMap<(Name, LimitLevel, Name), Millis>,
-    /// What queues and kinds give to their jobs, likewise.
+    /// The default job options of queues and kinds, by tenant, level and name.
     pub defaults: BTreeMap<(Name, LimitLevel, Name), JobDefaults>,
-    /// Jobs that the cancels of this entry bring.
+    /// The `on_cancel` jobs of the jobs that this entry cancelled.
     pub followers: Vec<JobSpec>,
-    /// Redrives of many jobs.
+    /// The bulk redrives.
     pub redrives: Vec<Redrive>,
 }
 
-/// A redrive of many jobs.
+/// A bulk redrive.
 pub struct Redrive {
     pub id: u64,
     pub tenant: Name,
     pub under_way: bool,
-    /// New jobs.
+    /// The number of new jobs that the redrive has created.
     pub revived: u64,
 }
 
@@ -92,16 +92,16 @@ pub struct Tenant {
     pub enqueued: u64,
     pub started: u64,
     pub run_ms: u64,
-    /// What was taken of its enqueue rate.
+    /// The token bucket of the tenant's enqueue rate.
     pub enqueue_rate: Option<Bucket>,
 }
 
 pub struct Job {
     pub spec: JobSpec,
     pub tenant: TenantId,
-    /// Where it may stand: one state, or several where the rules leave it open.
+    /// The job's possible states. There are several if the rules leave the choice to the core.
     pub states: Vec<JobState>,
-    /// When it may start: between these.
+    /// The lower and upper bound of the time at which the job becomes available.
     pub due: (Timestamp, Timestamp),
     /// Position in the order of acceptance.
     pub order: u64,
@@ -110,29 +110,29 @@ pub struct Job {
     pub failures: u32,
     pub crashes: u32,
     pub lease: Option<Lease>,
-    /// When it loses that, since it was cancelled; 0: not for that.
+    /// The time at which a cancelled job loses its lease, or 0 if no grace period is running.
     pub cancel_until: Timestamp,
-    /// Its ended attempts that are kept.
+    /// The finished attempts that the core records.
     pub past: Vec<(LeaseId, How)>,
-    /// Names of its steps.
+    /// The names of the job's saved steps.
     pub steps: Vec<Name>,
-    /// Every lease it ever had, and its holder's report if that was taken.
+    /// Every lease that the job has had, with the holder's report if it was accepted.
     pub leases: Vec<(LeaseId, SessionId, Option<Taken>)>,
-    /// Attempts in a row that ended without a result, by the rules of level 3.
+    /// The number of consecutive attempts that ended without a result. It is counted only from level 3 onwards.
     pub returns: u32,
     pub cancel_asked: bool,
     pub redriven_from: Option<JobId>,
     pub result: Option<bytes::Bytes>,
-    /// Index of the entry that ended it.
+    /// The index of the entry that finished the job.
     pub ended: Option<LogIndex>,
-    /// When it leaves the history, unless others wait for it; 0: never.
+    /// The time at which the job expires from the history, unless other jobs are waiting for it. 0 means never.
     pub leaves_at: Timestamp,
-    /// Index of the entry that last changed its state.
+    /// The index of the entry that last changed the job's state.
     pub changed: LogIndex,
     pub said: Said,
 }
 
-/// A report that was taken, and the feature level then: before level 3 nobody noted what it said.
+/// An accepted report and the feature level at that time. Below level 3, the core does not record the report's outcome.
 pub struct Taken {
     pub outcome: AttemptOutcome,
     pub level: u32,
@@ -148,10 +148,11 @@ pub struct Lease {
 
 pub struct Session {
     pub spec: SessionSpec,
-    /// Slots that it ever made free, and that were ever given to its leases.
+    /// The total number of slots that the session has announced as free. `granted` is the total that its leases have
+    /// received.
     pub credits: u64,
     pub granted: u64,
-    /// It keeps its slots for a job of this tenant that takes so many.
+    /// The tenant and number of slots of the job for which the session is reserving its free slots.
     pub gathers: Option<muster_core::GatherRow>,
     pub quiet: bool,
     pub open: bool,
@@ -163,13 +164,13 @@ pub struct Session {
 pub enum How {
     Succeeded,
     Failed,
-    /// Failed, and not to be tried again.
+    /// The attempt failed with a non-retryable error.
     FailedForGood,
     TimedOut,
     Crashed,
-    /// Handed back or put off: the attempt does not count.
+    /// The job was handed back or postponed, so the attempt does not count.
     Uncounted,
-    /// Stopped after a cancel was asked for.
+    /// The attempt stopped after a cancellation request.
     Cancelled,
 }
 
@@ -186,14 +187,15 @@ impl Job {
         self.ended.is_none()
     }
 
-    /// When it expires if nothing of it was ever started. An attempt without a result is no start.
+    /// Returns the time at which the job expires, or `None` if it has no expiry or has started. An attempt without a
+    /// result does not count as a start.
     pub fn expires_at(&self) -> Option<Timestamp> {
         let expires = self.spec.options.expires_in;
         let started = !self.leases.is_empty() && (self.returns == 0 || self.failures > 0);
         (expires != 0 && !started).then(|| self.spec.available_at + expires)
     }
 
-    /// Whether a worker class takes it.
+    /// Returns true if a worker class accepts this job.
     pub fn matches(&self, class: &WorkerClass) -> bool {
         let spec = &self.spec;
         let named = |pattern: &Name| match pattern.strip_suffix('*') {
@@ -215,7 +217,7 @@ impl Job {
 }
 
 impl Session {
-    /// Slots that it has room for.
+    /// Returns the number of slots that are available for new leases.
     pub fn free(&self) -> u64 {
         if self.open && !self.quiet {
             self.credits - self.granted
@@ -230,7 +232,7 @@ impl Model {
         Self::default()
     }
 
-    /// Takes over the tenants that are there from the start.
+    /// Copies the built-in tenants from a new core, and checks them.
     pub fn found(&mut self, core: &muster_core::Core) -> Check {
         for view in core.tenants() {
             self.tenants.push(Tenant {
@@ -286,7 +288,7 @@ impl Model {
         own.map_or(0, |(_, weight)| *weight)
     }
 
-    /// The line of its tenant in which a job stands: its queue, if that has a weight.
+    /// Returns the job's line within its tenant: its queue if that has a weight, and otherwise `None`.
     pub fn line<'a>(&self, job: &'a Job) -> Option<&'a Name> {
         let weight = self.weight_of(&job.spec.tenant, &job.spec.queue);
         (weight > 0).then_some(&job.spec.queue)
@@ -298,7 +300,7 @@ impl Model {
     }
 }
 
-/// Shortest and longest wait after the `failures`-th failure. Before level 3 jitter went beyond the cap.
+/// Returns the shortest and longest backoff after the `failures`-th failure. Below level 3, jitter can exceed the cap.
 pub fn wait_bounds(backoff: &Backoff, failures: u32, level: u32) -> (Millis, Millis) {
     match *backoff {
         Backoff::Fixed { delay } => (delay, delay),

@@ -5,17 +5,17 @@ use muster_core::{Core, Note, NoteReply, Reply, Timestamp};
 
 use super::{Check, Job, Model};
 
-/// What a job said last.
+/// The latest notes from a job's attempts.
 #[derive(Default)]
 pub struct Said {
-    /// How far its last attempt is, and when that was said.
+    /// The time and value of the last attempt's latest progress report.
     done: Option<(Timestamp, u64)>,
-    /// What the next attempt receives, and when that was said.
+    /// The time and contents of the job checkpoint that the next attempt receives.
     checkpoint: (Timestamp, Bytes),
 }
 
 impl Said {
-    /// An attempt begins.
+    /// Resets the progress and the checkpoint's time when an attempt starts.
     pub fn begin(&mut self) {
         self.done = None;
         self.checkpoint.0 = 0;
@@ -75,7 +75,7 @@ impl Model {
         Ok(())
     }
 
-    /// What a live job said is what is shown of it.
+    /// Checks that the core shows the latest progress and job checkpoint of each live job.
     pub fn same_notes(&self, core: &Core) -> Check {
         for job in self.jobs.iter().filter(|job| job.is_live()) {
             let shown = core.job(job.spec.id).and_then(|row| Some(row.progress.as_ref()?.done));

@@ -4,7 +4,7 @@ use muster_core::{Feature, JobId, JobSpec, JobState, Name, OrderingPolicy};
 
 use super::Model;
 
-/// The jobs of one ordering key.
+/// Identifies the jobs that share one ordering key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Group {
     pub tenant: Name,
@@ -12,7 +12,7 @@ pub struct Group {
     pub key: Name,
 }
 
-/// A dead job that the others of its key wait for.
+/// A dead job that blocks the other jobs of its ordering key.
 pub struct Hold {
     pub group: Group,
     pub job: JobId,
@@ -30,7 +30,8 @@ impl Group {
 }
 
 impl Model {
-    /// The place of a new job; one that revives a dead job that is waited for takes that job's place.
+    /// Returns the position of a new job in the order of acceptance. The redrive of a dead job that blocks its ordering
+    /// key takes that job's position and removes the block.
     pub fn place_of(&mut self, spec: &JobSpec, redriven_from: Option<JobId>) -> u64 {
         let next = self.jobs.len() as u64;
         let group = Group::of(spec);
@@ -41,7 +42,7 @@ impl Model {
         hold.map_or(next, |at| self.holds.remove(at).order)
     }
 
-    /// Whether a job redrives a dead job that live jobs wait for, which exempts it from the quota.
+    /// Returns true if a job redrives a dead job that live jobs are waiting for, which exempts it from the quota.
     pub fn unblocks(&self, spec: &JobSpec, redriven_from: Option<JobId>) -> bool {
         let group = Group::of(spec);
         Feature::UnblockingRedrives.is_active_at(self.level)
@@ -52,7 +53,7 @@ impl Model {
                 .any(|job| job.is_live() && Group::of(&job.spec) == group)
     }
 
-    /// Whether a job at this place would be the first of its ordering key.
+    /// Returns true if a job at position `order` would be the first of its ordering key.
     pub fn may_go(&self, spec: &JobSpec, order: u64) -> bool {
         let Some(group) = Group::of(spec) else {
             return true;
@@ -62,7 +63,7 @@ impl Model {
         !self.holds.iter().any(|hold| hold.group == group) && !self.jobs.iter().any(before)
     }
 
-    /// A job has ended: its ordering key is held, or the next one goes on.
+    /// Updates the ordering key of a job that has finished: either blocks the key or unblocks the next job.
     pub fn leave_order(&mut self, at: usize, state: JobState) {
         let job = &self.jobs[at];
         let Some(group) = Group::of(&job.spec) else { return };

@@ -22,7 +22,7 @@ fn bytes(spec: &JobSpec) -> u64 {
 }
 
 impl Tenant {
-    /// What was used of the old rate counts as as many tokens of the new one.
+    /// Changes the enqueue rate, preserving the number of tokens used.
     pub fn set_enqueue_rate(&mut self, rate: Option<RateLimit>, now: Timestamp) {
         let old = self.enqueue_rate.take();
         self.enqueue_rate = rate.map(|rate| match old {
@@ -33,13 +33,13 @@ impl Tenant {
 }
 
 impl Model {
-    /// Live jobs of a tenant, and their bytes.
+    /// Returns the number of a tenant's live jobs and their size in bytes.
     fn quota_use(&self, tenant: TenantId) -> (u64, u64) {
         let live = self.jobs.iter().filter(|job| job.tenant == tenant && job.is_live());
         live.fold((0, 0), |(jobs, all), job| (jobs + 1, all + bytes(&job.spec)))
     }
 
-    /// Whether the quota refuses a new job once these others have come in.
+    /// Returns true if the quota would reject `spec` after `others` have been accepted.
     pub fn over_quota(&self, spec: &JobSpec, others: &[&JobSpec]) -> bool {
         let Some(tenant) = self.tenant(&spec.tenant) else {
             return false;

@@ -7,13 +7,15 @@ use super::{Check, How, Model, Taken};
 
 impl Model {
     pub fn report(&mut self, report: &muster_core::AttemptReport, answer: ReportReply, known: Answer) -> Check {
-        // The token decides, whichever session brings it: a worker may report what it did before it reconnected.
+        // Only the lease token matters, not the session, because a worker may report an attempt that it ran before it
+        // reconnected.
         let found = self
             .jobs
             .iter()
             .position(|job| job.spec.id == report.job && job.lease.is_some_and(|lease| lease.id == report.lease));
         let Some(at) = found else {
-            // The last report taken of a job is recognised when it comes again; of older ones that is left open.
+            // A duplicate of a job's last accepted report must be recognised. For older reports, either reply is
+            // permitted.
             let job = self.job(report.job);
             let repeats = |(lease, _, taken): &(LeaseId, SessionId, Option<Taken>)| {
                 let same = |taken: &Taken| taken.level < 3 || taken.outcome == report.outcome;
@@ -54,7 +56,7 @@ impl Model {
                     let until = self.now + wait.1;
                     self.throttle(limiter, until);
                 }
-                // It goes behind those that wait for the key; before level 3 it kept its place.
+                // The job moves behind the jobs that are waiting for the key. Below level 3, it keeps its position.
                 let behind = (self.level >= 3).then_some((0, 0));
                 (How::Uncounted, if carried { behind } else { Some(wait) })
             }

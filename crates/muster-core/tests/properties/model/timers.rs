@@ -6,7 +6,7 @@ use muster_core::{Millis, Timestamp};
 use super::{How, Model, wait_bounds};
 
 impl Model {
-    /// Everything whose time has come happens: first what ends, then what becomes due.
+    /// Fires all due timers. Timeouts and expiries are handled before delayed jobs become available.
     pub fn tick(&mut self) {
         self.ticked = true;
         let now = self.now;
@@ -29,7 +29,7 @@ impl Model {
             }
             let job = &self.jobs[at];
             let expired = job.expires_at().is_some_and(|instant| instant <= now);
-            // One that a worker had may be put off for longer.
+            // A job that a worker has returned does not expire until its delay has elapsed.
             let due = job.returns == 0 || job.due.1 <= now;
             if job.is_live()
                 && job.lease.is_none()
@@ -69,7 +69,7 @@ impl Model {
         }
     }
 
-    /// The earliest instant at which time will do something to a job.
+    /// Returns the earliest time at which a timer affects a job.
     pub fn next_timer(&self) -> Option<Timestamp> {
         let live = self.jobs.iter().filter(|job| job.is_live());
         live.filter_map(|job| match job.lease {
@@ -83,7 +83,7 @@ impl Model {
         .min()
     }
 
-    /// Shortest and longest wait of a job whose handler asks for this one.
+    /// Returns the shortest and longest delay of a job whose handler requested the delay `asked`.
     pub fn put_off(&self, at: usize, asked: Millis) -> (Millis, Millis) {
         let job = &self.jobs[at];
         let (least, most) = match asked {
@@ -94,7 +94,8 @@ impl Model {
         (least.max(1_000), most.max(1_000))
     }
 
-    /// An attempt ends in a way that is not success. `wait`: shortest and longest, instead of the backoff.
+    /// Ends the job's current attempt. If `wait` is set, it gives the shortest and longest delay to use instead of the
+    /// backoff.
     pub fn end_lease(&mut self, at: usize, how: How, wait: Option<(Millis, Millis)>) {
         let (now, index, level) = (self.now, self.index, self.level);
         let job = &mut self.jobs[at];
@@ -143,13 +144,13 @@ impl Model {
         }
     }
 
-    /// A job waits for its next attempt; the last one began at `since`.
+    /// Schedules the job's next attempt. `since` is the start time of the previous attempt.
     fn wait_again(&mut self, at: usize, how: How, wait: Option<(Millis, Millis)>, since: Timestamp) {
         let (now, level) = (self.now, self.level);
         let job = &mut self.jobs[at];
         let backoff = &job.spec.options.backoff;
         if let (How::Uncounted, None, 3..) = (how, wait, level) {
-            // Handed back. Its old place, unless that happens again and again.
+            // A job that is handed back keeps its position, unless that happens repeatedly.
             let again = since + job.returns.checked_sub(4).map_or(0, |more| 1_000_u64 << more.min(6));
             if again > now {
                 job.due = (again, again);
@@ -160,7 +161,7 @@ impl Model {
                 (_, Some(wait)) => wait,
                 (How::Failed | How::TimedOut, None) => wait_bounds(backoff, job.failures, level),
                 (How::Crashed, None) if level >= 3 && job.crashes > 1 => wait_bounds(backoff, job.crashes, level),
-                // Before level 3 whether a crash waits is left open.
+                // Below level 3, the rules do not specify whether a crash causes a backoff.
                 (How::Crashed, None) if level < 3 => (0, wait_bounds(backoff, job.failures, level).1.max(3_600_000)),
                 _ => (0, 0),
             };
@@ -173,7 +174,7 @@ impl Model {
             };
             job.due = (now + least, now + most);
             match how {
-                // Handed back: it may keep its old place.
+                // A job that is handed back may keep its position.
                 How::Uncounted if level < 3 && most == 0 => job.due = (0, now),
                 How::Crashed if level < 3 => job.due.0 = 0,
                 _ => {}
@@ -185,7 +186,7 @@ impl Model {
         }
     }
 
-    /// A job ends.
+    /// Moves a job to a terminal state.
     pub fn finish(&mut self, at: usize, state: JobState) {
         let (index, now, keep) = (self.index, self.now, self.keep);
         let job = &mut self.jobs[at];
@@ -193,7 +194,7 @@ impl Model {
         job.ended = Some(index);
         job.leaves_at = match (keep, state) {
             (0, _) => 0,
-            // With others that died about then.
+            // The time is rounded up, so that jobs that died at about the same time expire together.
             (_, Dead) => (now + keep).next_multiple_of(1 << (keep / 64).max(1).ilog2()),
             _ => now + keep,
         };
