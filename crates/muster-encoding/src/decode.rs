@@ -7,22 +7,23 @@ use serde::de::{self, DeserializeOwned, DeserializeSeed, IntoDeserializer, Visit
 
 use crate::{Error, SINGLE_BYTE_MAX};
 
-/// Values within values. A type that holds itself could else be nested until the stack ends.
+/// Maximum nesting depth. Without it, a value of a recursive type could overflow the stack.
 const DEPTH_MAX: u32 = 64;
-/// Memory that the elements of all lists of a value may take. Bytes from a stranger could else stand for much more memory than
-/// they take themselves: a struct of zeros is one byte.
+/// Maximum memory for the elements of all lists in one value. Without it, untrusted input could expand to far more
+/// memory than its own size, because a struct of zeros is encoded as one byte.
 const ELEMENTS_MAX: usize = 256 << 20;
 
-/// Where the number of a struct's fields is found.
+/// Where the decoder finds the number of fields of a struct.
 #[derive(Clone, Copy, Debug)]
 pub enum FieldCounts {
-    /// Before the fields, as [`crate::encode_into`] writes it.
+    /// The count precedes the fields, as written by [`crate::encode_into`].
     Written,
-    /// Nowhere in the bytes: asked for by name of the struct, or of the enum and its variant. `None` is an error.
+    /// The count is not encoded. The function looks it up by the name of the struct, or of the enum and its variant. If
+    /// it returns `None`, decoding fails.
     Known(fn(&str, Option<&str>) -> Option<u8>),
 }
 
-/// Decodes a value that takes all of the bytes.
+/// Decodes a value that spans all of `bytes`.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8], counts: FieldCounts) -> Result<T, Error> {
     let mut decoder = Decoder::new(bytes, counts);
     let value = T::deserialize(&mut decoder)?;
@@ -32,7 +33,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], counts: FieldCounts) -> Result<
     }
 }
 
-/// Decodes the first field of a struct, without looking at the others.
+/// Decodes the first field of a struct and ignores the others.
 pub fn decode_first_field<T: DeserializeOwned>(bytes: &[u8], counts: FieldCounts) -> Result<T, Error> {
     let mut decoder = Decoder::new(bytes, counts);
     decoder.absent = matches!(counts, FieldCounts::Written) && decoder.byte()? == 0;
@@ -42,10 +43,10 @@ pub fn decode_first_field<T: DeserializeOwned>(bytes: &[u8], counts: FieldCounts
 struct Decoder<'a> {
     rest: &'a [u8],
     counts: FieldCounts,
-    /// Within a field that was not written: everything is zero and no byte is taken.
+    /// True while decoding an omitted field: every value is zero and no input is consumed.
     absent: bool,
     depth: u32,
-    /// What is left of [`ELEMENTS_MAX`].
+    /// The remainder of the [`ELEMENTS_MAX`] budget.
     room: usize,
 }
 
@@ -117,7 +118,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// One value deeper.
+    /// Runs `visit` one nesting level deeper, enforcing the depth limit.
     #[inline]
     fn nested<T>(&mut self, visit: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         if self.depth == DEPTH_MAX {
@@ -306,7 +307,7 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'_> {
     }
 }
 
-/// The fields of a struct: those that were written, then zeros.
+/// Yields the fields of a struct: first the encoded fields, then zeros for the omitted ones.
 struct Fields<'b, 'a> {
     decoder: &'b mut Decoder<'a>,
     written: usize,
@@ -344,7 +345,7 @@ struct Elements<'b, 'a> {
 }
 
 impl Elements<'_, '_> {
-    /// Charges the memory of one more element.
+    /// Charges one more element to the memory budget. Returns false if no elements are left.
     fn next(&mut self, size: usize) -> Result<bool, Error> {
         if self.left == 0 {
             return Ok(false);
@@ -367,7 +368,7 @@ impl<'de> de::SeqAccess<'de> for Elements<'_, '_> {
         seed.deserialize(&mut *self.decoder).map(Some)
     }
 
-    /// Not more than there are bytes, whatever was announced.
+    /// Caps the hint at the number of remaining bytes, because the encoded length is untrusted.
     fn size_hint(&self) -> Option<usize> {
         Some(self.left.min(self.decoder.rest.len()))
     }
@@ -392,7 +393,7 @@ impl<'de> de::MapAccess<'de> for Elements<'_, '_> {
     }
 }
 
-/// What a variant holds.
+/// Gives access to the contents of an enum variant.
 struct Variant<'b, 'a> {
     decoder: &'b mut Decoder<'a>,
     holder: &'static str,

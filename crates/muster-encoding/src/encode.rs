@@ -10,10 +10,10 @@ use serde::ser::{self, Serialize};
 
 use crate::{Error, SINGLE_BYTE_MAX};
 
-/// Most fields of a struct.
+/// Maximum number of fields in a struct.
 const FIELDS_MAX: u8 = 250;
 
-/// Appends the bytes of a value.
+/// Appends the encoding of `value` to `out`.
 pub fn encode_into<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) -> Result<(), Error> {
     value.serialize(&mut Encoder { out })
 }
@@ -179,13 +179,13 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
     }
 }
 
-/// The fields of a struct, written in order. Those that are zero stay only if another follows.
+/// Writes the fields of a struct in order, and omits trailing fields that are zero.
 struct Fields<'b, 'a> {
     encoder: &'b mut Encoder<'a>,
-    /// Where the number of fields stands.
+    /// The offset of the field count in the output.
     begin: usize,
     written: u8,
-    /// Up to the last field that is not zero: how many, and where they end.
+    /// The number of fields up to and including the last nonzero field. `end` is the offset just after that field.
     kept: u8,
     end: usize,
 }
@@ -231,7 +231,7 @@ fn too_many_fields() -> Error {
     Error::other(format!("a struct has more than {FIELDS_MAX} fields"))
 }
 
-/// A field that is left out by an attribute would move those after it.
+/// Returns the error for a field that a serde attribute skips, which would shift the positions of the following fields.
 fn skipped(name: &str) -> Error {
     Error::other(format!(
         "field {name} cannot be skipped, because fields are identified by position"
@@ -273,7 +273,7 @@ impl ser::SerializeStructVariant for Fields<'_, '_> {
     }
 }
 
-/// Lists and tuples: their elements follow each other.
+/// Implements the serializer traits for lists and tuples, whose elements are written consecutively.
 macro_rules! elements {
     ($($of:ident :: $method:ident),*) => {$(
         impl ser::$of for &mut Encoder<'_> {

@@ -2,22 +2,22 @@
 
 use std::fmt;
 
-/// Why a value could not be encoded or decoded.
+/// An error from encoding or decoding a value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A newer program wrote it: it has something that this program's type lacks.
+    /// The value was written by a newer version and has a field or variant that this version does not know.
     #[error("{holder} has {found} {parts}, but this version supports {known}")]
     Newer {
         /// Name of the struct or enum.
         holder: &'static str,
         /// "fields" or "variants".
         parts: &'static str,
-        /// Fields written, or the number of the variant from 1.
+        /// The number of encoded fields, or the 1-based number of the variant.
         found: u32,
-        /// How many this program's type has.
+        /// The number of fields or variants that this version knows.
         known: u32,
     },
-    /// The bytes are not of this type, or the type cannot be written.
+    /// The bytes are not a valid value of the type, or the type cannot be encoded.
     #[error("{0}")]
     Other(String),
 }

@@ -9,15 +9,15 @@ use crate::Error;
 
 /// A part of a key.
 pub trait KeyPart {
-    /// Appends the part; `last`: nothing follows it.
+    /// Appends the part to `out`. `last` is true for the final part of the key.
     fn write(&self, last: bool, out: &mut Vec<u8>);
-    /// Takes the part from the beginning of the bytes.
+    /// Reads the part from the start of `rest` and advances `rest` past it.
     fn read(last: bool, rest: &mut &[u8]) -> Result<Self, Error>
     where
         Self: Sized;
 }
 
-/// The bytes of a key.
+/// Encodes a key from its tag and its parts.
 pub fn write_key(tag: u8, parts: &[&dyn KeyPart]) -> Vec<u8> {
     let mut out = vec![tag];
     for (at, part) in parts.iter().enumerate() {
@@ -26,7 +26,7 @@ pub fn write_key(tag: u8, parts: &[&dyn KeyPart]) -> Vec<u8> {
     out
 }
 
-/// The parts of a key, one after the other.
+/// Reads the parts of a key in order.
 #[derive(Debug)]
 pub struct KeyParts<'a> {
     rest: &'a [u8],
@@ -34,7 +34,7 @@ pub struct KeyParts<'a> {
 }
 
 impl<'a> KeyParts<'a> {
-    /// Reads the bytes after the tag, which hold so many parts and nothing else.
+    /// Decodes a key from the bytes after its tag, which must contain exactly `left` parts.
     pub fn read<K>(rest: &'a [u8], left: usize, key: impl FnOnce(&mut Self) -> Result<K, Error>) -> Result<K, Error> {
         let mut parts = Self { rest, left };
         let key = key(&mut parts)?;
@@ -44,7 +44,7 @@ impl<'a> KeyParts<'a> {
         }
     }
 
-    /// The next part.
+    /// Reads the next part.
     pub fn take<P: KeyPart>(&mut self) -> Result<P, Error> {
         self.left = self.left.saturating_sub(1);
         P::read(self.left == 0, &mut self.rest)

@@ -32,7 +32,7 @@ struct Old {
     name: String,
 }
 
-/// The same type some releases later.
+/// `Old` with the fields that later releases added.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct New {
     number: u32,
@@ -164,7 +164,7 @@ fn bytes_without_counts_are_read_by_known_ones() {
 
 #[test]
 fn hostile_bytes_take_neither_stack_nor_memory() {
-    // Each level is a struct with five fields of which the last holds the next.
+    // Each level is a struct with five fields, the last of which contains the next level.
     let nested: Vec<u8> = [5, 0, 0, 0, 0, 1].repeat(100_000);
     assert!(value::<New>(&nested).unwrap_err().to_string().contains("nested"));
     // Ten million structs of zeros, one byte each.
@@ -196,7 +196,7 @@ proptest! {
 
     #[test]
     fn no_bytes_panic(bytes: Vec<u8>) {
-        // Whatever decodes is a value that can be written again.
+        // Any value that decodes must survive a round trip.
         if let Ok(new) = value::<New>(&bytes) {
             prop_assert_eq!(value::<New>(&self::bytes(&new)).unwrap(), new);
         }

@@ -19,49 +19,49 @@ use crate::manifest::Position;
 use crate::repository::Repository;
 use crate::segment::{self as stretch, ArchiveEnd, ENTRIES_MAX, HEAD_BYTES_MAX};
 
-/// How the archive stands, as this node knows it.
+/// The status of log archiving, as seen by this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveStatus {
-    /// This node archives, since it leads.
+    /// True if this node is archiving, because it is the leader.
     pub active: bool,
-    /// Last entry archived.
+    /// The index of the last archived entry.
     pub archived_index: LogIndex,
-    /// Applied entries that are not archived yet.
+    /// The number of applied entries that are not archived yet.
     pub lag_entries: u64,
-    /// For how long something has been waiting to be archived.
+    /// How long unarchived entries have been waiting.
     pub lag: Duration,
-    /// When the last stretch was sent.
+    /// When the last segment was uploaded.
     pub last_sent: Option<Timestamp>,
-    /// Gaps since this node started: log that had to be purged before it was archived.
+    /// The number of gaps since this node started. A gap is a part of the log that was purged before it was archived.
     pub gaps: u64,
-    /// Why the last try failed, if it did.
+    /// The error of the last round, if it failed.
     pub error: Option<String>,
 }
 
-/// The archive of one cluster, seen from one node.
+/// One node's archiver for the cluster's log.
 pub(crate) struct Archiver {
     pub(crate) repository: Repository,
     pub(crate) key: Option<SigningKey>,
     pub(crate) trust: Trust,
     pub(crate) raft: Raft,
     pub(crate) bytes_max: u64,
-    /// Known while this node archives.
+    /// The end of the archive. Known only while this node is archiving.
     end: Option<ArchiveEnd>,
-    /// Up to here the archive is known to reach.
+    /// The highest index that is known to be archived.
     known: LogIndex,
-    /// Since when there is something that is not archived.
+    /// The time since which unarchived entries have been waiting.
     waiting_since: Option<Instant>,
-    /// There was a gap, and no round since then that went well.
+    /// True if a gap was found and no round has succeeded since.
     gap: bool,
     pub(crate) status: ArchiveStatus,
 }
 
-/// What a round of archiving brought.
+/// The result of one archiving round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Round {
-    /// Stretches sent.
+    /// The number of segments uploaded.
     pub(crate) sent: u64,
-    /// There is a gap: points in time after it need a new backup.
+    /// True if there is a gap. Restoring to a time after the gap requires a new backup.
     pub(crate) gap: bool,
 }
 
@@ -87,7 +87,7 @@ impl Archiver {
         }
     }
 
-    /// Another node archives from now on.
+    /// Stops archiving because this node is no longer the leader.
     pub(crate) fn step_down(&mut self) {
         self.end = None;
         self.waiting_since = None;
@@ -97,7 +97,7 @@ impl Archiver {
         self.publish();
     }
 
-    /// Looks how far the archive reaches, so that this node's log can be purged up to there.
+    /// Finds out how far the archive reaches, so that this node can purge its log up to that index.
     pub(crate) async fn follow(&mut self) -> Result<()> {
         if let Some((last, _)) = self.newest().await? {
             self.note(last);
@@ -106,12 +106,12 @@ impl Archiver {
         Ok(())
     }
 
-    /// Sends all that was applied and is not archived yet.
+    /// Uploads all applied entries that are not archived yet.
     pub(crate) async fn round(&mut self) -> Result<Round> {
         let outcome = self.try_round().await;
         self.status.error = outcome.as_ref().err().map(ToString::to_string);
         if outcome.is_err() {
-            // What is there now is looked up anew.
+            // Look up the end of the archive again in the next round.
             self.end = None;
         }
         self.publish();
@@ -184,7 +184,8 @@ impl Archiver {
         log.read(from, to, usize::try_from(self.bytes_max).unwrap_or(usize::MAX))
     }
 
-    /// Of an archive without what was before. The clock was hardly ever set, so its offset then was that of now.
+    /// Returns the starting point of an archive that has no earlier segments. The clock is rarely stepped, so the
+    /// current offset is assumed to have applied at that point.
     fn beginning(&self, next: LogIndex) -> ArchiveEnd {
         ArchiveEnd {
             clock_offset: self.raft.clock_offset(),
@@ -192,7 +193,7 @@ impl Archiver {
         }
     }
 
-    /// Once until a round goes well.
+    /// Reports a gap, only once until a round succeeds.
     fn tell_gap(&mut self, from: LogIndex, to: LogIndex) {
         if std::mem::replace(&mut self.gap, true) {
             return;
@@ -207,7 +208,7 @@ impl Archiver {
         metrics::counter!("muster_backup_archive_gaps_total").increment(1);
     }
 
-    /// Where the archive goes on, by what is there.
+    /// Determines where archiving continues, from the segments in the object store.
     async fn find_end(&mut self) -> Result<ArchiveEnd> {
         let (cluster, first_kept) = (
             self.repository.cluster(),
@@ -219,7 +220,7 @@ impl Archiver {
                 .map_or(0, |purged| purged.index + 1),
         );
         let Some((_, path)) = self.newest().await? else {
-            // What this node knows to be archived is not there: deleted, or on a disk that is not mounted.
+            // Segments that this node knows were archived are missing: they were deleted, or their disk is not mounted.
             if self.known > 0 && first_kept > self.known + 1 {
                 self.tell_gap(self.known + 1, first_kept - 1);
             }
@@ -233,11 +234,12 @@ impl Archiver {
         Ok(end)
     }
 
-    /// An archive whose last entry is another than ours was written by another history of this cluster.
+    /// Checks that the archive's last entry matches this node's log. A mismatch means that a different history of this
+    /// cluster wrote the archive.
     fn check_ours(&self, last: Position) -> Result<()> {
         let ours = match self.raft.store().log().read(last.index, last.index + 1, 1) {
             Ok(entries) => entries.first().map(|entry| Position::from(entry.position)),
-            // Gone already; the chain will tell when it is restored.
+            // The entry is already purged here. The hash chain will reveal a mismatch during a restore.
             Err(muster_store::Error::Purged { .. }) => return Ok(()),
             Err(error) => return Err(Error::store("reading the log")(error)),
         };
@@ -253,10 +255,11 @@ impl Archiver {
         }
     }
 
-    /// The stretch that reaches furthest, and how far.
+    /// Returns the last index and the path of the segment that reaches furthest.
     async fn newest(&self) -> Result<Option<(LogIndex, Path)>> {
         let purged = self.raft.store().log().bounds().purged.map_or(0, |purged| purged.index);
-        // Only what may be new: a long archive has many objects. A stretch begins at most one stretch before it ends.
+        // List only recent segments, because a long archive has many objects. A segment spans at most `ENTRIES_MAX`
+        // entries.
         let from = self.known.max(purged).saturating_sub(2 * ENTRIES_MAX);
         let after = self.repository.segment(from, 0);
         let mut found = self.repository.list("log", Some(&after)).await?;
@@ -275,7 +278,7 @@ impl Archiver {
 
     fn publish(&mut self) {
         let applied = *self.raft.applied().borrow();
-        // The log of a cluster that was restored or recovered begins far above 0.
+        // The log of a restored or recovered cluster starts far above index 0.
         let begins = self.raft.store().log().bounds().purged.map_or(0, |purged| purged.index);
         self.status.lag_entries = if self.status.active {
             applied.saturating_sub(self.known.max(begins))

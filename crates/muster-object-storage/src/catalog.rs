@@ -10,51 +10,51 @@ use crate::repository::Repository;
 use crate::sealed;
 use crate::segment::ENTRIES_MAX;
 
-/// Manifests fetched at a time.
+/// Maximum number of manifests fetched concurrently.
 const AT_ONCE: usize = 8;
 
-/// A backup as it is listed.
+/// A backup in the catalog.
 #[derive(Debug)]
 pub struct Listed {
-    /// Its name.
+    /// The backup's name.
     pub id: String,
-    /// What it says of itself and who signed it, or why that is not believed.
+    /// The manifest and its signer, or the reason why the manifest is not trusted.
     pub manifest: Result<(Manifest, Option<VerifyKey>)>,
 }
 
-/// A stretch of archived log by its name alone.
+/// A segment of the archived log, as described by its object's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Segment {
-    /// First entry.
+    /// The index of the first entry.
     pub first: LogIndex,
-    /// Last entry.
+    /// The index of the last entry.
     pub last: LogIndex,
-    /// Length of the object.
+    /// The size of the object.
     pub bytes: u64,
 }
 
 /// Backups and archived log of a cluster.
 #[derive(Debug)]
 pub struct Catalog {
-    /// By position, oldest first.
+    /// The backups in log order, oldest first.
     pub backups: Vec<Listed>,
-    /// By first entry.
+    /// The segments, sorted by first index.
     pub segments: Vec<Segment>,
 }
 
 impl Catalog {
-    /// Reads all manifests and the names of all stretches of log.
+    /// Reads all manifests and lists all log segments.
     pub async fn load(repository: &Repository, trust: &Trust) -> Result<Self> {
         let (backups, segments) = futures::try_join!(Self::load_backups(repository, trust), segments(repository))?;
         Ok(Self { segments, ..backups })
     }
 
-    /// Reads all manifests alone.
+    /// Reads all manifests, without listing the segments.
     pub(crate) async fn load_backups(repository: &Repository, trust: &Trust) -> Result<Self> {
         let ids = backup_ids(repository).await?;
         let fetch = async |id: String| {
             let manifest = manifest(repository, &id, trust).await;
-            // Only what is wrong with one backup is its own matter.
+            // A storage error fails the whole listing. Any other error affects only this backup.
             match manifest {
                 Err(error @ (Error::ObjectStore { .. } | Error::TimedOut { .. })) => Err(error),
                 manifest => Ok(Listed { id, manifest }),
@@ -70,21 +70,22 @@ impl Catalog {
         })
     }
 
-    /// Finds the stretches that hold anything after an entry. An archive may be years long, so what lies far before is not
-    /// asked for.
+    /// Lists the segments that contain entries after `index`. An archive may span years, so much older segments are not
+    /// requested.
     pub(crate) async fn load_segments_after(&mut self, repository: &Repository, index: LogIndex) -> Result<()> {
         self.segments = segments_after(repository, index).await?;
         Ok(())
     }
 
-    /// Backups that can be believed, oldest first.
+    /// Returns the backups whose manifests are valid and trusted, oldest first.
     pub fn good(&self) -> impl DoubleEndedIterator<Item = &Manifest> {
         self.backups
             .iter()
             .filter_map(|listed| listed.manifest.as_ref().ok().map(|(manifest, _)| manifest))
     }
 
-    /// The backup of this name, or the reason why it cannot be used. `None`: the newest.
+    /// Returns the backup named `id`, or the newest backup if `id` is `None`. Fails if the backup is missing or
+    /// unusable.
     pub fn backup(&self, id: Option<&str>) -> Result<&Manifest> {
         let found = match id {
             Some(id) => self.backups.iter().find(|listed| listed.id == id),
@@ -104,12 +105,12 @@ impl Catalog {
         }
     }
 
-    /// The last archived entry.
+    /// Returns the index of the last archived entry.
     pub fn archive_end(&self) -> Option<LogIndex> {
         self.segments.iter().map(|segment| segment.last).max()
     }
 
-    /// Stretches that lead from a backup to `target`, or as far as the archive goes.
+    /// Returns the segments that lead from a backup to `target`, or to the end of the archive.
     pub(crate) fn path(&self, from: &Manifest, target: Option<LogIndex>) -> Result<Vec<Segment>> {
         path(&self.segments, from.position.index, target).map_err(|(from_index, to)| Error::Gap {
             from: from_index,
@@ -119,8 +120,8 @@ impl Catalog {
     }
 }
 
-/// Of all stretches by first entry, those that lead from an entry to `target`, or as far as they go; or which entries are
-/// missing in between, from and to.
+/// Selects the segments that lead from index `from` to `target`, or to the end of the archive. `segments` must be
+/// sorted by first index. If there is a gap, the error holds the first and last missing index.
 pub(crate) fn path(
     segments: &[Segment],
     from: LogIndex,
@@ -130,7 +131,8 @@ pub(crate) fn path(
     let mut path = Vec::new();
     let mut rest = segments.iter().peekable();
     while target.is_none_or(|target| at < target) {
-        // Of those that go on from here the one that reaches furthest; none of the others leads beyond it.
+        // Among the segments that continue from here, take the one that reaches furthest. The others add nothing beyond
+        // it.
         let mut next: Option<Segment> = None;
         while let Some(segment) = rest.next_if(|segment| segment.first <= at + 1) {
             if segment.last > next.map_or(at, |next| next.last) {
@@ -151,25 +153,25 @@ async fn backup_ids(repository: &Repository) -> Result<Vec<String>> {
     let found = repository.list("backups", None).await?;
     let id = |meta: &object_store::ObjectMeta| Some(meta.location.filename()?.strip_suffix(".json")?.to_owned());
     let mut ids: Vec<_> = found.iter().filter_map(id).collect();
-    // Names begin with the log index in a fixed width.
+    // Names start with a fixed-width log index, so they sort in log order.
     ids.sort_unstable();
     Ok(ids)
 }
 
-/// The log index of the oldest backup, or `None` if there is no backup.
+/// Returns the log index of the oldest backup, or `None` if there is no backup.
 pub(crate) async fn oldest_backup_index(repository: &Repository) -> Result<Option<LogIndex>> {
     let ids = backup_ids(repository).await?;
     Ok(ids.iter().filter_map(|id| id.split('-').next()?.parse().ok()).min())
 }
 
-/// Names of all stretches of log, by first entry.
+/// Lists all log segments, sorted by first index.
 pub(crate) async fn segments(repository: &Repository) -> Result<Vec<Segment>> {
     Ok(named(&repository.list("log", None).await?))
 }
 
-/// Names of all that reach beyond an entry, and of some before them, by first entry.
+/// Lists all segments that reach beyond `index`, and possibly some earlier ones, sorted by first index.
 pub(crate) async fn segments_after(repository: &Repository, index: LogIndex) -> Result<Vec<Segment>> {
-    // Names begin with the first entry, and no stretch has more than so many.
+    // Names start with the first index, and no segment has more than `ENTRIES_MAX` entries.
     let after = repository.segment(index.saturating_sub(ENTRIES_MAX), 0);
     Ok(named(&repository.list("log", Some(&after)).await?))
 }
@@ -180,11 +182,11 @@ fn named(found: &[object_store::ObjectMeta]) -> Vec<Segment> {
     segments
 }
 
-/// The stretch that an object's name tells of.
+/// Parses an object's name as a segment.
 pub(crate) fn segment(meta: &object_store::ObjectMeta) -> Option<Segment> {
     let (first, last) = meta.location.filename()?.strip_suffix(".seg")?.split_once('-')?;
     let (first, last) = (first.parse().ok()?, last.parse().ok()?);
-    // No log reaches the last number: what follows an entry has one, too.
+    // Reject `u64::MAX`, so that the index after `last` cannot overflow.
     (first <= last && last < u64::MAX).then_some(Segment {
         first,
         last,
@@ -192,7 +194,7 @@ pub(crate) fn segment(meta: &object_store::ObjectMeta) -> Option<Segment> {
     })
 }
 
-/// Reads a manifest and judges it.
+/// Reads a manifest, checks its signature and validates its contents.
 pub(crate) async fn manifest(
     repository: &Repository,
     id: &str,
@@ -316,9 +318,9 @@ pub(crate) mod tests {
                 "{target:?}"
             );
         }
-        // A backup from after the gap does not care.
+        // A backup taken after the gap is not affected.
         assert_eq!(path(&segments, 13, None).unwrap(), [(14, 20)]);
-        // The archive ends before the target: the caller says how far it reaches.
+        // The archive ends before the target. The caller reports how far it reaches.
         assert_eq!(path(&segments, 14, Some(25)).unwrap(), [(14, 20)]);
     }
 }

@@ -20,35 +20,35 @@ use crate::repository::Repository;
 use crate::sealed;
 use crate::throttle::Throttle;
 
-/// Hashes remembered between backups.
+/// Maximum number of file hashes cached between backups.
 const HASHES_MAX: usize = 100_000;
 
-/// What a backup is made with.
+/// The settings and cached state for creating backups.
 pub(crate) struct Maker {
     pub(crate) repository: Repository,
-    /// `None`: without a signature, as the configuration allowed in so many words.
+    /// The signing key, or `None` if the configuration explicitly allows unsigned backups.
     pub(crate) key: Option<SigningKey>,
     pub(crate) throttle: Throttle,
     pub(crate) hashes: Arc<Mutex<HashCache>>,
 }
 
-/// A backup that was made.
+/// A completed backup.
 #[derive(Clone, Debug)]
 pub struct Created {
-    /// Its manifest, as it was written.
+    /// The manifest that was written.
     pub manifest: Manifest,
-    /// The key that signed it; `None`: it is not signed.
+    /// The key that signed the backup, or `None` if it is unsigned.
     pub signed_by: Option<VerifyKey>,
-    /// Files and bytes that the location did not have yet.
+    /// The number of files that the location did not have yet.
     pub new_files: u64,
-    /// See `new_files`.
+    /// The total size of those files.
     pub new_bytes: u64,
-    /// How long it took.
+    /// How long the backup took.
     pub took: Duration,
 }
 
-/// Makes a backup of the state that this node has applied. On an error, or when `stop` is cancelled, nothing of it is
-/// visible; files already sent are used by the next one, or pruned.
+/// Creates a backup of this node's applied state. If it fails or `stop` is cancelled, no part of the backup is visible,
+/// and files that were already uploaded are reused by the next backup or pruned.
 pub async fn create(
     raft: &Raft,
     repository: &Repository,
@@ -111,7 +111,7 @@ impl Maker {
         let length = |file: &ManifestFile| to.map_or(file.bytes, |_| sealed_length(file.bytes));
         let lacks = |file: &ManifestFile| known.get(&self.repository.file(&file.blake3, to)) != Some(&length(file));
         let mut wanted: Vec<_> = files.iter().zip(&linked).filter(|(file, _)| lacks(file)).collect();
-        // Two files of the same content are one object.
+        // Files with the same content are stored as one object.
         wanted.sort_by_key(|(file, _)| file.blake3);
         wanted.dedup_by_key(|(file, _)| file.blake3);
         let new_bytes = wanted.iter().map(|(file, _)| file.bytes).sum();
@@ -127,7 +127,7 @@ impl Maker {
         if stop.is_cancelled() {
             return Err(Error::Cancelled);
         }
-        // Else what this backup counts on may have been pruned.
+        // If the marker has expired, files that this backup relies on may have been pruned.
         marker.still_ours().await?;
         let id = format!("{:020}-{:08x}", pinned.facts.position.index, rand::random::<u32>());
         let manifest = Manifest::new(id, raft.node(), &pinned.facts, files, to);
@@ -178,7 +178,7 @@ impl Maker {
             .map_err(|error| Error::Invalid(format!("the hashing task failed: {error}")))?
     }
 
-    /// Files that are there already, with their lengths.
+    /// Lists the files that the repository already has, with their sizes.
     async fn known(&self) -> Result<HashMap<object_store::path::Path, u64>> {
         let found = self.repository.list("files", None).await?;
         Ok(found.into_iter().map(|meta| (meta.location, meta.size)).collect())

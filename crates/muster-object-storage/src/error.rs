@@ -9,98 +9,98 @@ use muster_failpoint::Injected;
 use crate::age::EncryptKey;
 use crate::keys::VerifyKey;
 
-/// Why something was not done.
+/// An error from a backup, restore or object storage operation.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// A location that is none.
+    /// The location's URL is invalid or unusable.
     #[error("location {url:?}: {reason}")]
     Location {
-        /// As given, without credentials.
+        /// The URL, with any credentials removed.
         url: String,
-        /// What is wrong, and what is allowed.
+        /// The problem with the URL, and the allowed forms.
         reason: String,
     },
     /// The object store rejected a request or did not respond.
     #[error("{doing}: {}", with_cause(.source))]
     ObjectStore {
-        /// What was being done.
+        /// The operation that failed.
         doing: String,
-        /// Its word.
+        /// The object store's error.
         source: Arc<object_store::Error>,
     },
-    /// The object store did not answer in time.
+    /// The object store did not respond in time.
     #[error("{doing}: no response within {seconds} s")]
     TimedOut {
-        /// What was being done.
+        /// The operation that timed out.
         doing: String,
-        /// The bound.
+        /// The timeout, in seconds.
         seconds: u64,
     },
-    /// The operating system said no.
+    /// A local I/O operation failed.
     #[error("{doing}: {source}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         doing: String,
-        /// Its word.
+        /// The operating system's error.
         source: Arc<std::io::Error>,
     },
-    /// The state of the node, or one being restored.
+    /// An operation on the store of the node, or of a node being restored, failed.
     #[error("{doing}: {source}")]
     Store {
-        /// What was being done.
+        /// The operation that failed.
         doing: String,
-        /// What is wrong.
+        /// The store's error.
         source: muster_store::Error,
     },
-    /// The replicated log of the node, or one being restored.
+    /// An operation on the replicated log of the node, or of a node being restored, failed.
     #[error("{doing}: {source}")]
     Raft {
-        /// What was being done.
+        /// The operation that failed.
         doing: String,
-        /// What is wrong.
+        /// The Raft layer's error.
         source: muster_raft::Error,
     },
-    /// A key that is none.
+    /// A key is invalid or could not be read or generated.
     #[error("{what}: {reason}")]
     Key {
-        /// Which key.
+        /// A description of the key.
         what: String,
-        /// What is wrong.
+        /// Why the key is unusable.
         reason: String,
     },
-    /// An object has no signature, and that was not allowed.
+    /// An object is unsigned, and unsigned objects are not allowed.
     #[error("{object} is not signed; if you trust its origin, pass --unsigned")]
     Unsigned {
         /// The object.
         object: String,
     },
-    /// An object is signed with a key that is not among those that are trusted.
+    /// An object is signed with a key that is not trusted.
     #[error("{object} is signed with key {key}, which is not the trusted key")]
     UntrustedKey {
         /// The object.
         object: String,
-        /// The key it names.
+        /// The key that signed the object.
         key: VerifyKey,
     },
-    /// An object can only be read with a key that was not given.
+    /// An object is encrypted, and the matching private key was not supplied.
     #[error("{object} is encrypted to {to}, but {given}; pass the matching private key file to --decrypt-key")]
     Encrypted {
         /// The object.
         object: String,
-        /// The public key.
+        /// The public key to which the object is encrypted.
         to: EncryptKey,
-        /// What was given instead.
+        /// A description of the keys that were supplied instead.
         given: String,
     },
-    /// Bytes that are not those that were written.
+    /// An object's content differs from what was written.
     #[error("{object} is corrupt or was modified: {reason}")]
     Tampered {
         /// The object.
         object: String,
-        /// What does not fit.
+        /// The check that failed.
         reason: String,
     },
-    /// An object that should be there is not.
+    /// A required object is missing.
     #[error("{object} is missing")]
     Missing {
         /// The object.
@@ -129,122 +129,122 @@ pub enum Error {
         /// Why that payload cannot be read.
         first: Box<Error>,
     },
-    /// Written by a newer program.
+    /// An object was written in the format of a newer version.
     #[error(
         "{object} uses format {found}, but this version supports formats up to {newest}; use a newer version of Muster"
     )]
     NewerFormat {
         /// The object.
         object: String,
-        /// Its format.
+        /// The object's format.
         found: u32,
-        /// The newest format known.
+        /// The newest format that this version supports.
         newest: u32,
     },
-    /// An object belongs to another cluster than the place where it lies.
+    /// An object belongs to a different cluster than the repository that contains it.
     #[error("{object} belongs to cluster {found:032x}, not to cluster {expected:032x}")]
     Foreign {
         /// The object.
         object: String,
-        /// Cluster it names.
+        /// The cluster id in the object.
         found: u128,
-        /// Cluster expected.
+        /// The cluster id of the repository.
         expected: u128,
     },
-    /// The location holds no cluster, or not this one.
+    /// The location does not contain the requested cluster, or contains no cluster at all.
     #[error("{url} has no backups of {wanted}; clusters found: {found}")]
     NoSuchCluster {
         /// The location.
         url: String,
-        /// What was asked for.
+        /// The requested cluster.
         wanted: String,
-        /// What there is.
+        /// The clusters in the location.
         found: String,
     },
-    /// Several clusters, and none was chosen.
+    /// The location contains several clusters, and none was chosen.
     #[error("{url} has backups of several clusters: {found}; choose one with --from-cluster")]
     WhichCluster {
         /// The location.
         url: String,
-        /// What there is.
+        /// The clusters in the location.
         found: String,
     },
-    /// No backup of this name, or none at all.
+    /// The requested backup does not exist, or there are no backups at all.
     #[error("there is no backup {wanted}; see `muster backup list`")]
     NoSuchBackup {
-        /// What was asked for.
+        /// The requested backup.
         wanted: String,
     },
-    /// Entries are missing in the archived log.
+    /// Entries are missing from the archived log.
     #[error(
         "the archived log is missing entries {from} to {to}, so later entries cannot be restored from backup \
          {backup}. Use --at to restore to an earlier point, or restore from a later backup"
     )]
     Gap {
-        /// First entry missing.
+        /// The index of the first missing entry.
         from: LogIndex,
-        /// Last entry missing.
+        /// The index of the last missing entry.
         to: LogIndex,
-        /// Where the restore begins.
+        /// The backup from which the restore starts.
         backup: String,
     },
-    /// A point in time that cannot be restored.
+    /// The requested point in time cannot be restored.
     #[error("cannot restore to {wanted}: the available range is {from} to {to}")]
     OutOfRange {
-        /// What was asked for.
+        /// The requested point.
         wanted: String,
-        /// Earliest point.
+        /// The earliest restorable point.
         from: String,
-        /// Latest point.
+        /// The latest restorable point.
         to: String,
     },
-    /// Replaying the log gave another state than a backup of the same position holds.
+    /// Replaying the log produced a state that differs from a backup at the same position.
     #[error("{object}: the state hash at log index {index} is {found:016x}; expected {expected:016x}")]
     Diverged {
-        /// Whose word was not met.
+        /// The object that records the expected hash.
         object: String,
-        /// Position.
+        /// The log index at which the hashes differ.
         index: LogIndex,
-        /// What came out.
+        /// The hash of the replayed state.
         found: u64,
-        /// What was written down.
+        /// The recorded hash.
         expected: u64,
     },
-    /// Somebody else is at work in the repository.
+    /// A conflicting operation is running in the repository.
     #[error(
         "the backup location is in use by {what} (started {since}); wait for it to finish. The lock of a crashed \
          operation expires after 30 minutes"
     )]
     Busy {
-        /// What it is.
+        /// A description of that operation.
         what: String,
-        /// Since when.
+        /// When that operation started.
         since: String,
     },
-    /// The marker of this work was taken away: something else took it for dead.
+    /// Another operation removed this operation's marker because it appeared to have expired.
     #[error("the operation's lock on the backup location expired before it finished; run the operation again")]
     Superseded,
-    /// Asked to stop.
+    /// The operation was cancelled.
     #[error("the operation was interrupted; no partial results remain")]
     Cancelled,
     /// The node has no `[backup]` table.
     #[error("backups are not configured: cluster.toml has no [backup] url")]
     NotConfigured,
-    /// Nothing has been written yet.
+    /// The cluster has no state to back up yet.
     #[error("the cluster is new and has nothing to back up yet")]
     Empty,
-    /// A combination of arguments that makes no sense.
+    /// The arguments are invalid.
     #[error("{0}")]
     Invalid(String),
-    /// A data directory that is not empty.
+    /// A data directory is not empty.
     #[error("data directory of node {node}: {reason}")]
     NotEmpty {
         /// The node.
         node: u64,
-        /// Which, and what to do.
+        /// The directory, and how to fix the problem.
         reason: String,
     },
-    /// A file that should exist.
+    /// A required file does not exist.
     #[error("{path} does not exist")]
     NoFile {
         /// The file.
@@ -266,7 +266,7 @@ fn with_cause(error: &object_store::Error) -> String {
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    /// For `map_err` on file operations.
+    /// Returns a `map_err` adapter for file operations.
     pub(crate) fn io(doing: impl Into<String>) -> impl FnOnce(std::io::Error) -> Self {
         move |source| Self::Io {
             doing: doing.into(),
@@ -274,7 +274,7 @@ impl Error {
         }
     }
 
-    /// For `map_err` on the object store.
+    /// Returns a `map_err` adapter for object store operations.
     pub(crate) fn object_store(doing: impl Into<String>) -> impl FnOnce(object_store::Error) -> Self {
         move |source| Self::ObjectStore {
             doing: doing.into(),
@@ -282,12 +282,12 @@ impl Error {
         }
     }
 
-    /// What a failpoint returns: as if the operating system had said no.
+    /// Converts a failpoint's error to an I/O error.
     pub(crate) fn injected(injected: Injected) -> Self {
         Self::io("stopped by a test")(injected.into())
     }
 
-    /// For `map_err` on the store.
+    /// Returns a `map_err` adapter for operations on the node's store.
     pub(crate) fn store(doing: impl Into<String>) -> impl FnOnce(muster_store::Error) -> Self {
         move |source| Self::Store {
             doing: doing.into(),
@@ -295,7 +295,7 @@ impl Error {
         }
     }
 
-    /// For `map_err` on the replicated log.
+    /// Returns a `map_err` adapter for Raft operations.
     pub(crate) fn raft(doing: impl Into<String>) -> impl FnOnce(muster_raft::Error) -> Self {
         move |source| Self::Raft {
             doing: doing.into(),

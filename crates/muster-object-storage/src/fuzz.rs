@@ -15,10 +15,10 @@ use crate::manifest::Manifest;
 use crate::sealed;
 use crate::segment::{self, SegmentHead};
 
-/// A name, and what is to do no harm with any bytes.
+/// A fuzz target: its name, and a function that must not panic on any input.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// All of this crate.
+/// All fuzz targets of this crate.
 pub const TARGETS: &[Target] = &[
     ("backup-manifest", document::<Manifest>),
     ("backup-segment", segment),
@@ -48,7 +48,8 @@ fn document<T: Serialize + DeserializeOwned + Debug + PartialEq>(bytes: &[u8]) {
     assert_eq!((again.document, again.rest), (opened.document, opened.rest));
 }
 
-/// A whole stretch of the archived log. Its hashes keep the fuzzer out of its entries, which are a target of their own.
+/// Fuzzes a whole log segment. Its hashes keep the fuzzer from reaching the entries, which therefore have their own
+/// target.
 fn segment(bytes: &[u8]) {
     document::<SegmentHead>(bytes);
     decode(&Bytes::copy_from_slice(bytes));

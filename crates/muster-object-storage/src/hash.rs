@@ -7,17 +7,17 @@ use std::path::Path;
 
 use crate::error::{Error, Result};
 
-/// What tells one unchanged file from another: hard links share it.
+/// Identifies an unchanged file by its device, inode, size and modification time. Hard links have the same key.
 type Key = (u64, u64, u64, i64, i64);
 
-/// Hashes of files seen in the last backup.
+/// The hashes of files seen in earlier backups.
 #[derive(Debug, Default)]
 pub(crate) struct HashCache {
     known: HashMap<Key, [u8; 32]>,
 }
 
 impl HashCache {
-    /// The hash of a file, and whether it had to be read. Blocks on the disk.
+    /// Returns a file's hash, and whether the file had to be read. Performs blocking I/O.
     pub(crate) fn hash(&mut self, path: &Path) -> Result<([u8; 32], bool)> {
         let io = || Error::io(format!("hashing {}", path.display()));
         let file = File::open(path).map_err(io())?;
@@ -33,7 +33,8 @@ impl HashCache {
         Ok((hash, true))
     }
 
-    /// Bounds the memory: what an old backup had is hashed again if it comes back.
+    /// Clears the cache if it holds more than `files` entries, which bounds its memory. Files are hashed again when
+    /// needed.
     pub(crate) fn keep_at_most(&mut self, files: usize) {
         if self.known.len() > files {
             self.known.clear();

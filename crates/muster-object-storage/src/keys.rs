@@ -12,10 +12,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::{Error, Result};
 
-/// First line of a file with a signing key.
+/// The first line of a signing key file.
 const HEADING: &str = "muster backup signing key 1; keep it secret";
 
-/// The key that vouches for backups of a cluster. Cheap to clone.
+/// The key that signs a cluster's backups. Cheap to clone.
 #[derive(Clone)]
 pub struct SigningKey(Arc<Ed25519KeyPair>);
 
@@ -26,7 +26,7 @@ impl fmt::Debug for SigningKey {
 }
 
 impl SigningKey {
-    /// Makes a new key and writes it to a file that only its owner can read. An existing file is never replaced.
+    /// Generates a key and writes it to a file that only its owner can read. An existing file is never replaced.
     pub fn create(file: &Path) -> Result<Self> {
         use std::os::unix::fs::OpenOptionsExt;
         let wrong = |reason: &str| Error::Key {
@@ -63,7 +63,7 @@ impl SigningKey {
         Ok(Self(Arc::new(pair)))
     }
 
-    /// The public half, by which signatures are checked.
+    /// Returns the public key, which verifies signatures.
     pub fn verify_key(&self) -> VerifyKey {
         let mut key = [0; 32];
         key.copy_from_slice(self.0.public_key().as_ref());
@@ -86,7 +86,7 @@ impl VerifyKey {
             .is_ok()
     }
 
-    /// From 64 hexadecimal digits, or from a file that holds them or a signing key.
+    /// Reads a key from 64 hexadecimal digits, or from a file that contains either those digits or a signing key.
     pub fn read(text_or_file: &str) -> Result<Self> {
         if let Ok(key) = text_or_file.parse() {
             return Ok(key);
@@ -144,19 +144,20 @@ impl<'de> Deserialize<'de> for VerifyKey {
     }
 }
 
-/// Whose word is taken for what was read back.
+/// Which signatures are accepted on objects that are read from a location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trust {
-    /// Only what is signed with one of these keys.
+    /// Accept only objects signed with one of these keys.
     Keys(Vec<VerifyKey>),
-    /// What is signed at all: shows damage, but whoever can write to the location can sign with a key of his own.
+    /// Accept any valid signature. This detects corruption, but anyone who can write to the location can sign with
+    /// their own key.
     AnySigner,
-    /// Also what is not signed. A signature that is there must fit.
+    /// Also accept unsigned objects. A signature that is present must still be valid.
     Unsigned,
 }
 
 impl Trust {
-    /// Judges what an object says of its signature.
+    /// Checks an object's signature against this policy.
     pub(crate) fn check(&self, object: &str, message: &[u8], signature: Option<(VerifyKey, &[u8])>) -> Result<()> {
         let Some((key, signature)) = signature else {
             return match self {

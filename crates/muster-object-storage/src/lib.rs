@@ -65,11 +65,11 @@ pub use crate::restore::{At, RestoreNode, RestoreRequest, Restored, restore};
 pub use crate::service::{BackupStatus, Backups, LastBackup};
 pub use crate::verify::{Verified, verify};
 
-/// An id that no other cluster has.
+/// Generates a unique cluster id.
 pub fn new_cluster_id() -> u128 {
     loop {
         let id = rand::random();
-        // 0 stands for none.
+        // 0 means "no cluster".
         if id != 0 {
             return id;
         }

@@ -22,10 +22,10 @@ use crate::roots::Roots;
 const ALLOWED: &str =
     "expected a directory, file:///directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix";
 
-/// A place for the backups of any number of clusters. Cheap to clone.
+/// A directory or bucket that holds the backups of any number of clusters. Cheap to clone.
 #[derive(Clone)]
 pub struct Location {
-    /// For people: no credentials.
+    /// The URL for display, without credentials.
     url: Arc<str>,
     store: Arc<dyn ObjectStore>,
     root: Path,
@@ -44,22 +44,22 @@ impl fmt::Display for Location {
     }
 }
 
-/// A cluster that makes or made backups in a location.
+/// A cluster that has a repository in a location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Writer {
     /// The cluster.
     pub cluster: u128,
-    /// How many there are.
+    /// The number of its backups.
     pub backups: usize,
-    /// When the oldest of them was written, by the location's clock.
+    /// When its oldest backup was written, by the object store's clock.
     pub first: Option<Timestamp>,
-    /// When the newest was.
+    /// When its newest backup was written.
     pub last: Option<Timestamp>,
 }
 
 impl Writer {
-    /// Of all these, the one that took the place of the others: it made its first backup after their last, as a cluster does that was
-    /// restored or recovered. `None`: several write here at the same time.
+    /// Returns the cluster that replaced all the others: its first backup is later than their last, as happens after a
+    /// restore or recovery. Returns `None` if several clusters write to the location concurrently.
     pub fn successor(writers: &[Self]) -> Option<Self> {
         let (newest, others) = writers.split_last()?;
         let began = newest.first?;
@@ -77,25 +77,26 @@ impl fmt::Display for Writer {
     }
 }
 
-/// An instant by the clock of an object store.
+/// Converts a time from the object store's clock, in milliseconds, to a timestamp.
 pub(crate) fn instant(ms: i64) -> Timestamp {
     Timestamp::from_millisecond(ms).unwrap_or(Timestamp::UNIX_EPOCH)
 }
 
 impl Location {
-    /// Opens a place by its URL, or a directory by its path, which must exist. Credentials and endpoints come from the
-    /// environment, under the names that each provider's own tools use (`AWS_…`, `GOOGLE_…`, `AZURE_…`). Nothing is sent
-    /// yet. `ca` is a PEM file with additional root certificates.
+    /// Opens a location by its URL, or an existing directory by its path. No request is sent yet.
+    ///
+    /// Credentials and endpoints come from the environment variables that each provider's own tools use (`AWS_…`,
+    /// `GOOGLE_…`, `AZURE_…`). `ca` is a PEM file with additional root certificates.
     pub fn open(url: &str, ca: Option<&FilePath>) -> Result<Self> {
         Self::find_or_make(url, ca, false)
     }
 
-    /// The same; a directory that does not exist is made.
+    /// Like `open`, but creates the directory if it does not exist.
     pub fn create(url: &str, ca: Option<&FilePath>) -> Result<Self> {
         Self::find_or_make(url, ca, true)
     }
 
-    /// Whether a URL can be used, as far as that is known without sending or making anything.
+    /// Validates a URL as far as possible without sending a request or creating anything.
     pub fn check(url: &str, ca: Option<&FilePath>) -> Result<()> {
         let wrong = wrong(url);
         let parsed = parse(url, &wrong)?;
@@ -120,7 +121,7 @@ impl Location {
         })
     }
 
-    /// A place in the memory of this process, for tests.
+    /// Creates an in-memory location for tests.
     pub fn in_memory() -> Self {
         Self {
             url: "memory".into(),
@@ -130,33 +131,33 @@ impl Location {
         }
     }
 
-    /// The same, where all content that is written is encrypted to this key.
+    /// Sets the key to which all written content is encrypted.
     #[must_use]
     pub fn encrypting_to(mut self, key: Option<EncryptKey>) -> Self {
         self.secrecy.to = key;
         self
     }
 
-    /// The same, where encrypted content is read with these keys.
+    /// Sets the keys with which encrypted content is read.
     #[must_use]
     pub fn decrypting_with(mut self, keys: Vec<DecryptKey>) -> Self {
         self.secrecy.keys = keys.into();
         self
     }
 
-    /// The repository of a cluster, which need not exist yet.
+    /// Returns the repository of a cluster, which need not exist yet.
     pub fn repository(&self, cluster: u128) -> Repository {
         let root = self.root.clone().join(format!("cluster-{cluster:032x}"));
         Repository::new(self.store.clone(), root, cluster, self.secrecy.clone())
     }
 
-    /// What a cluster keeps here of payloads that are too large for its log.
+    /// Returns the repository for a cluster's payloads that are too large for its log.
     pub(crate) fn payloads(&self, cluster: u128) -> Repository {
         let root = self.root.clone().join(format!("payloads-{cluster:032x}"));
         Repository::new(self.store.clone(), root, cluster, self.secrecy.clone())
     }
 
-    /// Clusters that have something here.
+    /// Lists the clusters that have a repository in this location.
     pub async fn clusters(&self) -> Result<Vec<u128>> {
         let root = (!self.root.as_ref().is_empty()).then_some(&self.root);
         let doing = || format!("listing {}", self.url);
@@ -171,7 +172,7 @@ impl Location {
         Ok(found)
     }
 
-    /// The repository of a cluster that is here: the one asked for, or the only one.
+    /// Returns the existing repository of the requested cluster, or of the only cluster if none is requested.
     pub async fn find(&self, cluster: Option<u128>) -> Result<Repository> {
         let found = self.clusters().await?;
         match (cluster, &found[..]) {
@@ -191,7 +192,7 @@ impl Location {
         }
     }
 
-    /// Who made backups here and when; the one that made the newest comes last.
+    /// Lists the clusters with the times of their backups. The cluster with the newest backup comes last.
     pub async fn writers(&self) -> Result<Vec<Writer>> {
         let mut writers = Vec::new();
         for cluster in self.clusters().await? {
@@ -210,7 +211,7 @@ impl Location {
         Ok(writers)
     }
 
-    /// Asks for a choice between clusters.
+    /// Returns the error that asks the user to choose one of these clusters.
     pub fn which(&self, writers: &[Writer]) -> Error {
         let names: Vec<_> = writers.iter().map(ToString::to_string).collect();
         Error::WhichCluster {
@@ -220,7 +221,7 @@ impl Location {
     }
 }
 
-/// Says what is wrong with a URL, without its secrets.
+/// Returns a function that builds errors for `url`, with its credentials removed.
 fn wrong(url: &str) -> impl Fn(String) -> Error {
     let url = without_credentials(url);
     move |reason| Error::Location {
@@ -249,7 +250,7 @@ fn directory(url: &Url, wrong: &impl Fn(String) -> Error) -> Result<PathBuf> {
         .map_err(|()| wrong(format!("it is not a local path; {ALLOWED}")))
 }
 
-/// A client for a bucket, and the folder in it.
+/// Returns a client for a bucket, and the prefix within it.
 fn bucket(url: &Url, ca: Option<&FilePath>, wrong: &impl Fn(String) -> Error) -> Result<(Arc<dyn ObjectStore>, Path)> {
     if url.host_str().is_none_or(str::is_empty) {
         return Err(wrong(format!("the bucket name is missing; {ALLOWED}")));
@@ -265,11 +266,12 @@ fn local(dir: PathBuf, make: bool, wrong: &impl Fn(String) -> Error) -> Result<A
         return Err(wrong("the directory does not exist".to_owned()));
     }
     let store = LocalFileSystem::new_with_prefix(dir).map_err(|error| wrong(error.to_string()))?;
-    // What was acknowledged survives a power cut here as well.
+    // Sync writes, so that acknowledged objects survive a power failure in a directory too.
     Ok(Arc::new(store.with_fsync(true)))
 }
 
-/// How long a provider is asked again before the caller hears of it; the archive goes on by itself later.
+/// Returns the retry policy for requests to a provider. If the retries are exhausted, the archiver tries again in a
+/// later round.
 #[cfg(feature = "cloud")]
 fn retry() -> object_store::RetryConfig {
     object_store::RetryConfig {
@@ -279,8 +281,8 @@ fn retry() -> object_store::RetryConfig {
     }
 }
 
-/// Longest request to a provider. The library's 30 s include the body, so a large file would never get through a slow link. What
-/// stands still is ended by the deadlines of [`Repository`].
+/// The timeout of one request to a provider. The library's default of 30 s includes the body, so a large file would
+/// never get through a slow link. The deadlines in [`Repository`] end stalled requests.
 #[cfg(feature = "cloud")]
 const REQUEST_MAX: &str = "24h";
 
@@ -290,8 +292,8 @@ fn s3(builder: object_store::aws::AmazonS3Builder) -> object_store::Result<objec
     with_checksums(builder).with_retry(retry()).build()
 }
 
-/// A bucket with Object Lock takes no upload without a checksum. Amazon's takes one always; other servers may not know them, and
-/// get them if `AWS_CHECKSUM_ALGORITHM` says so.
+/// Enables upload checksums, which buckets with Object Lock require. Amazon S3 always accepts them. Other servers may
+/// not, so they get checksums only if `AWS_CHECKSUM_ALGORITHM` is set.
 #[cfg(feature = "s3")]
 fn with_checksums(builder: object_store::aws::AmazonS3Builder) -> object_store::aws::AmazonS3Builder {
     use object_store::aws::{AmazonS3ConfigKey as Key, Checksum};
@@ -311,7 +313,7 @@ fn cloud(
 ) -> Result<Arc<dyn ObjectStore>> {
     #[cfg(feature = "cloud")]
     {
-        // The one crypto library of this program. It may be set already.
+        // `ring` is Muster's only crypto provider. It may already be installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
     }
     let failed = |error: object_store::Error| wrong(error.to_string());
@@ -432,7 +434,7 @@ mod tests {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
-        // Its own proxy too, in place of any that the environment names.
+        // Use the test server as the proxy too, overriding any proxy from the environment.
         let builder = object_store::aws::AmazonS3Builder::new()
             .with_endpoint(&address)
             .with_proxy_url(&address)

@@ -15,7 +15,7 @@ use crate::serde_hex;
 pub struct Position {
     /// Term of the leader that proposed the entry.
     pub term: u64,
-    /// That leader.
+    /// The id of that leader.
     pub node: u64,
     /// Index of the entry.
     pub index: u64,
@@ -33,37 +33,37 @@ impl From<Position> for LogPosition {
     }
 }
 
-/// A member of the cluster at the time.
+/// A member of the cluster at the time of the backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Identity.
+    /// The node id.
     pub id: u64,
     /// Address for the other nodes.
     pub peer: String,
     /// Address for clients.
     pub api: String,
-    /// It votes.
+    /// True if the member is a voter.
     pub voter: bool,
 }
 
 /// Live jobs by state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Jobs {
-    /// Waiting for their time.
+    /// Jobs that are waiting for their start time.
     pub scheduled: u64,
-    /// May start.
+    /// Jobs that are ready to start.
     pub available: u64,
-    /// Leased.
+    /// Jobs that are leased to a worker.
     pub running: u64,
-    /// Waiting for their backoff.
+    /// Jobs that are waiting for their backoff to end.
     pub retrying: u64,
-    /// Waiting for other jobs. Manifests written by release 0.2 lack this count.
+    /// Jobs that are waiting for other jobs. Manifests written by release 0.2 lack this count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked: Option<u64>,
 }
 
 impl Jobs {
-    /// The number of live jobs in all states.
+    /// Returns the number of live jobs in all states.
     pub fn total(&self) -> u64 {
         self.scheduled + self.available + self.running + self.retrying + self.blocked.unwrap_or(0)
     }
@@ -84,16 +84,16 @@ impl From<LiveCounts> for Jobs {
 /// A file of the state store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManifestFile {
-    /// Its name there.
+    /// The file's name in the state store.
     pub name: String,
-    /// Its length.
+    /// The file's size.
     pub bytes: u64,
-    /// BLAKE3 of its content, by which the location has it.
+    /// The BLAKE3 hash of the content, which names the file's object in the location.
     #[serde(with = "serde_hex::digest")]
     pub blake3: [u8; 32],
 }
 
-/// A whole backup.
+/// The description of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     /// Format of the backup.
@@ -103,34 +103,34 @@ pub struct Manifest {
     /// The cluster.
     #[serde(with = "serde_hex::id")]
     pub cluster: u128,
-    /// The node whose files these are.
+    /// The node from which the files were taken.
     pub node: u64,
-    /// Version of the program that wrote it.
+    /// The version of Muster that wrote the backup.
     pub version: String,
     /// Format of the data directory.
     pub store_format: u32,
-    /// The last log entry contained.
+    /// The last log entry that the backup includes.
     pub position: Position,
-    /// When it was written, by the node's clock.
+    /// When the backup was written, by the node's clock.
     pub created: Timestamp,
     /// Replicated time of the state, in milliseconds since the Unix epoch.
     pub replicated_time_ms: u64,
-    /// What the cluster adds to it for the time of day, in milliseconds.
+    /// The offset that the cluster adds to the replicated time to get the time of day, in milliseconds.
     #[serde(default)]
     pub clock_offset: i64,
     /// Rolling hash of the state.
     #[serde(with = "serde_hex::word")]
     pub state_hash: u64,
-    /// Members at the time.
+    /// The members at the time of the backup.
     pub members: Vec<Member>,
     /// Live jobs.
     pub jobs: Jobs,
-    /// The key to which the files are encrypted; `None`: they are not.
+    /// The key to which the files are encrypted, or `None` if they are not encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encrypted_to: Option<EncryptKey>,
-    /// Length of all files, before they are encrypted.
+    /// The total size of the files before encryption.
     pub bytes: u64,
-    /// The files, by name.
+    /// The files, sorted by name.
     pub files: Vec<ManifestFile>,
 }
 
@@ -168,12 +168,12 @@ impl Manifest {
         }
     }
 
-    /// The time of day of the state, in milliseconds since the Unix epoch.
+    /// Returns the time of day of the state, in milliseconds since the Unix epoch.
     pub fn time_of_day(&self) -> u64 {
         self.replicated_time_ms.saturating_add_signed(self.clock_offset)
     }
 
-    /// Whether the state has what the manifest says of it.
+    /// Checks that the state matches the manifest.
     pub(crate) fn fits(&self, facts: &StateFacts) -> Result<(), String> {
         let check = |what: &str, found: String, expected: String| {
             if found == expected {
@@ -213,7 +213,7 @@ impl Manifest {
     }
 }
 
-/// A time for people.
+/// Formats a time in milliseconds since the Unix epoch for display.
 pub(crate) fn time(ms: u64) -> String {
     let time = i64::try_from(ms)
         .ok()

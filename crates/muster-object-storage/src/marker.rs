@@ -13,17 +13,17 @@ use tokio::task::JoinHandle;
 use crate::error::{Error, Result};
 use crate::repository::Repository;
 
-/// A marker this much older than a new one is of a process that died.
+/// A marker that is this much older than a new one belongs to a process that has died.
 const DEAD_AFTER: Duration = Duration::from_mins(30);
-/// How often a living process renews its marker.
+/// The interval at which a running operation renews its marker.
 const RENEW: Duration = Duration::from_mins(5);
 
-/// What is being done.
+/// The kind of operation that a marker represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
-    /// Adds a backup. Others may do so at the same time.
+    /// Creates a backup. Several backups can run concurrently.
     Backup,
-    /// Removes what is not needed. Alone.
+    /// Removes objects that are no longer needed. Excludes all other operations.
     Prune,
 }
 
@@ -42,7 +42,7 @@ struct Note {
     since: Timestamp,
 }
 
-/// A marker that is kept alive until it is dropped, and removed by [`Marker::end`].
+/// A marker that is renewed until it is dropped, and removed by [`Marker::end`].
 #[derive(Debug)]
 pub(crate) struct Marker {
     repository: Repository,
@@ -57,7 +57,7 @@ impl Drop for Marker {
 }
 
 impl Marker {
-    /// Begins work unless it excludes work under way. `who`: for people.
+    /// Writes a marker, and fails if a conflicting operation is running. `who` identifies the caller in error messages.
     pub(crate) async fn begin(repository: &Repository, work: Work, who: &str) -> Result<Self> {
         let name = format!("{}-{:032x}", work.name(), rand::random::<u128>());
         let path = repository.marker(&name);
@@ -107,7 +107,7 @@ impl Marker {
             if work == Work::Backup && !prunes {
                 continue;
             }
-            // It may have ended since it was listed.
+            // The operation may have finished since it was listed.
             let Ok(note) = self.repository.get(&other.location).await else {
                 continue;
             };
@@ -122,7 +122,8 @@ impl Marker {
         Ok(())
     }
 
-    /// Fails if others took this work for dead: what it relies on may be gone.
+    /// Fails if another operation removed this marker as expired, in which case objects that this operation relies on
+    /// may be gone.
     pub(crate) async fn still_ours(&self) -> Result<()> {
         if self.repository.exists(&self.path).await? {
             Ok(())
@@ -131,7 +132,7 @@ impl Marker {
         }
     }
 
-    /// Ends the work. A marker that cannot be removed dies by its age.
+    /// Removes the marker. If that fails, the marker eventually expires.
     pub(crate) async fn end(self) {
         if let Err(error) = self.repository.delete(&self.path).await {
             tracing::warn!(%error, "could not remove the lock of a finished backup; it expires in 30 minutes");

@@ -18,29 +18,29 @@ use crate::repository::{REMOVED_AT_ONCE, Repository};
 use crate::restore::{blocking, fetch_packed};
 use crate::segment::{self, Content, ENTRIES_MAX, SegmentHead};
 
-/// Stretches of this size stay as they are.
+/// Segments of at least this size are not merged.
 const SMALL: u64 = 1 << 20;
-/// Size of a merged stretch before packing, at most: it lies in memory as a whole.
+/// Maximum uncompressed size of a merged segment, which is held in memory in its entirety.
 const RAW_BYTES_MAX: u64 = 8 << 20;
-/// Stretches fetched ahead.
+/// The number of segments that are prefetched.
 const AHEAD: usize = 4;
 
-/// Merges what one cluster has archived.
+/// Merges the archived segments of one cluster.
 pub(crate) struct Merger {
     pub(crate) repository: Repository,
     pub(crate) key: Option<SigningKey>,
     pub(crate) trust: Trust,
     pub(crate) node: NodeId,
-    /// Before this entry there is nothing left to merge; 0: not known.
+    /// The index before which nothing is left to merge, or 0 if unknown.
     pub(crate) from: LogIndex,
 }
 
 impl Merger {
-    /// Merges what was archived since the last round. Returns how many stretches were replaced.
+    /// Merges the segments archived since the last round. Returns the number of segments replaced.
     pub(crate) async fn round(&mut self) -> Result<usize> {
         let mut found = segments_after(&self.repository, self.from).await?;
         found.retain(|segment| segment.first >= self.from);
-        // A new leader goes on from the last one.
+        // Leave the last segment alone, because a new leader continues from it.
         let Some(last) = found.pop() else { return Ok(0) };
         let mut replaced = 0;
         for run in runs(&found) {
@@ -64,14 +64,14 @@ impl Merger {
                     group.add(segment, head, &content);
                 }
                 Err(error @ (Error::ObjectStore { .. } | Error::TimedOut { .. })) => return Err(error),
-                // Signed with an earlier key, or damaged: it stays as it is.
+                // The segment is corrupt or signed with an earlier key, so leave it unmerged.
                 Err(_) => replaced += self.put(std::mem::take(&mut group)).await?,
             }
         }
         Ok(replaced + self.put(group).await?)
     }
 
-    /// What a stretch brings to a larger one: its entries, or its packed form if this node cannot read it.
+    /// Fetches a segment's content for merging: its raw entries, or its encrypted body, which this node cannot read.
     async fn fetch(&self, segment: Segment) -> Result<(SegmentHead, Bytes)> {
         let (head, packed) = fetch_packed(&self.repository, segment, &self.trust).await?;
         if head.encrypted_to.is_some() {
@@ -88,7 +88,7 @@ impl Merger {
         .await
     }
 
-    /// Writes a merged stretch, then removes its parts.
+    /// Writes a merged segment, and then deletes its parts.
     async fn put(&self, group: Group) -> Result<usize> {
         let (Some(first), Some(last), [_, _, ..]) = (group.first, group.last, &group.parts[..]) else {
             return Ok(0);
@@ -113,25 +113,25 @@ impl Merger {
     }
 }
 
-/// Stretches that are to be one.
+/// Segments that will be merged into one.
 #[derive(Default)]
 struct Group {
     first: Option<SegmentHead>,
     last: Option<SegmentHead>,
     content: BytesMut,
-    /// Length of the entries.
+    /// The total uncompressed size of the entries.
     raw_bytes: u64,
     parts: Vec<Segment>,
 }
 
 impl Group {
-    /// Whether the next stretch is of the same history, and still fits.
+    /// Returns whether the next segment continues the same history and still fits into the group.
     fn takes(&self, next: &SegmentHead) -> bool {
         let (Some(first), Some(last)) = (&self.first, &self.last) else {
             return true;
         };
         last.chain_after == next.chain_before
-            // An instant is looked for by the clock of its stretch.
+            // A restore to a point in time uses one clock offset for the whole segment.
             && last.clock_offset == next.clock_offset
             && !next.begins
             && last.encrypted_to == next.encrypted_to
@@ -148,7 +148,7 @@ impl Group {
     }
 }
 
-/// Small stretches that follow each other without a gap or an overlap.
+/// Finds runs of small segments that follow each other without a gap or an overlap.
 fn runs(segments: &[Segment]) -> Vec<Vec<Segment>> {
     let mut runs: Vec<Vec<Segment>> = Vec::new();
     let mut next = 0;
@@ -181,7 +181,7 @@ mod tests {
     use crate::restore::{Plan, open_state, replay};
     use crate::segment::ArchiveEnd;
 
-    /// Entries in a stretch.
+    /// The number of entries in each segment.
     const EACH: u64 = 10;
 
     fn entry(index: LogIndex) -> LogEntry {
@@ -196,7 +196,7 @@ mod tests {
         }
     }
 
-    /// Archives so many stretches after `end`.
+    /// Archives the given number of segments after `end`.
     async fn archive(repository: &Repository, mut end: ArchiveEnd, stretches: u64) -> ArchiveEnd {
         for _ in 0..stretches {
             let entries: Vec<_> = (end.next..end.next + EACH).map(entry).collect();
@@ -228,7 +228,7 @@ mod tests {
     async fn what_follows_becomes_one_and_reads_the_same() {
         let repository = Location::in_memory().repository(7);
         let end = archive(&repository, ArchiveEnd::beginning(7, 1), 20).await;
-        // A gap, after which the archive begins anew.
+        // Leave a gap, after which the archive starts again.
         let end = archive(&repository, ArchiveEnd::beginning(7, end.next + 5), 5).await;
         let mut merger = merger(&repository);
         assert_eq!(merger.round().await.unwrap(), 24);
@@ -241,7 +241,7 @@ mod tests {
         let (head, entries) = fetch_segment(&repository, whole, &Trust::Unsigned).await.unwrap();
         assert_eq!(entries, (1..=200).map(entry).collect::<Vec<_>>());
         assert!(head.begins && head.chain_before == ArchiveEnd::beginning(7, 1).chain.0);
-        // The next round goes on from there.
+        // The next round continues from there.
         archive(&repository, end, 3).await;
         assert_eq!(merger.round().await.unwrap(), 3);
         assert_eq!(names(&repository).await, [(1, 200), (206, 245), (246, 275), (276, 285)]);
@@ -254,7 +254,7 @@ mod tests {
         let keys = ["a", "b"].map(|name| DecryptKey::create(&dir.path().join(name)).unwrap());
         let location = Location::in_memory();
         let to = |key: &DecryptKey| location.clone().encrypting_to(Some(key.encrypt_key())).repository(7);
-        // Plain ones, and those of two keys.
+        // Archive unencrypted segments, and then segments for two different keys.
         let end = archive(&location.repository(7), ArchiveEnd::beginning(7, 1), 3).await;
         let end = archive(&to(&keys[0]), end, 4).await;
         archive(&to(&keys[1]), end, 5).await;
@@ -313,7 +313,7 @@ mod tests {
         assert_eq!(runs(&[a, b, c]), [vec![a, b, c]]);
         assert_eq!(runs(&[a, segment(6, 9, SMALL), c]), [] as [Vec<Segment>; 0]);
         assert_eq!(runs(&[a, c]), [] as [Vec<Segment>; 0]);
-        // Left by a merge that was interrupted, and by two leaders at once.
+        // An interrupted merge or two concurrent leaders can leave overlaps like this.
         assert_eq!(runs(&[a, segment(1, 9, 9), b, c]), [] as [Vec<Segment>; 0]);
     }
 
@@ -325,7 +325,7 @@ mod tests {
             repository.put(&path, "x".into()).await.unwrap();
         }
         assert_eq!(names(&repository).await.len(), 20_000);
-        // One stretch may hold as many entries as ten thousand of these.
+        // One segment can hold as many entries as ten thousand of these.
         let found = segments_after(&repository, 199_990).await.unwrap();
         assert_eq!(found.len() as u64, ENTRIES_MAX / EACH + 1);
     }

@@ -16,39 +16,43 @@ use crate::prune::Retention;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct BackupOptions {
-    /// Where: a directory that all nodes share, or an object store. Absent: no backups. Credentials come from the environment.
+    /// The location: a directory that all nodes share, or an object store. If absent, no backups are made. Credentials
+    /// come from the environment.
     pub url: Option<String>,
     /// PEM file with additional root certificates for the object store, relative to the configuration file. Default for S3:
     /// `AWS_CA_BUNDLE`.
     pub ca: Option<PathBuf>,
-    /// File with the key that signs backups, made by `muster backup keygen`; relative to the configuration file.
+    /// The file with the key that signs backups, created by `muster backup keygen`. The path is relative to the
+    /// configuration file.
     pub sign_key: Option<PathBuf>,
-    /// The public key to which jobs, history and log in the location are encrypted, made by `muster backup keygen --encryption`. Default:
-    /// they are not.
+    /// The public key to which jobs, history and the log are encrypted in the location, created by
+    /// `muster backup keygen --encryption`. Default: no encryption.
     pub encrypt_to: Option<EncryptKey>,
-    /// Write backups that nobody vouches for. Default false: then `sign_key` is required.
+    /// Whether to write unsigned backups. Default false, in which case `sign_key` is required.
     pub unsigned: bool,
-    /// Time between backups that the leader makes by itself; `"0s"`: none. Default `"1h"`.
+    /// The interval between the leader's automatic backups; `"0s"` disables them. Default `"1h"`.
     #[serde(with = "duration")]
     pub interval: Duration,
-    /// The newest so many backups are kept. Default 24, at least 1.
+    /// The number of most recent backups to retain. Default 24; at least 1.
     pub keep: usize,
-    /// Younger ones are kept as well. Default `"7d"`.
+    /// Backups younger than this are also retained. Default `"7d"`.
     #[serde(with = "duration")]
     pub keep_for: Duration,
-    /// Archive the log, so that any point in time can be restored. Default true.
+    /// Whether to archive the log, so that any point in time can be restored. Default true.
     pub archive: bool,
-    /// Time between two uploads of log: the most that a disaster can take. Default `"2s"`, `"100ms"` to `"5m"`.
+    /// The interval between two log uploads, which bounds the data lost in a disaster. Default `"2s"`; `"100ms"` to
+    /// `"5m"`.
     #[serde(with = "duration")]
     pub archive_interval: Duration,
-    /// Log in one upload, before packing. Default `"4MiB"`, `"64KiB"` to `"64MiB"`.
+    /// Maximum uncompressed size of the log entries in one upload. Default `"4MiB"`; `"64KiB"` to `"64MiB"`.
     #[serde(deserialize_with = "muster_text::size::deserialize")]
     pub archive_bytes: u64,
-    /// Log that waits for an archive which cannot be reached, before it is purged all the same. Default `"1GiB"`; at least
-    /// `log_keep_bytes`.
+    /// How much unarchived log is retained while the archive is unreachable, before it is purged anyway. Default
+    /// `"1GiB"`; at least `log_keep_bytes`.
     #[serde(deserialize_with = "muster_text::size::deserialize")]
     pub archive_hold_bytes: u64,
-    /// Bytes a second that backups may send from one node; the archive is not bounded by it. Default `"64MiB"`; `"0B"`: no bound.
+    /// Maximum bytes per second that one node uploads for backups. Log archiving is not limited by it. Default
+    /// `"64MiB"`; `"0B"` means unlimited.
     #[serde(deserialize_with = "muster_text::size::deserialize")]
     pub bandwidth: u64,
 }
@@ -74,7 +78,7 @@ impl Default for BackupOptions {
 }
 
 impl BackupOptions {
-    /// Checks ranges and relations.
+    /// Checks the range of each option and the constraints between options.
     pub fn validate(&self) -> std::result::Result<(), String> {
         if self.url.is_none() {
             if let Some(ca) = &self.ca {
@@ -117,8 +121,8 @@ impl BackupOptions {
         Ok(())
     }
 
-    /// Whether the location and the key can be used, as far as that is known without sending anything. For a node that is about to
-    /// join a cluster: afterwards would be late.
+    /// Checks that the location and the key are usable, as far as possible without sending a request. A node calls this
+    /// before it joins a cluster, because an error afterwards would come too late.
     pub fn check(&self) -> Result<()> {
         self.validate().map_err(Error::Invalid)?;
         self.url
@@ -129,12 +133,12 @@ impl BackupOptions {
         Ok(())
     }
 
-    /// Whether the log is archived.
+    /// Returns whether the log is archived.
     pub fn archives(&self) -> bool {
         self.url.is_some() && self.archive
     }
 
-    /// Which backups are kept.
+    /// Returns the retention policy for backups.
     pub fn retention(&self) -> Retention {
         Retention {
             keep: self.keep,

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-/// What is being done.
+/// The current phase of a backup, restore or verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackupPhase {
     /// Writing a checkpoint and linking its files.
     Pin,
     /// Hashing files.
     Hash,
-    /// Sending what the location lacks.
+    /// Uploading the files that the location lacks.
     Upload,
     /// Fetching files.
     Download,
@@ -22,7 +22,7 @@ pub enum BackupPhase {
 }
 
 impl BackupPhase {
-    /// For people.
+    /// Returns the phase's display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Pin => "writing a checkpoint",
@@ -35,7 +35,7 @@ impl BackupPhase {
         }
     }
 
-    /// All steps.
+    /// All phases.
     pub const ALL: [Self; 7] = [
         Self::Pin,
         Self::Hash,
@@ -47,26 +47,26 @@ impl BackupPhase {
     ];
 }
 
-/// How far it is.
+/// The progress of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// What is being done.
+    /// The current phase.
     pub step: BackupPhase,
-    /// Bytes done (entries when replaying).
+    /// The number of bytes processed, or of entries during a replay.
     pub done: u64,
-    /// Bytes to do; 0: not known.
+    /// The total to process, or 0 if it is unknown.
     pub total: u64,
 }
 
-/// Hears of progress, often; must not block.
+/// A callback that receives frequent progress updates. It must not block.
 pub type ProgressSink = Arc<dyn Fn(Progress) + Send + Sync>;
 
-/// Nobody watches.
+/// Returns a sink that discards all progress updates.
 pub fn silent() -> ProgressSink {
     Arc::new(|_| {})
 }
 
-/// Counts within a step.
+/// Tracks and reports the progress within one phase.
 pub(crate) struct Meter<'a> {
     sink: &'a ProgressSink,
     progress: Progress,

@@ -13,17 +13,17 @@ use crate::manifest::{Manifest, ManifestFile};
 use crate::marker::{Marker, Work};
 use crate::repository::{REMOVED_AT_ONCE, Repository};
 
-/// Which backups are kept: those that any of the two rules keeps, and always the newest.
+/// The retention policy. A backup is retained if either rule applies, and the newest backup is always retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// So many of the newest.
+    /// The number of most recent backups to retain.
     pub keep: usize,
-    /// All that are younger.
+    /// Backups younger than this are retained.
     pub keep_for: Duration,
 }
 
 impl Retention {
-    /// Backups to be kept and to be removed; oldest first.
+    /// Splits the backups into a list to retain and a list to remove, both oldest first.
     fn split<'a>(&self, backups: &[&'a Manifest], now: Timestamp) -> (Vec<&'a Manifest>, Vec<&'a Manifest>) {
         let count = backups.len();
         let kept = |(at, backup): (usize, &&Manifest)| {
@@ -38,25 +38,25 @@ impl Retention {
     }
 }
 
-/// What was removed, or would be.
+/// The objects that were removed, or that a dry run would remove.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pruned {
-    /// Names of backups removed.
+    /// The names of the removed backups.
     pub backups: Vec<String>,
-    /// Names of backups kept.
+    /// The names of the retained backups.
     pub kept: Vec<String>,
-    /// Files that no backup kept needs.
+    /// The number of files that no retained backup needs.
     pub files: u64,
-    /// Stretches of log before the oldest backup kept.
+    /// The number of log segments that precede the oldest retained backup.
     pub segments: u64,
-    /// Length of all that was removed.
+    /// The total size of the removed files and segments.
     pub bytes: u64,
 }
 
-/// Removes what `retention` does not keep. With `dry_run` it only says what it would remove.
+/// Removes everything that `retention` does not retain. With `dry_run`, only reports what would be removed.
 ///
-/// Refuses while a backup is being made, and when there is a backup that cannot be read: its files could not be told from
-/// leavings.
+/// Fails while a backup is being created. It also fails if any backup's manifest is unreadable, because that backup's
+/// files could not be distinguished from leftovers.
 pub async fn prune(repository: &Repository, retention: Retention, trust: &Trust, dry_run: bool) -> Result<Pruned> {
     if dry_run {
         return work(repository, retention, trust, None).await;
@@ -88,7 +88,7 @@ async fn work(repository: &Repository, retention: Retention, trust: &Trust, mark
         kept: keep.iter().map(|backup| backup.id.clone()).collect(),
         ..Pruned::default()
     };
-    // Manifests first: one without its files must never be seen.
+    // Delete manifests first, so that a manifest is never visible without its files.
     let manifests = remove.iter().map(|backup| repository.backup(&backup.id));
     delete(repository, marker, manifests.collect()).await?;
 
@@ -110,7 +110,7 @@ async fn work(repository: &Repository, retention: Retention, trust: &Trust, mark
     )
     .await?;
 
-    // Without any backup the log is all there is.
+    // If there is no backup, the log is the only data, so keep all of it.
     let oldest = keep.first().map_or(0, |backup| backup.position.index);
     let mut segments = catalog.segments;
     segments.retain(|segment| segment.last <= oldest);
@@ -123,7 +123,8 @@ async fn work(repository: &Repository, retention: Retention, trust: &Trust, mark
     Ok(pruned)
 }
 
-/// Removes objects for as long as the work is not taken for dead. `None`: a dry run.
+/// Deletes objects in batches, checking before each batch that the marker is still held. Does nothing if `marker` is
+/// `None`, which means a dry run.
 async fn delete(repository: &Repository, marker: Option<&Marker>, paths: Vec<Path>) -> Result<()> {
     let Some(marker) = marker else { return Ok(()) };
     for some in paths.chunks(REMOVED_AT_ONCE) {
@@ -199,7 +200,7 @@ mod tests {
             backup(40, 1, &[4, 5]),
         ];
         let repository = repository(&backups, None).await;
-        // Left by a backup that was killed.
+        // A file left behind by a backup that was killed.
         repository
             .put(&repository.file(&[9; 32], None), "xx".into())
             .await

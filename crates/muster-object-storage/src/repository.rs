@@ -19,16 +19,16 @@ use crate::error::{Error, Result};
 use crate::throttle::Throttle;
 use crate::upload::Upload;
 
-/// For one small object or one page of a listing, retries of the client included.
+/// The timeout for one small object or one page of a listing, including the client's retries.
 pub(crate) const DEADLINE: Duration = Duration::from_mins(1);
-/// For one chunk of a large one.
+/// The timeout for one chunk of a large object.
 const CHUNK_DEADLINE: Duration = Duration::from_mins(2);
-/// Bytes read, sent and counted at a time.
+/// The number of bytes that are read, uploaded and counted at a time.
 const CHUNK: usize = 4 << 20;
-/// Objects that a provider removes in one request.
+/// Maximum number of objects that a provider deletes in one request.
 pub(crate) const REMOVED_AT_ONCE: usize = 1_000;
 
-/// What a location has of one cluster. Cheap to clone.
+/// One cluster's objects in a location. Cheap to clone.
 #[derive(Clone)]
 pub struct Repository {
     store: Arc<dyn ObjectStore>,
@@ -53,12 +53,12 @@ impl Repository {
         }
     }
 
-    /// The cluster.
+    /// Returns the cluster's id.
     pub fn cluster(&self) -> u128 {
         self.cluster
     }
 
-    /// Whether there is a backup of this name.
+    /// Returns whether a backup with this name exists.
     pub async fn has_backup(&self, id: &str) -> Result<bool> {
         self.exists(&self.backup(id)).await
     }
@@ -67,37 +67,37 @@ impl Repository {
         self.root.clone().join(folder).join(name)
     }
 
-    /// Manifest of a backup.
+    /// Returns the path of a backup's manifest.
     pub(crate) fn backup(&self, id: &str) -> Path {
         self.at("backups", &format!("{id}.json"))
     }
 
-    /// A file by its content, and by the key to which it is encrypted.
+    /// Returns the path of a file, derived from its hash and the key to which it is encrypted.
     pub(crate) fn file(&self, hash: &[u8; 32], to: Option<EncryptKey>) -> Path {
         let hash = hex::encode(hash);
         match to {
             None => self.at("files", &hash),
-            // Enough to tell one key from another.
+            // This part of the key is long enough to distinguish keys.
             Some(to) => self.at("files", &format!("{hash}.{}.age", &to.to_string()[4..20])),
         }
     }
 
-    /// A stretch of the log.
+    /// Returns the path of a log segment.
     pub(crate) fn segment(&self, first: u64, last: u64) -> Path {
         self.at("log", &format!("{first:020}-{last:020}.seg"))
     }
 
-    /// A sign of work in progress.
+    /// Returns the path of a running operation's marker.
     pub(crate) fn marker(&self, name: &str) -> Path {
         self.at("running", name)
     }
 
-    /// A payload of a tenant's job.
+    /// Returns the path of a large payload of a tenant's job.
     pub(crate) fn payload(&self, tenant: TenantId, name: &str) -> Path {
         self.at(&tenant.0.to_string(), name)
     }
 
-    /// All objects, in no order.
+    /// Lists all objects, in no particular order.
     pub(crate) fn objects(&self) -> BoxStream<'static, object_store::Result<ObjectMeta>> {
         self.store.list(Some(&self.root))
     }
@@ -113,11 +113,11 @@ impl Repository {
         within(DEADLINE, || format!("writing {path}"), put).await.map(drop)
     }
 
-    /// A whole object, however long that takes while bytes come.
+    /// Reads a whole object. The timeout applies to each chunk, so the read continues as long as data arrives.
     pub(crate) async fn get(&self, path: &Path) -> Result<Bytes> {
         let doing = || format!("reading {path}");
         let opened = missing(path, within(DEADLINE, doing, self.store.get(path)).await)?;
-        // As a stream, a file would change threads for every 8 KiB.
+        // Streaming a local file would switch threads for every 8 KiB.
         if matches!(opened.payload, GetResultPayload::File(..)) {
             return within(DEADLINE, doing, opened.bytes()).await;
         }
@@ -139,7 +139,7 @@ impl Repository {
         }
     }
 
-    /// Removes an object; one that is gone already is removed.
+    /// Deletes an object. A missing object is not an error.
     pub(crate) async fn delete(&self, path: &Path) -> Result<()> {
         let delete = self.store.delete(path);
         match missing(path, within(DEADLINE, || format!("removing {path}"), delete).await) {
@@ -148,8 +148,8 @@ impl Repository {
         }
     }
 
-    /// Removes objects, in one request if there are at most [`REMOVED_AT_ONCE`] and the store can. Those that are gone
-    /// already are removed.
+    /// Deletes objects, in one request if there are at most [`REMOVED_AT_ONCE`] and the store supports it. Missing
+    /// objects are not an error.
     pub(crate) async fn delete_all(&self, paths: &[Path]) -> Result<()> {
         let doing = || format!("removing objects in {}", self.root);
         let paths = paths.to_vec();
@@ -164,8 +164,8 @@ impl Repository {
         Ok(())
     }
 
-    /// Objects in a folder, in no order; with `after`, only those whose name comes after it, which is cheap however many
-    /// there are before it.
+    /// Lists the objects in a folder, in no particular order. With `after`, lists only names that sort after it, which
+    /// is cheap however many objects precede it.
     pub(crate) async fn list(&self, folder: &str, after: Option<&Path>) -> Result<Vec<ObjectMeta>> {
         let folder = self.root.clone().join(folder);
         let mut listed = match after {
@@ -173,9 +173,9 @@ impl Repository {
             None => self.store.list(Some(&folder)),
         };
         let mut found = Vec::new();
-        // They come in pages of a thousand. Each has its deadline, all together have none.
+        // Objects arrive in pages of 1,000. Each page has a timeout, but the whole listing does not.
         while let Some(meta) = within(DEADLINE, || format!("listing {folder}"), listed.try_next()).await? {
-            // Some servers that speak S3 begin at the beginning all the same.
+            // Some S3-compatible servers ignore the offset.
             if after.is_none_or(|after| meta.location > *after) {
                 found.push(meta);
             }
@@ -183,7 +183,8 @@ impl Repository {
         Ok(found)
     }
 
-    /// Sends a file in pieces, at the pace of `throttle`; `sent` hears of each. It is encrypted as all that is written here.
+    /// Uploads a file in chunks at the rate of `throttle`, and calls `sent` with the size of each chunk. The file is
+    /// encrypted if the repository has an encryption key.
     pub(crate) async fn put_file(
         &self,
         path: &Path,
@@ -200,13 +201,13 @@ impl Repository {
         done
     }
 
-    /// The first bytes of an object, at most so many.
+    /// Reads at most the first `bytes` bytes of an object.
     pub(crate) async fn get_start(&self, path: &Path, bytes: u64) -> Result<Bytes> {
         let get = self.store.get_range(path, 0..bytes);
         missing(path, within(DEADLINE, || format!("reading {path}"), get).await)
     }
 
-    /// Fetches an object piece by piece.
+    /// Downloads an object and passes each chunk to `got`.
     pub(crate) async fn get_chunks(&self, path: &Path, mut got: impl FnMut(Bytes) -> Result<()>) -> Result<()> {
         let doing = || format!("reading {path}");
         let opened = missing(path, within(DEADLINE, doing, self.store.get(path)).await)?;
@@ -269,7 +270,7 @@ async fn read_full(file: &mut tokio::fs::File, buffer: &mut [u8]) -> std::io::Re
     Ok(filled)
 }
 
-/// Work on the object store, bounded in time.
+/// Runs an object store operation with a timeout.
 pub(crate) async fn within<T>(
     deadline: Duration,
     doing: impl Fn() -> String,
@@ -284,7 +285,7 @@ pub(crate) async fn within<T>(
     }
 }
 
-/// An object that is not there is told apart from a store that does not work.
+/// Converts a not-found error to `Error::Missing`, to distinguish a missing object from a failing store.
 fn missing<T>(path: &Path, outcome: Result<T>) -> Result<T> {
     outcome.map_err(|error| match &error {
         Error::ObjectStore { source, .. } if matches!(**source, object_store::Error::NotFound { .. }) => {
@@ -304,7 +305,7 @@ mod tests {
 
     use super::*;
 
-    /// A store far away, whose objects come byte by byte.
+    /// Returns a repository on a slow store that delivers objects one byte at a time.
     fn far(config: ThrottleConfig) -> Repository {
         let store = ThrottledStore::new(ChunkedStore::new(Arc::new(InMemory::new()), 1), config);
         Repository::new(Arc::new(store), Path::from("far"), 7, Secrecy::default())

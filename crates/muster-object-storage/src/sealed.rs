@@ -9,17 +9,17 @@ use crate::age::EncryptKey;
 use crate::error::{Error, Result};
 use crate::keys::{SigningKey, Trust, VerifyKey};
 
-/// Format of documents and their content written by this program.
+/// The format version of unencrypted documents written by this version.
 pub(crate) const FORMAT: u32 = 1;
-/// The same of those whose content is encrypted, which the first programs did not know.
+/// The format version of documents with encrypted content, which early versions cannot read.
 pub(crate) const ENCRYPTED: u32 = 2;
 
-/// The format of a document with this content.
+/// Returns the format version for a document, depending on whether its content is encrypted.
 pub(crate) fn format(encrypted_to: Option<EncryptKey>) -> u32 {
     if encrypted_to.is_some() { ENCRYPTED } else { FORMAT }
 }
 
-/// Before what is signed, so that a signature given here means nothing elsewhere.
+/// A prefix of every signed message, so that these signatures are not valid in any other context.
 const DOMAIN: &[u8] = b"muster backup document 1\n";
 
 #[derive(Default, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ struct Seal {
     signature: Option<String>,
 }
 
-/// The one field that every format keeps, read first.
+/// The only field that all formats share. It is read first.
 #[derive(Deserialize)]
 struct Format {
     format: u32,
@@ -38,7 +38,7 @@ fn message(line: &[u8]) -> Vec<u8> {
     [DOMAIN, line].concat()
 }
 
-/// Seals a document, with what follows it.
+/// Serialises a document, signs it if there is a key, and appends the body `rest`.
 pub(crate) fn seal(document: &impl Serialize, key: Option<&SigningKey>, rest: &[u8]) -> Result<Bytes> {
     let invalid = |error: serde_json::Error| Error::Invalid(format!("could not serialize a document: {error}"));
     let mut out = serde_json::to_vec(document).map_err(invalid)?;
@@ -53,16 +53,16 @@ pub(crate) fn seal(document: &impl Serialize, key: Option<&SigningKey>, rest: &[
     Ok(out.into())
 }
 
-/// A document that was read back and believed.
+/// A document that was read and passed the signature check.
 #[derive(Debug)]
 pub(crate) struct Opened<T> {
     pub(crate) document: T,
-    /// `None`: it is not signed.
+    /// The signer, or `None` if the document is unsigned.
     pub(crate) signed_by: Option<VerifyKey>,
     pub(crate) rest: Bytes,
 }
 
-/// Opens a sealed document. Nothing of it is looked at before its signature was judged.
+/// Opens a sealed document. The document is not parsed until its signature has been checked.
 pub(crate) fn open<T: DeserializeOwned>(object: &str, bytes: &Bytes, trust: &Trust) -> Result<Opened<T>> {
     let cut = || Error::tampered(object, "it is truncated");
     let end = |from: usize| bytes[from..].iter().position(|byte| *byte == b'\n').map(|at| from + at);

@@ -14,76 +14,78 @@ use crate::manifest::Position;
 use crate::sealed::{self, format};
 use crate::serde_hex;
 
-/// Bytes of a stretch before packing; bounds what a hostile one makes a reader allocate. A single entry may be 32 MiB.
+/// Maximum uncompressed size of a segment, which bounds the memory that a hostile segment can make a reader allocate. A
+/// single entry can be 32 MiB.
 const RAW_BYTES_MAX: usize = 96 << 20;
-/// Entries of a stretch at most; those beyond are left for the next one: a listing of one object stays readable.
+/// Maximum number of entries in a segment. Further entries go into the next segment, which keeps the listing of one
+/// object readable.
 pub(crate) const ENTRIES_MAX: u64 = 100_000;
-/// What a stretch says of itself, with its signature, is shorter than this.
+/// An upper bound on the size of a segment's header, including its signature.
 pub(crate) const HEAD_BYTES_MAX: u64 = 4 << 10;
 const LEVEL: i32 = 1;
-/// Length, term, node, kind.
+/// The size of an entry's header: length, term, node and kind.
 const ENTRY_HEAD: usize = 4 + 8 + 8 + 1;
 
-/// What a stretch says of itself.
+/// The header of a segment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SegmentHead {
     pub format: u32,
     #[serde(with = "serde_hex::id")]
     pub cluster: u128,
-    /// First and last entry.
+    /// The positions of the first and last entries.
     pub first: Position,
     pub last: Position,
-    /// Replicated time before the first entry and after the last.
+    /// The replicated time before the first entry and after the last.
     pub from_ms: u64,
     pub to_ms: u64,
-    /// What is added to `to_ms` for the time of day, in milliseconds.
+    /// The offset that is added to `to_ms` to get the time of day, in milliseconds.
     #[serde(default)]
     pub clock_offset: i64,
-    /// Values of the chain before the first entry and after the last.
+    /// The values of the hash chain before the first entry and after the last.
     #[serde(with = "serde_hex::digest")]
     pub chain_before: [u8; 32],
     #[serde(with = "serde_hex::digest")]
     pub chain_after: [u8; 32],
-    /// The archive begins here, or begins anew after a gap.
+    /// True if the archive starts here, or restarts here after a gap.
     pub begins: bool,
-    /// The node that archived it, and when by its clock.
+    /// The node that archived the segment, and the time by that node's clock.
     pub node: u64,
     pub created: Timestamp,
-    /// The key to which the packed form is encrypted; `None`: it is not.
+    /// The key to which the body is encrypted, or `None` if it is not encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encrypted_to: Option<EncryptKey>,
-    /// Length of the entries, and of their packed form.
+    /// The size of the uncompressed entries, and the size of the stored body.
     pub raw_bytes: u64,
     pub packed_bytes: u64,
-    /// Of the packed form.
+    /// The hash of the stored body.
     #[serde(with = "serde_hex::digest")]
     pub blake3: [u8; 32],
 }
 
 impl SegmentHead {
-    /// The time of day before the first entry and after the last, in milliseconds since the Unix epoch.
+    /// Returns the time of day before the first entry and after the last, in milliseconds since the Unix epoch.
     pub(crate) fn times_of_day(&self) -> (u64, u64) {
         let of_day = |ms: u64| ms.saturating_add_signed(self.clock_offset);
         (of_day(self.from_ms), of_day(self.to_ms))
     }
 }
 
-/// Where an archive goes on.
+/// The end of an archive, from which the next segment continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ArchiveEnd {
-    /// The next entry to be archived.
+    /// The index of the next entry to archive.
     pub next: LogIndex,
-    /// The last one that was.
+    /// The position of the last archived entry.
     pub last: Option<Position>,
     pub chain: Chain,
-    /// Replicated time up to there.
+    /// The replicated time after that entry.
     pub time_ms: u64,
-    /// What is added to it for the time of day.
+    /// The offset that is added to `time_ms` to get the time of day.
     pub clock_offset: i64,
 }
 
 impl ArchiveEnd {
-    /// A new archive, or one that begins anew after a gap.
+    /// Returns the starting point of a new archive, or of an archive that restarts after a gap.
     pub(crate) fn beginning(cluster: u128, next: LogIndex) -> Self {
         Self {
             next,
@@ -105,8 +107,10 @@ impl ArchiveEnd {
     }
 }
 
-/// Packs entries that follow `end`: all, or those before one that sets the clock. Returns the object and where the archive then ends.
-/// `clock_offset`: that of a state in which all of them are applied.
+/// Encodes the entries that follow `end` as a segment, and returns its header and object. The segment stops before an
+/// entry that changes the clock offset.
+///
+/// `clock_offset` is the offset of a state in which all of `entries` have been applied.
 pub(crate) fn encode(
     cluster: u128,
     node: u64,
@@ -152,15 +156,16 @@ pub(crate) fn encode(
     pack(head, &raw, key)
 }
 
-/// What stretches that become one have in them, one after the other.
+/// The concatenated contents of the segments to merge.
 pub(crate) enum Content {
-    /// Their entries.
+    /// The raw entries.
     Entries(BytesMut),
-    /// Their packed forms, encrypted: whoever merges them cannot read them. With the length of their entries.
+    /// The encrypted bodies, which the merging node cannot read, and the uncompressed size of their entries.
     Sealed(BytesMut, u64),
 }
 
-/// One stretch out of those from `first` to `last`, which follow each other. `to`: entries that are not encrypted are from now on.
+/// Builds one segment from the consecutive segments `first` to `last`. If `to` is set, unencrypted entries are
+/// encrypted to that key.
 pub(crate) fn merge(
     node: u64,
     first: SegmentHead,
@@ -196,13 +201,13 @@ fn pack(head: SegmentHead, raw: &[u8], key: Option<&SigningKey>) -> Result<(Segm
     let mut packed = zstd::bulk::compress(raw, LEVEL).map_err(Error::io("compressing a log segment"))?;
     if let Some(to) = &head.encrypted_to {
         let sealed = age::seal(to, &packed)?;
-        // So that several can follow each other.
+        // Prefix the length, so that merged segments can concatenate several encrypted parts.
         packed = [&(sealed.len() as u32).to_le_bytes()[..], &sealed].concat();
     }
     finish(head, raw.len() as u64, &packed, key)
 }
 
-/// Fills in what the head says of the entries.
+/// Fills in the header's sizes and hash, and seals the segment.
 fn finish(head: SegmentHead, raw_bytes: u64, packed: &[u8], key: Option<&SigningKey>) -> Result<(SegmentHead, Bytes)> {
     let head = SegmentHead {
         raw_bytes,
@@ -222,7 +227,7 @@ pub(crate) fn put_entry(raw: &mut BytesMut, entry: &LogEntry) {
     raw.put_slice(&entry.data);
 }
 
-/// The entries of a stretch, which begins at this index; or what is wrong with it.
+/// Parses the entries of a segment that starts at index `first`. The error describes the defect.
 pub(crate) fn take_entries(mut raw: Bytes, first: LogIndex) -> std::result::Result<Vec<LogEntry>, &'static str> {
     const CUT: &str = "its last entry is truncated";
     let mut entries = Vec::new();
@@ -250,7 +255,7 @@ pub(crate) fn take_entries(mut raw: Bytes, first: LogIndex) -> std::result::Resu
     Ok(entries)
 }
 
-/// The time that an entry brings.
+/// Returns an entry's timestamp, or 0 if it has none.
 pub(crate) fn stamp(entry: &LogEntry) -> Result<u64> {
     match entry.kind {
         EntryKind::Commands => muster_store::codec::batch_stamp(&entry.data)
@@ -259,7 +264,8 @@ pub(crate) fn stamp(entry: &LogEntry) -> Result<u64> {
     }
 }
 
-/// The first entries with one offset of the clock, and that offset. Decodes them, for the rare case that one set the clock.
+/// Returns the longest prefix of `entries` that has a single clock offset, and that offset. This decodes the entries,
+/// so it is used only in the rare case that the offset has changed.
 fn of_one_clock<'a>(end: &ArchiveEnd, entries: &'a [LogEntry]) -> Result<(&'a [LogEntry], i64)> {
     let mut offset = end.clock_offset;
     for (at, entry) in entries.iter().enumerate() {
@@ -288,7 +294,7 @@ fn clock_set(command: &Command) -> Option<i64> {
     }
 }
 
-/// Reads what a stretch says of itself, without its entries.
+/// Reads and checks a segment's header. Returns it with the unverified body.
 pub(crate) fn head(object: &str, bytes: &Bytes, cluster: u128, trust: &Trust) -> Result<(SegmentHead, Bytes)> {
     let opened = sealed::open::<SegmentHead>(object, bytes, trust)?;
     if opened.document.cluster != cluster {
@@ -304,7 +310,7 @@ pub(crate) fn head(object: &str, bytes: &Bytes, cluster: u128, trust: &Trust) ->
     Ok((opened.document, opened.rest))
 }
 
-/// Reads a stretch and proves that its packed form is what was archived.
+/// Reads a segment and verifies its body against the size and hash in the header.
 pub(crate) fn packed(object: &str, bytes: &Bytes, cluster: u128, trust: &Trust) -> Result<(SegmentHead, Bytes)> {
     let (head, packed) = head(object, bytes, cluster, trust)?;
     if packed.len() as u64 != head.packed_bytes || blake3::hash(&packed).as_bytes() != &head.blake3 {
@@ -313,13 +319,13 @@ pub(crate) fn packed(object: &str, bytes: &Bytes, cluster: u128, trust: &Trust) 
     Ok((head, packed))
 }
 
-/// One of the encrypted parts that follow each other, and the rest.
+/// Splits off the next length-prefixed encrypted part.
 fn take_part(rest: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = rest.split_first_chunk()?;
     rest.split_at_checked(u32::from_le_bytes(*length) as usize)
 }
 
-/// Unpacks a stretch and proves that its entries are those that were archived.
+/// Decrypts and decompresses a segment's body, and verifies the entries against the hash chain.
 pub(crate) fn entries(object: &str, head: &SegmentHead, packed: &[u8], secrecy: &Secrecy) -> Result<Vec<LogEntry>> {
     let wrong = |reason: &str| Error::tampered(object, reason);
     let size = usize::try_from(head.raw_bytes)
@@ -382,7 +388,7 @@ mod tests {
         let (read, entries) = decode("a", &object, 7, &Trust::Unsigned).unwrap();
         assert_eq!((&read, &entries[..]), (&first, &all[..10]));
         assert!(first.begins);
-        // Another node goes on from an earlier end, so they overlap.
+        // Another node continues from an earlier end, so the segments overlap.
         let (early, _) = encode(7, 2, &begin, &all[..4], 0, None, None).unwrap();
         let (longer, _) = encode(7, 2, &ArchiveEnd::after(&early), &all[4..], 0, None, None).unwrap();
         let (rest, _) = encode(7, 1, &ArchiveEnd::after(&first), &all[10..], 0, None, None).unwrap();
@@ -406,7 +412,7 @@ mod tests {
             assert!(check(changed.into()).is_err(), "at {at}");
         }
         assert!(check(object.slice(..object.len() - 1)).is_err());
-        // A head that was written anew around other entries, unsigned.
+        // Forge an unsigned header with the chain value of different entries.
         let (other, _) = encode(
             7,
             1,

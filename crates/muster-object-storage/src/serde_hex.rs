@@ -1,6 +1,6 @@
 //! Serde adapters that represent ids and hashes as hexadecimal text.
 
-/// For `#[serde(with = …)]`: a number of 128 bits, as cluster ids are written everywhere.
+/// For `#[serde(with = …)]`: a 128-bit number in hexadecimal, which is the usual form of a cluster id.
 pub(crate) mod id {
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
@@ -14,7 +14,7 @@ pub(crate) mod id {
     }
 }
 
-/// The same for a hash of 64 bits.
+/// For `#[serde(with = …)]`: a 64-bit hash in hexadecimal.
 pub(crate) mod word {
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
@@ -29,7 +29,7 @@ pub(crate) mod word {
     }
 }
 
-/// The same for 32 bytes.
+/// For `#[serde(with = …)]`: a 32-byte digest in hexadecimal.
 pub(crate) mod digest {
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 

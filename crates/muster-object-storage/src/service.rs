@@ -25,56 +25,56 @@ use crate::prune::prune;
 use crate::repository::Repository;
 use crate::throttle::Throttle;
 
-/// How often a node that does not lead looks how far the archive reaches.
+/// The interval at which a follower checks how far the archive reaches.
 const FOLLOW: Duration = Duration::from_secs(10);
-/// How often it is looked whether a backup is due.
+/// The interval at which the leader checks whether a backup is due.
 const LOOK: Duration = Duration::from_secs(1);
-/// After a failed backup.
+/// The delay after a failed backup.
 const RETRY: Duration = Duration::from_secs(30);
-/// Between two rounds of merging what was archived.
+/// The interval between two rounds of merging segments.
 const MERGE: Duration = Duration::from_mins(10);
-/// Longest wait for the location when somebody asks how backups stand.
+/// How long a status request waits for the location.
 const ANSWER: Duration = Duration::from_secs(2);
 
-/// A backup in the location, whichever node made it.
+/// A backup in the location, created by any node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LastBackup {
-    /// Its name.
+    /// The backup's name.
     pub id: String,
-    /// When it was finished.
+    /// When the backup was completed.
     pub finished: Timestamp,
-    /// Log index; `None`: its manifest cannot be read.
+    /// The backup's log index, or `None` if its manifest cannot be read.
     pub index: Option<u64>,
-    /// Length of its files; likewise.
+    /// The total size of its files, or `None` if its manifest cannot be read.
     pub bytes: Option<u64>,
-    /// Of which the location lacked so many; known only if this node made it.
+    /// The number of bytes that had to be uploaded. Known only if this node created the backup.
     pub new_bytes: Option<u64>,
-    /// How long it took; likewise.
+    /// How long the backup took. Known only if this node created the backup.
     pub took: Option<Duration>,
 }
 
-/// How backups stand, as this node knows it.
+/// The status of backups, as seen by this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupStatus {
-    /// Where they go.
+    /// The URL of the location.
     pub location: String,
-    /// The key that signs them; `None`: they are not signed.
+    /// The key that signs backups, or `None` if they are unsigned.
     pub signed_by: Option<String>,
-    /// The key to which they are encrypted; `None`: they are not.
+    /// The key to which backups are encrypted, or `None` if they are not encrypted.
     pub encrypted_to: Option<String>,
-    /// A backup is being made by this node.
+    /// True while this node is creating a backup.
     pub running: bool,
     /// The cluster's newest backup.
     pub last: Option<LastBackup>,
-    /// Why the last backup of this node failed, or why the newest one cannot be looked up.
+    /// Why this node's last backup failed, or why the newest backup could not be looked up.
     pub error: Option<String>,
-    /// Time between backups; zero: only when asked for.
+    /// The interval between backups. Zero means that backups are created only on request.
     pub interval: Duration,
-    /// The archive of the log; `None`: it is switched off.
+    /// The status of the log archive, or `None` if archiving is disabled.
     pub archive: Option<ArchiveStatus>,
 }
 
-/// Backups of a running node. Cheap to clone; its work ends with the last clone.
+/// A handle to a node's backup service. Cheap to clone; the service stops when the last clone is dropped.
 #[derive(Clone)]
 pub struct Backups(Arc<Inner>);
 
@@ -88,18 +88,18 @@ struct Shared {
     raft: Raft,
     maker: Maker,
     trust: Trust,
-    /// Held while a backup is made.
+    /// Held while a backup is being created.
     making: tokio::sync::Mutex<()>,
     status: Mutex<BackupStatus>,
-    /// A backup is wanted now.
+    /// Notified to request an immediate backup.
     wanted: Notify,
 }
 
 impl Backups {
-    /// Begins archiving and backups by schedule on the present runtime. `None`: the options name no location. Nothing is
-    /// sent before this returns, so an object store that cannot be reached does not keep a node from starting.
+    /// Starts archiving and scheduled backups on the current runtime. Returns `None` if the options have no location.
+    /// No request is sent before this returns, so an unreachable object store does not prevent the node from starting.
     ///
-    /// `sign_key` of the options must be a path that this process can open as it is.
+    /// The `sign_key` option must already be resolved to a path that this process can open.
     pub fn start(options: BackupOptions, raft: Raft) -> Result<Option<Self>> {
         options.validate().map_err(Error::Invalid)?;
         let Some(url) = &options.url else { return Ok(None) };
@@ -108,7 +108,7 @@ impl Backups {
         Ok(Some(Self::start_at(options, location, key, raft)))
     }
 
-    /// The same at a location that is open.
+    /// Like `start`, but with a location that is already open.
     pub fn start_at(options: BackupOptions, location: Location, key: Option<SigningKey>, raft: Raft) -> Self {
         let repository = location.repository(raft.status().cluster);
         let trust = match &key {
@@ -138,7 +138,7 @@ impl Backups {
             raft: raft.clone(),
             options,
         });
-        // From the start, or the first failure is no growth to whoever watches.
+        // Register the counters at zero, so that monitoring sees the first failure as an increase.
         for counter in ["muster_backup_failures_total", "muster_backup_archive_gaps_total"] {
             metrics::counter!(counter).increment(0);
         }
@@ -162,22 +162,23 @@ impl Backups {
         }))
     }
 
-    /// Makes a backup of all that this node has applied. One at a time.
+    /// Creates a backup of this node's applied state. Fails if this node is already creating one.
     pub async fn create(&self, progress: &ProgressSink, stop: &CancellationToken) -> Result<Created> {
         self.0.shared.create(progress, stop).await
     }
 
-    /// The repository that holds this cluster's backups.
+    /// Returns the repository that holds this cluster's backups.
     pub fn repository(&self) -> &Repository {
         self.0.shared.repository()
     }
 
-    /// How backups stand, as this node knows it.
+    /// Returns the status of backups, as last seen by this node.
     pub fn status(&self) -> BackupStatus {
         self.0.shared.status.lock().clone()
     }
 
-    /// The same, with the newest backup that the location has now. If it does not answer soon, `error` says so.
+    /// Returns the status after looking up the newest backup in the location. If the location does not respond quickly,
+    /// `error` reports the timeout.
     pub async fn latest_status(&self) -> BackupStatus {
         let shared = &self.0.shared;
         let unanswered = || Error::TimedOut {
@@ -259,20 +260,20 @@ impl Shared {
             metrics::gauge!("muster_backup_last_success_seconds").set(finished.as_second() as f64);
         }
         let mut status = self.status.lock();
-        // Else this node has just made one.
+        // Do not overwrite a backup that this node has completed in the meantime.
         if status.last == before {
             status.last = last;
         }
         Ok(finished)
     }
 
-    /// What is known of the backup with this manifest.
+    /// Describes the backup whose manifest object is `meta`.
     async fn describe(&self, meta: &ObjectMeta, known: Option<&LastBackup>) -> LastBackup {
         let id = meta.location.filename().unwrap_or_default().trim_end_matches(".json");
         if let Some(known) = known.filter(|known| known.id == id && known.index.is_some()) {
             return known.clone();
         }
-        // What is wrong with it is for `muster backup verify` to say.
+        // Ignore errors here; `muster backup verify` reports them.
         let manifest = manifest(self.repository(), id, &self.trust).await.ok();
         let manifest = manifest.map(|(manifest, _)| manifest);
         LastBackup {
@@ -326,7 +327,7 @@ async fn archive(shared: Arc<Shared>, mut archiver: Archiver, stop: Cancellation
     }
 }
 
-/// Keeps the number of archived stretches small, while this node leads.
+/// Periodically merges archived segments while this node is the leader.
 async fn merge(shared: Arc<Shared>, mut merger: Merger, stop: CancellationToken) {
     let mut tick = tokio::time::interval_at(Instant::now() + MERGE, MERGE);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -341,7 +342,7 @@ async fn merge(shared: Arc<Shared>, mut merger: Merger, stop: CancellationToken)
         let mut role = shared.raft.role();
         let merged = tokio::select! {
             merged = merger.round() => merged,
-            // The next leader goes on with it.
+            // The next leader continues the work.
             _ = role.wait_for(|role| !role.is_leader()) => continue,
             () = stop.cancelled() => return,
         };
@@ -358,7 +359,7 @@ async fn merge(shared: Arc<Shared>, mut merger: Merger, stop: CancellationToken)
 async fn by_schedule(shared: Arc<Shared>, stop: CancellationToken) {
     let mut look = tokio::time::interval(LOOK);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // Known while this node leads.
+    // The time of the newest backup, cached while this node is the leader.
     let mut newest: Option<Timestamp> = None;
     let mut not_before = Instant::now();
     loop {
@@ -380,7 +381,7 @@ async fn by_schedule(shared: Arc<Shared>, stop: CancellationToken) {
         };
         match outcome {
             Ok(found) => newest = found,
-            // Before the first entry, or while somebody makes one: soon again.
+            // The cluster is still empty, or another backup is running. Try again at the next check.
             Err(Error::Empty | Error::Busy { .. } | Error::Cancelled) => {}
             Err(error) => {
                 tracing::warn!(%error, "backup failed; retrying");
@@ -390,7 +391,7 @@ async fn by_schedule(shared: Arc<Shared>, stop: CancellationToken) {
     }
 }
 
-/// Returns when the newest backup was made.
+/// Creates a backup and prunes old ones if a backup is due or requested. Returns the time of the newest backup.
 async fn make_if_due(
     shared: &Shared,
     wanted: bool,
@@ -408,7 +409,7 @@ async fn make_if_due(
     if !due && !wanted {
         return Ok(known);
     }
-    // Another node may have made one, and another leader its own.
+    // The cached time may miss a backup by another node or leader, which only causes an extra backup.
     shared.create(&silent(), stop).await?;
     let retention = shared.options.retention();
     match prune(shared.repository(), retention, &shared.trust, false).await {

@@ -5,10 +5,10 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// Lets so many bytes through in a second, for all its users together.
+/// A limit on bytes per second, shared by all of its users.
 #[derive(Debug)]
 pub(crate) struct Throttle {
-    /// 0: no bound.
+    /// The rate, or 0 for unlimited.
     bytes_per_second: u64,
     free_at: Mutex<Instant>,
 }
@@ -21,7 +21,7 @@ impl Throttle {
         }
     }
 
-    /// Waits for the turn of `bytes`. A burst is no more than what one caller takes at once.
+    /// Waits until `bytes` may be sent. The largest burst is the amount that one caller takes at once.
     pub(crate) async fn take(&self, bytes: u64) {
         if self.bytes_per_second == 0 {
             return;
@@ -32,7 +32,7 @@ impl Throttle {
     }
 }
 
-/// When it is the turn of work that takes so long; the next one's comes after it.
+/// Reserves a slot of length `takes` after all earlier reservations, and returns its start.
 fn turn(free_at: &mut Instant, now: Instant, takes: Duration) -> Instant {
     let turn = (*free_at).max(now);
     *free_at = turn + takes;
@@ -52,7 +52,7 @@ mod tests {
         assert_eq!(at(0, 500), after(0));
         assert_eq!(at(0, 500), after(500));
         assert_eq!(at(200, 100), after(1_000));
-        // Time in which nothing was sent is not made up for.
+        // Idle time does not accumulate credit.
         assert_eq!(at(5_000, 500), after(5_000));
         assert_eq!(at(5_000, 500), after(5_500));
     }

@@ -15,14 +15,14 @@ use tokio::task::JoinSet;
 use crate::error::Result;
 use crate::repository::within;
 
-/// Length of a part. Providers want all parts but the last to be equally long, and at least 5 MiB.
+/// The size of a part. Providers require all parts except the last to have the same size of at least 5 MiB.
 const PART: usize = 8 << 20;
-/// Parts on their way at a time.
+/// Maximum number of parts in flight.
 const AT_ONCE: usize = 4;
-/// For one part, and for putting them together.
+/// The timeout for uploading one part, and for completing the upload.
 const DEADLINE: Duration = Duration::from_mins(2);
 
-/// An object on its way. What is shorter than a part is sent in one piece.
+/// An upload in progress. An object that fits into one part is sent in a single request.
 pub(crate) struct Upload {
     store: Arc<dyn ObjectStore>,
     path: Path,
@@ -42,10 +42,10 @@ impl Upload {
         }
     }
 
-    /// Adds bytes; whole parts leave at once.
+    /// Appends bytes, and uploads each part once it is full.
     pub(crate) async fn push(&mut self, mut bytes: Bytes) -> Result<()> {
         while !bytes.is_empty() {
-            // Only now is it known that the part is not the last one.
+            // Only now is it certain that this part is not the last.
             if self.part.content_length() >= PART {
                 self.send_part().await?;
             }
@@ -55,7 +55,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Sends the rest. The object is there when this returns.
+    /// Uploads the remaining bytes. The object exists when this returns.
     pub(crate) async fn finish(&mut self) -> Result<()> {
         if self.parts.is_none() {
             let whole = std::mem::take(&mut self.part).freeze();
@@ -71,7 +71,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Removes what was sent.
+    /// Aborts the upload and removes the parts that were sent.
     pub(crate) async fn give_up(mut self) {
         self.sending.shutdown().await;
         if let Some(parts) = self.parts.take() {
@@ -93,7 +93,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Waits until no more parts than this are on their way.
+    /// Waits until at most `parts` parts are in flight.
     async fn at_most(&mut self, parts: usize) -> Result<()> {
         let (sending, path) = (&mut self.sending, &self.path);
         while sending.len() > parts {
@@ -110,7 +110,7 @@ impl Upload {
     }
 }
 
-/// Whoever sent it went away in the middle, as when a node stops.
+/// Aborts an upload that is dropped unfinished, for example when the node stops.
 impl Drop for Upload {
     fn drop(&mut self) {
         if let Some(parts) = self.parts.take()
@@ -153,7 +153,7 @@ mod tests {
         removed: Notify,
     }
 
-    /// A store that cannot put the parts together.
+    /// A multipart upload that always fails to complete.
     #[derive(Debug)]
     struct Broken(Arc<Seen>);
 

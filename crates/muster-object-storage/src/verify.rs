@@ -16,41 +16,41 @@ use crate::progress::{BackupPhase, Meter, ProgressSink};
 use crate::repository::Repository;
 use crate::restore::{Plan, blocking, fetch_state, replay};
 
-/// Jobs that are read at a time while looking for large payloads.
+/// The number of jobs read per page when collecting large payloads.
 const PAGE: usize = 10_000;
-/// Large payloads that are downloaded at the same time.
+/// Maximum number of large payloads downloaded concurrently.
 const AT_ONCE: usize = 4;
 
 /// Large payloads by job and time of storage.
 type Blobs = BTreeMap<(JobId, Timestamp), Blob>;
 
-/// What was proved.
+/// The result of a successful verification.
 #[derive(Clone, Debug)]
 pub struct Verified {
     /// The backup.
     pub manifest: Manifest,
-    /// Who signed it.
+    /// The key that signed the backup.
     pub signed_by: Option<VerifyKey>,
-    /// Rows of the state that were read.
+    /// The number of state rows that were read.
     pub rows: u64,
-    /// Ended jobs that were read.
+    /// The number of finished jobs that were read.
     pub ended: u64,
-    /// Stretches of archived log after it, all of one chain.
+    /// The number of archived log segments after the backup. They all belong to one hash chain.
     pub segments: u64,
-    /// Their entries, all applied.
+    /// The number of entries in those segments, all of which were applied.
     pub entries: u64,
-    /// Last entry that can be restored from this backup.
+    /// The index of the last entry that can be restored from this backup.
     pub reaches: u64,
-    /// Newer backups whose state hash the replay came to.
+    /// The number of newer backups whose state hash the replay reproduced.
     pub met: u64,
-    /// Large payloads of the live and dead jobs in the backup and at the end of the archived log.
+    /// The number of large payloads of the live and dead jobs in the backup and at the end of the archived log.
     pub payloads: u64,
     /// Whether those payloads were read back. False if there are some and no payload store was given.
     pub payloads_checked: bool,
 }
 
-/// Proves that a backup (`None`: the newest) and the archived log after it can be restored. Uses a directory below `scratch`
-/// and removes it. `payloads` is the store for large payloads, if it is known.
+/// Verifies that a backup (the newest if `backup` is `None`) and the archived log after it can be restored. Uses a
+/// temporary directory under `scratch`. `payloads` is the store for large payloads, if it is known.
 pub async fn verify(
     repository: &Repository,
     backup: Option<&str>,

@@ -11,19 +11,19 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::{Applied, Malformed};
 
-/// Lives of one node that a directory has room for.
+/// The limit on the number of incarnations of one node that a directory can record.
 const LIVES_MAX: u32 = 1_000_000;
 
-/// Appends applied entries to the file of one life of a node.
+/// Appends applied entries to the file of one incarnation (`life`) of a node, that is, one run of its process.
 pub struct AppliedLog {
     node: u64,
     life: u32,
-    /// `None` after a write failed: a gap must not look like the end.
+    /// The open file, or `None` after a failed write. Writing stops then, so that the file cannot contain a hidden gap.
     file: Mutex<Option<File>>,
 }
 
 impl AppliedLog {
-    /// Begins a new file for a node in a directory, which is made if it is not there.
+    /// Creates the file for the node's next incarnation in `dir`, and creates the directory if necessary.
     pub fn create(dir: &Path, node: u64) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         for life in 1..LIVES_MAX {
@@ -43,23 +43,23 @@ impl AppliedLog {
         Err(io::Error::other(format!("node {node} has had {LIVES_MAX} lives")))
     }
 
-    /// The node.
+    /// Returns the node's id.
     pub fn node(&self) -> u64 {
         self.node
     }
 
-    /// Which life of its process this is, from 1.
+    /// Returns the number of this incarnation, starting at 1.
     pub fn life(&self) -> u32 {
         self.life
     }
 
-    /// Appends an entry. After a failure nothing is written any more.
+    /// Appends an entry. After a failure, further calls write nothing.
     pub fn append(&self, applied: &Applied) -> io::Result<()> {
         let mut line = serde_json::to_vec(applied)?;
         line.push(b'\n');
         let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(open) = file.as_mut() else { return Ok(()) };
-        // One call to the system, so that a kill cuts off at most the last line.
+        // Write the line with one system call, so that killing the process truncates at most the last line.
         let written = open.write_all(&line);
         if written.is_err() {
             *file = None;
@@ -72,7 +72,7 @@ fn path(dir: &Path, node: u64, life: u32) -> PathBuf {
     dir.join(format!("applied-{node}-{life}.jsonl"))
 }
 
-/// Reads what the lives of one node wrote, one after the other. A line cut off at the end of a life is left out.
+/// Reads the entries of all incarnations of one node, in order. A truncated line at the end of a file is skipped.
 pub struct AppliedReader {
     dir: PathBuf,
     node: u64,
@@ -82,7 +82,7 @@ pub struct AppliedReader {
 }
 
 impl AppliedReader {
-    /// All lives of a node in this directory; none if it wrote nothing.
+    /// Creates a reader for a node's files in `dir`. It yields no entries if the node wrote none.
     pub fn open(dir: &Path, node: u64) -> Self {
         Self {
             dir: dir.to_owned(),

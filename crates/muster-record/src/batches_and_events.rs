@@ -5,67 +5,67 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Effect, Id};
 
-/// What became of a batch.
+/// A change to a batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BatchEffect {
     /// The batch was created. A duplicate open is not recorded.
     Opened {
-        /// The one that it lies within.
+        /// The enclosing batch, if any.
         parent: Option<Id>,
-        /// When it is to call back.
+        /// The occasions for which the batch has a callback.
         occasions: Vec<Occasion>,
     },
-    /// It is sealed, or was before.
+    /// The batch was sealed, or was already sealed.
     Sealed,
-    /// It was cancelled, or one around it.
+    /// The batch or an enclosing batch was cancelled.
     Cancelled,
-    /// The node says that it has ended.
+    /// The node reported that the batch has finished.
     Ended {
-        /// Its jobs, by the node's count.
+        /// The number of jobs in the batch, as counted by the node.
         jobs: u64,
-        /// Those that succeeded.
+        /// The number of those jobs that succeeded.
         succeeded: u64,
     },
-    /// It enqueued this job.
+    /// The batch enqueued this callback job.
     CalledBack(Occasion, Id),
 }
 
-/// Which events bring a job.
+/// The events for which a rule creates a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRule {
-    /// Their name.
+    /// The event name.
     pub event: Name,
-    /// Pairs that their metadata must have.
+    /// Key-value pairs that the event's metadata must contain.
     pub filter: Vec<(Name, Name)>,
 }
 
 /// The event that a job waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventWait {
-    /// Its name and its key.
+    /// The event's name and key.
     pub topic: (Name, Name),
-    /// At most so many milliseconds; 0 = for ever.
+    /// The timeout in milliseconds, or 0 for no timeout.
     pub timeout: u64,
 }
 
-/// An event that was not refused.
+/// An event that was accepted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Published {
-    /// Owner.
+    /// The tenant that owns the event.
     pub tenant: Name,
-    /// What its publisher calls it.
+    /// The id that the publisher gave the event.
     pub id: Name,
-    /// Its name and its key.
+    /// The event's name and key.
     pub topic: (Name, Name),
-    /// What filters look at.
+    /// The metadata that rule filters are matched against.
     pub metadata: Vec<(Name, Name)>,
-    /// Rules and their jobs, by the answer; `None` = it had been published before.
+    /// The matching rules and the jobs that they created, according to the reply. `None` if the event was a duplicate.
     pub jobs: Option<Vec<(Name, Id)>>,
 }
 
-/// The effect of a command that succeeded. An open is recorded from its event, because the reply does not identify a
-/// duplicate.
+/// Returns the effect of a successful batch command. An open is recorded from its event instead, because the reply does
+/// not identify a duplicate.
 pub(crate) fn batch_asked(command: &BatchCommand) -> Option<Effect> {
     match command {
         BatchCommand::Seal { id, .. } => Some(Effect::Batch((*id).into(), Box::new(BatchEffect::Sealed))),
@@ -85,7 +85,7 @@ pub(crate) fn batch_changed(changed: &BatchChanged) -> Option<Effect> {
             succeeded: counts.succeeded,
         },
         BatchChange::CalledBack(on, job) => BatchEffect::CalledBack(on, job.into()),
-        // Checkers work these out from what was asked.
+        // The checkers derive these changes from the requests.
         BatchChange::Sealed | BatchChange::Resumed => return None,
     };
     Some(Effect::Batch(changed.batch.into(), Box::new(what)))

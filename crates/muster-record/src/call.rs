@@ -5,151 +5,152 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Id, Micros};
 
-/// A call leaves the client. A repeat with the same ids after an unknown outcome is a call of its own.
+/// The start of a client call. A retry with the same ids after an unknown outcome is a separate call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Invoke {
-    /// When, before anything was sent.
+    /// The start time, taken before the request is sent.
     pub at: Micros,
-    /// Client; one call at a time, the next only after this one is over.
+    /// The client's number. A client makes one call at a time.
     pub process: u32,
-    /// Number of the call within the client, growing.
+    /// The call's sequence number within the client.
     pub call: u32,
-    /// What is asked.
+    /// The requested operation.
     pub operation: Operation,
 }
 
-/// What a client asks.
+/// An operation that a client requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Operation {
-    /// One job.
+    /// Enqueues one job.
     Enqueue(JobArgs),
-    /// Many jobs of one tenant.
+    /// Enqueues several jobs for one tenant.
     EnqueueMany {
         /// The jobs in order.
         jobs: Vec<JobArgs>,
-        /// All or none.
+        /// True if the jobs must be accepted or rejected together.
         all_or_nothing: bool,
     },
-    /// Looks at one job.
+    /// Reads one job.
     Get {
-        /// Owner.
+        /// The tenant that owns the job.
         tenant: Name,
         /// The job.
         job: Id,
     },
     /// Lists jobs.
     List {
-        /// Owner.
+        /// The tenant that owns the jobs.
         tenant: Name,
-        /// Of one queue only.
+        /// Restricts the list to this queue.
         queue: Option<Name>,
     },
-    /// Counts of a queue, or of the tenant.
+    /// Reads the job counts of a queue or of the whole tenant.
     Stats {
-        /// Owner.
+        /// The tenant that owns the jobs.
         tenant: Name,
-        /// Of one queue only.
+        /// Restricts the counts to this queue.
         queue: Option<Name>,
     },
-    /// Ends a job.
+    /// Cancels a job.
     Cancel {
-        /// Owner.
+        /// The tenant that owns the job.
         tenant: Name,
         /// The job.
         job: Id,
     },
-    /// Revives a dead job as a new one.
+    /// Redrives a dead job as a new job.
     Redrive {
-        /// Owner.
+        /// The tenant that owns the job.
         tenant: Name,
         /// The dead job.
         from: Id,
-        /// Id of the new one.
+        /// The new job's id.
         job: Id,
     },
-    /// Stops or resumes a queue.
+    /// Pauses or resumes a queue.
     SetPaused {
-        /// Owner.
+        /// The tenant that owns the queue.
         tenant: Name,
         /// The queue.
         queue: Name,
-        /// Stop or resume.
+        /// True to pause, false to resume.
         paused: bool,
     },
-    /// Stops or resumes a kind.
+    /// Pauses or resumes a kind.
     SetKindPaused {
-        /// Owner.
+        /// The tenant that owns the kind.
         tenant: Name,
         /// The kind.
         kind: Name,
-        /// Stop or resume.
+        /// True to pause, false to resume.
         paused: bool,
     },
-    /// Gives live jobs another priority.
+    /// Changes the priority of live jobs.
     SetPriority {
-        /// Owner.
+        /// The tenant that owns the jobs.
         tenant: Name,
         /// The jobs.
         jobs: Vec<Id>,
-        /// What they get.
+        /// The new priority.
         priority: Priority,
     },
     /// Creates a tenant or changes its settings.
     SetTenant {
-        /// Its name.
+        /// The tenant's name.
         tenant: Name,
-        /// Share.
+        /// The tenant's fair-share weight.
         weight: u32,
     },
-    /// Sets a rule of the rule book of limits.
+    /// Creates or replaces a limit rule.
     SetLimit(LimitRule),
-    /// Takes a rule out of it.
+    /// Deletes a limit rule.
     DeleteLimit(LimitSelector),
-    /// Lets the jobs of an ordering key go on that wait for a dead one.
+    /// Releases the jobs of an ordering key that are blocked by a dead job.
     ReleaseOrder {
-        /// Owner.
+        /// The tenant that owns the queue.
         tenant: Name,
         /// The queue.
         queue: Name,
         /// The ordering key.
         key: Name,
     },
-    /// Follows a job, or all jobs of a tenant; delivers [`Watched`] until its completion.
+    /// Watches one job, or all jobs of a tenant. The call delivers [`Watched`] records until it completes.
     Watch {
-        /// Owner.
+        /// The tenant that owns the jobs.
         tenant: Name,
-        /// One job only.
+        /// Restricts the watch to this job.
         job: Option<Id>,
-        /// Changes after this log index.
+        /// The watch delivers the changes after this log index.
         after: u64,
-        /// Of changes that follow each other fast only the latest may be told; the last always is. Else every change.
+        /// If true, changes in quick succession may be coalesced, but the last is always delivered. Otherwise, every
+        /// change is delivered.
         #[serde(default)]
         latest: bool,
     },
-    /// Waits for the end of a job; answers like a look at it.
+    /// Waits for a job to finish. The response is the same as for `Get`.
     Wait {
-        /// Owner.
+        /// The tenant that owns the job.
         tenant: Name,
         /// The job.
         job: Id,
     },
-    /// Gives a queue a part of its tenant's worker time, or none of its own.
+    /// Sets or removes a queue's weight, which determines its share of the tenant's worker time.
     SetQueueWeight {
-        /// Owner.
+        /// The tenant that owns the queue.
         tenant: Name,
         /// The queue.
         queue: Name,
-        /// Its weight; 0 = none.
+        /// The queue's weight, or 0 for none.
         weight: u32,
     },
-    /// The jobs of a workflow, all or none; answered with [`Answer::Done`].
+    /// Enqueues the jobs of a workflow atomically. The response is [`Answer::Done`].
     RunWorkflow(Vec<JobArgs>),
-    /// A call whose arguments the log tells.
+    /// Any other call. The checkers take its arguments from the applied log.
     Other {
-        /// What it does.
+        /// The kind of operation.
         kind: OperationKind,
-        /// To what.
+        /// The name or id of the operation's target.
         what: Name,
     },
 }
@@ -158,78 +159,78 @@ pub enum Operation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OperationKind {
-    /// One job.
+    /// Enqueues one job.
     Enqueue,
-    /// Many jobs.
+    /// Enqueues several jobs.
     EnqueueMany,
-    /// One job looked at.
+    /// Reads one job.
     Get,
-    /// Jobs listed.
+    /// Lists jobs.
     List,
-    /// Counts.
+    /// Reads job counts.
     Stats,
-    /// A job ended by request.
+    /// Cancels a job.
     Cancel,
-    /// A dead job revived.
+    /// Redrives a dead job.
     Redrive,
-    /// A queue stopped or resumed.
+    /// Pauses or resumes a queue.
     SetPaused,
-    /// A kind stopped or resumed.
+    /// Pauses or resumes a kind.
     SetKindPaused,
-    /// Priorities changed.
+    /// Changes the priority of jobs.
     SetPriority,
-    /// A tenant's settings.
+    /// Creates a tenant or changes its settings.
     SetTenant,
-    /// A rule set.
+    /// Sets a limit rule.
     SetLimit,
-    /// A rule deleted.
+    /// Deletes a limit rule.
     DeleteLimit,
-    /// An ordering key released.
+    /// Releases an ordering key.
     ReleaseOrder,
-    /// Changes followed.
+    /// Watches jobs for changes.
     Watch,
-    /// The end of a job awaited.
+    /// Waits for a job to finish.
     Wait,
-    /// A queue's weight.
+    /// Sets a queue's weight.
     SetQueueWeight,
-    /// A workflow run.
+    /// Runs a workflow.
     RunWorkflow,
-    /// A workflow cancelled.
+    /// Cancels a workflow.
     CancelWorkflow,
-    /// Ended jobs taken out of the history.
+    /// Purges finished jobs from the job history.
     Purge,
-    /// A batch opened.
+    /// Opens a batch.
     OpenBatch,
-    /// A batch sealed; the call names its id.
+    /// Seals a batch. The call's target is the batch id.
     SealBatch,
-    /// A batch cancelled.
+    /// Cancels a batch.
     CancelBatch,
-    /// A rule for events set or deleted.
+    /// Sets or deletes an event rule.
     SetEventRule,
-    /// An event published; the call names its id.
+    /// Publishes an event. The call's target is the event id.
     Publish,
-    /// Waiting jobs made available immediately.
+    /// Makes waiting jobs available immediately.
     RunNow,
-    /// A group of dead jobs redriven.
+    /// Redrives a group of dead jobs.
     RedriveGroup,
-    /// A workflow retried.
+    /// Retries a workflow.
     RetryWorkflow,
-    /// A batch retried.
+    /// Retries a batch.
     RetryBatch,
-    /// The defaults of a queue or kind changed.
+    /// Changes the defaults of a queue or kind.
     SetDefaults,
-    /// A worker drained.
+    /// Drains a worker.
     DrainWorker,
-    /// A rollout changed.
+    /// Changes a rollout.
     Rollout,
-    /// Jobs replayed by id or in bulk.
+    /// Replays jobs, by id or in bulk.
     Replay,
-    /// The debug mode of a kind changed.
+    /// Changes the debug mode of a kind.
     Debug,
 }
 
 impl Operation {
-    /// Its kind.
+    /// Returns the kind of this operation.
     pub fn kind(&self) -> OperationKind {
         match self {
             Self::Enqueue(_) => OperationKind::Enqueue,
@@ -255,55 +256,56 @@ impl Operation {
     }
 }
 
-/// A job as asked for.
+/// The arguments with which a client enqueues a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobArgs {
-    /// Identity, chosen by the client, so that a repeat is recognised.
+    /// The job's id. The client chooses it, so that a retry is recognised as a duplicate.
     pub job: Id,
-    /// Owner.
+    /// The tenant that owns the job.
     pub tenant: Name,
-    /// Queue.
+    /// The job's queue.
     pub queue: Name,
-    /// Handler.
+    /// The job's kind.
     pub kind: Name,
     /// Idempotency key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<Name>,
-    /// Not to start before, in milliseconds since the Unix epoch; 0 = at once. A delay is written as the instant.
+    /// The earliest start time in milliseconds since the Unix epoch, or 0 to start immediately. A delay is recorded as
+    /// an absolute time.
     #[serde(default)]
     pub available_at: u64,
-    /// Failures allowed.
+    /// The maximum number of failed attempts.
     pub max_attempts: u32,
-    /// Vanished workers allowed.
+    /// The maximum number of attempts that may end with a lost worker.
     pub max_crashes: u32,
-    /// Wait between attempts.
+    /// The delay between attempts.
     pub backoff: Backoff,
-    /// Longest run of an attempt in milliseconds; 0 = no limit, or not recorded.
+    /// The time limit of an attempt in milliseconds, or 0 if there is no limit or it was not recorded.
     #[serde(default)]
     pub attempt_timeout: u64,
-    /// It expires when it has not started so many milliseconds after it could; 0 = never.
+    /// The job expires if it has not started this many milliseconds after becoming available. 0 means never.
     #[serde(default)]
     pub expires_in: u64,
-    /// What its starts take of limits, and its place in an order.
+    /// The job's limit costs, ordering key and unique key.
     #[serde(default, skip_serializing_if = "Claims::is_plain")]
     pub claims: Claims,
 }
 
-/// What a job wants of limits and order.
+/// A job's limit costs, ordering key and unique key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claims {
-    /// Tokens that a start takes of the rates of cluster, tenant, queue and kind.
+    /// The tokens that each start takes from the rate limits of the cluster, tenant, queue and kind.
     pub cost: u32,
-    /// Limit keys, with the tokens that a start takes of each.
+    /// The job's limit keys, with the tokens that each start takes from each key.
     #[serde(default)]
     pub limit_keys: Vec<(Name, u32)>,
     /// Ordering key.
     #[serde(default)]
     pub ordering_key: Option<Name>,
-    /// Its death holds up the others of its ordering key.
+    /// True if the job blocks the later jobs of its ordering key when it is dead.
     #[serde(default)]
     pub strict: bool,
-    /// Its unique key, and how it holds that.
+    /// The job's unique key and its uniqueness rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unique: Option<Unique>,
 }
@@ -325,7 +327,7 @@ impl Claims {
         *self == Self::default()
     }
 
-    /// Of a job.
+    /// Returns the claims of a job.
     pub fn of(spec: &muster_core::JobSpec) -> Self {
         let limits = &spec.options.limits;
         let ordering = spec.ordering.as_ref();
@@ -339,62 +341,62 @@ impl Claims {
     }
 }
 
-/// A call comes back.
+/// The completion of a client call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Complete {
-    /// When.
+    /// The completion time.
     pub at: Micros,
-    /// Client.
+    /// The client's number.
     pub process: u32,
-    /// The call.
+    /// The call's sequence number within the client.
     pub call: u32,
-    /// How.
+    /// The call's outcome.
     pub outcome: Outcome,
-    /// Log index at which a write took effect, or as of which a read was answered; `None` = the reply did not say.
+    /// The log index at which a write took effect or a read was served. `None` if the response did not include it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
 }
 
-/// How a call ended.
+/// The outcome of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// Done.
+    /// The call succeeded.
     Ok(Answer),
-    /// Not done: it certainly had no effect and will have none.
+    /// The call had no effect and never will.
     Fail(String),
-    /// Unknown: it may have had its effect, or may yet.
+    /// The outcome is unknown: the call may have taken effect, or may still do so.
     Info(String),
 }
 
-/// What a call that went well returned.
+/// The response to a successful call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Answer {
-    /// To calls that return nothing.
+    /// The response to a call that returns no data.
     Done,
-    /// To `Enqueue` and `Redrive`.
+    /// The response to `Enqueue` and `Redrive`.
     Enqueued(Enqueued),
-    /// To `EnqueueMany`, one per job; `None` = this one was refused.
+    /// The response to `EnqueueMany`, with one element per job. `None` marks a rejected job.
     EnqueuedMany(Vec<Option<Enqueued>>),
-    /// To `Get` and `Wait`; `None` = no such job.
+    /// The response to `Get` and `Wait`. `None` if the job does not exist.
     Job(Option<JobSeen>),
-    /// To `List`.
+    /// The response to `List`.
     Jobs(Vec<JobSeen>),
-    /// To `Stats`.
+    /// The response to `Stats`.
     Stats(Counts),
-    /// To `Cancel`: the state after it.
+    /// The response to `Cancel`: the job's state after the call.
     Cancelled(JobState),
 }
 
-/// A job was accepted, or had been.
+/// A job that was accepted, by this call or an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Enqueued {
-    /// Its id; that of the first job when it had been accepted before.
+    /// The job's id. For a duplicate, this is the id of the original job.
     pub job: Id,
-    /// It had been accepted before.
+    /// True if the job had already been accepted.
     pub existed: bool,
-    /// Its state then, if the reply said.
+    /// The job's state at that time, if the response included it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<JobState>,
 }
@@ -404,57 +406,58 @@ pub struct Enqueued {
 pub struct JobSeen {
     /// The job.
     pub job: Id,
-    /// Its state.
+    /// The job's state.
     pub state: JobState,
-    /// Attempts begun.
+    /// The number of attempts started.
     pub attempts: u32,
-    /// Log index of its last change; 0 = not known.
+    /// The log index of the job's last change, or 0 if it is unknown.
     #[serde(default)]
     pub version: u64,
-    /// Parts that its last attempt has done, 0 without progress; `None` = not recorded.
+    /// The units of work that the last attempt has reported as done, or 0 if it reported no progress. `None` if this
+    /// was not recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub done: Option<u64>,
 }
 
-/// Jobs by state.
+/// The number of live jobs in each state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    /// Waiting for their time.
+    /// Jobs that are waiting for their start time.
     pub scheduled: u64,
-    /// May start.
+    /// Jobs that are ready to start.
     pub available: u64,
-    /// Leased.
+    /// Jobs that are leased to a worker.
     pub running: u64,
-    /// Waiting for their backoff.
+    /// Jobs that are waiting for their backoff to elapse.
     pub retrying: u64,
-    /// Waiting for an earlier job of their ordering key.
+    /// Jobs that are waiting for a dependency, such as an earlier job of their ordering key.
     #[serde(default)]
     pub blocked: u64,
 }
 
-/// A watch delivers a change.
+/// A job change that a watch delivered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watched {
-    /// When it arrived.
+    /// The time at which the change arrived.
     pub at: Micros,
-    /// Client.
+    /// The client's number.
     pub process: u32,
     /// The `Watch` call.
     pub call: u32,
     /// The job.
     pub job: Id,
-    /// State it entered.
+    /// The state that the job entered.
     pub state: JobState,
     /// Log index of the change.
     pub index: u64,
 }
 
-/// A watch says that all changes up to an index were delivered.
+/// A watch's confirmation that all changes up to a log index have been delivered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// When it arrived.
+    /// The time at which the confirmation arrived.
     pub at: Micros,
-    /// Client.
+    /// The client's number.
     pub process: u32,
     /// The `Watch` call.
     pub call: u32,

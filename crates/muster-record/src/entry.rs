@@ -4,12 +4,12 @@ use muster_core::{Command, Core};
 
 use crate::{Applied, digest, effects};
 
-/// From one entry with the core's own counts to the next.
+/// The interval, in entries, at which a record includes the core's live job counts.
 const COUNTED_EVERY: u64 = 64;
 
 impl Applied {
-    /// Of the entry that `core` has just applied. `data`: its bytes as they stand in the log. When it was, on which node
-    /// and in which of its lives is for the caller to fill in.
+    /// Builds the record of the entry that `core` has just applied. `data` is the entry's encoded data in the log. The
+    /// caller must fill in `at`, `node` and `life`.
     pub fn of(core: &Core, term: u64, data: &[u8], commands: &[Command], applied: &muster_core::Applied) -> Self {
         let meta = core.meta();
         let counted = meta.applied.is_multiple_of(COUNTED_EVERY);

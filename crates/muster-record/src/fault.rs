@@ -4,69 +4,69 @@ use serde::{Deserialize, Serialize};
 
 use crate::Micros;
 
-/// An injected fault, written when it is over.
+/// An injected fault, recorded after it has ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
-    /// What was done.
+    /// The kind of fault.
     pub kind: FaultKind,
-    /// To whom: a node, a pair, a worker.
+    /// The affected node, pair of nodes or worker.
     pub target: String,
-    /// When it began.
+    /// The time at which the fault started.
     pub start: Micros,
-    /// When it was over.
+    /// The time at which the fault ended.
     pub end: Micros,
-    /// It was seen to do something, e.g. the killed process had been running and came back.
+    /// True if the fault had an observable effect, for example if a killed process had been running and restarted.
     pub took_effect: bool,
 }
 
-/// What can be done to a cluster.
+/// The kinds of fault that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FaultKind {
-    /// A node's process killed; its memory is lost.
+    /// A node's process is killed and loses its in-memory state.
     Kill,
-    /// A node loses what it had not synced.
+    /// A node loses the data that it has not synced.
     PowerCut,
-    /// A node frozen and thawed.
+    /// A node is suspended and later resumed.
     Pause,
-    /// A node cut off from the others.
+    /// A node is cut off from the others.
     Partition,
-    /// Messages delayed.
+    /// Messages are delayed.
     Delay,
-    /// Messages delivered twice.
+    /// Messages are delivered twice.
     Duplicate,
-    /// Messages dropped.
+    /// Messages are dropped.
     Drop,
-    /// The lead moved.
+    /// Leadership moves to another node.
     LeaderChange,
-    /// A node's clock moved.
+    /// A node's clock jumps.
     ClockJump,
-    /// A node rebuilt from another's snapshot.
+    /// A node is rebuilt from another node's snapshot.
     Snapshot,
-    /// A full disk.
+    /// A disk is full.
     DiskFull,
-    /// A sync that failed.
+    /// A sync fails.
     SyncFail,
-    /// Damaged data on a disk.
+    /// Data on a disk is corrupted.
     Corruption,
-    /// Slow disk or processor.
+    /// A disk or CPU is slow.
     Slow,
-    /// The set of nodes changed.
+    /// The membership changes.
     Membership,
-    /// A worker killed.
+    /// A worker is killed.
     WorkerKill,
-    /// A worker frozen past its session's time, then thawed.
+    /// A worker is suspended for longer than its session timeout, and then resumed.
     WorkerHang,
-    /// A worker's connection lost.
+    /// A worker loses its connection.
     SessionLoss,
-    /// A worker reported twice.
+    /// A worker sends a report twice.
     DoubleReport,
-    /// A worker reported long after its attempt.
+    /// A worker sends a report long after its attempt.
     LateReport,
     /// The cluster has no quorum for longer than a lease or a session lasts.
     Outage,
     /// The clocks of all nodes advance by days and stay there.
     Days,
-    /// Anything else.
+    /// Any other fault.
     Other,
 }

@@ -6,27 +6,27 @@ use serde::{Deserialize, Serialize};
 
 use crate::{FaultKind, Micros, OperationKind};
 
-/// Version of the format that this crate writes, and the only one it reads.
+/// The format version that this crate writes, and the only version that it reads.
 pub const VERSION: u32 = 1;
 
-/// What the run was, and what it promised.
+/// Describes a test run and the requirements that its history must meet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// [`VERSION`].
+    /// The format version, which must equal [`VERSION`].
     pub muster_history: u32,
-    /// Program that wrote it, with what is needed to repeat the run.
+    /// The program that wrote the history, and the parameters needed to reproduce the run.
     pub source: String,
-    /// Milliseconds since the Unix epoch at time 0 of the recording clock; 0 = not known. Lets times of workers be
-    /// compared with the times that clients asked for.
+    /// The time 0 of the recording clock in milliseconds since the Unix epoch, or 0 if it is unknown. It allows
+    /// workers' timestamps to be compared with the start times that clients requested.
     #[serde(default)]
     pub epoch_ms: u64,
-    /// How far clocks and deliveries may be apart from the recording clock, in microseconds.
+    /// The tolerance for clock skew and delivery delays relative to the recording clock, in microseconds.
     #[serde(default = "default_slack")]
     pub slack_us: Micros,
     /// Whether the nodes may run out of memory for live jobs.
     #[serde(default)]
     pub limits_memory: bool,
-    /// What must have happened for the history to count.
+    /// The activity that the history must contain for the run to be valid.
     #[serde(default)]
     pub demands: Demands,
 }
@@ -35,22 +35,23 @@ fn default_slack() -> Micros {
     10_000_000
 }
 
-/// What a history must show to count: an idle run proves nothing.
+/// The activity that a history must contain for the run to be valid, because an idle run proves nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Demands {
-    /// Least number of calls that went well, by operation.
+    /// The minimum number of successful calls for each operation.
     #[serde(default)]
     pub operations: BTreeMap<OperationKind, u64>,
-    /// Kinds of fault that must have taken effect at least once, besides those that were injected.
+    /// The kinds of fault that must have taken effect at least once, in addition to every kind that was injected.
     #[serde(default)]
     pub faults: Vec<FaultKind>,
-    /// The run went on after the last fault until everything was idle, at most this long; `None`: no such promise.
+    /// If set, the run continued after the last fault until all work had drained, which must take at most this many
+    /// microseconds.
     #[serde(default)]
     pub drained_within_us: Option<Micros>,
 }
 
 impl Header {
-    /// A header of this version that promises nothing.
+    /// Creates a header with the current version and no demands.
     pub fn new(source: impl Into<String>) -> Self {
         Self {
             muster_history: VERSION,

@@ -6,12 +6,12 @@ use std::str::FromStr;
 use muster_core::{JobId, SessionId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// Identity of a job or of a worker's session; written as a UUID.
+/// The id of a job or worker session, serialised as a UUID.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Id(pub u128);
 
 impl Id {
-    /// The id of a job of the workflow with this id.
+    /// Returns the id of the job at `position` in the workflow with this id.
     #[must_use]
     pub fn member(self, position: u32) -> Self {
         JobId(self.0).member(position).into()

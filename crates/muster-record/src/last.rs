@@ -5,46 +5,46 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Counts, Id, Micros};
 
-/// A job, live or ended.
+/// A live or finished job in the final scan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinalJob {
     /// The job.
     pub job: Id,
-    /// Owner.
+    /// The tenant that owns the job.
     pub tenant: Name,
-    /// Queue.
+    /// The job's queue.
     pub queue: Name,
-    /// Its idempotency key.
+    /// The job's idempotency key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<Name>,
-    /// State.
+    /// The job's state.
     pub state: JobState,
-    /// Attempts begun that count.
+    /// The number of started attempts, excluding uncounted ones such as snoozes.
     pub attempts: u32,
-    /// Attempts that failed or ran out of time.
+    /// The number of attempts that failed or timed out.
     pub failures: u32,
-    /// Attempts whose worker vanished.
+    /// The number of attempts whose worker was lost.
     pub crashes: u32,
-    /// Failures allowed.
+    /// The maximum number of failed attempts.
     pub max_attempts: u32,
-    /// Vanished workers allowed.
+    /// The maximum number of attempts that may end with a lost worker.
     pub max_crashes: u32,
-    /// Milliseconds since the Unix epoch; 0 = live.
+    /// The time at which the job finished, in milliseconds since the Unix epoch, or 0 if it is live.
     #[serde(default)]
     pub ended_at: u64,
-    /// The dead job it revives.
+    /// The job from which this job was redriven.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redriven_from: Option<Id>,
 }
 
-/// A tenant.
+/// A tenant in the final scan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinalTenant {
-    /// Its name.
+    /// The tenant's name.
     pub tenant: Name,
     /// Live jobs.
     pub live: Counts,
-    /// Jobs accepted since its creation; `None` = the totals are not known.
+    /// The job totals since the tenant was created, or `None` if they are unknown.
     pub totals: Option<Totals>,
 }
 
@@ -53,9 +53,9 @@ pub struct FinalTenant {
 pub struct Totals {
     /// Jobs accepted.
     pub enqueued: u64,
-    /// Jobs ended well.
+    /// Jobs that succeeded.
     pub succeeded: u64,
-    /// Jobs that died.
+    /// Jobs that are dead.
     pub dead: u64,
     /// Jobs cancelled.
     pub cancelled: u64,
@@ -63,12 +63,12 @@ pub struct Totals {
     pub expired: u64,
 }
 
-/// A queue.
+/// A queue in the final scan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinalQueue {
-    /// Owner.
+    /// The tenant that owns the queue.
     pub tenant: Name,
-    /// Its name.
+    /// The queue's name.
     pub queue: Name,
     /// Live jobs.
     pub live: Counts,
@@ -100,22 +100,22 @@ pub struct Usage {
     pub payload_bytes: u64,
 }
 
-/// A node.
+/// A node in the final scan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinalNode {
     /// The node.
     pub node: u64,
-    /// Index of the last entry it applied.
+    /// The index of the last entry that the node applied.
     pub index: u64,
-    /// State hash after it.
+    /// The state hash after that entry.
     pub hash: u64,
 }
 
-/// The last scan is over.
+/// Marks the end of the final scan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scanned {
-    /// When.
+    /// The time at which the scan ended.
     pub at: Micros,
-    /// All jobs of all tenants stand above, also those that ended.
+    /// True if the preceding records include all jobs of all tenants, both live and finished.
     pub complete: bool,
 }

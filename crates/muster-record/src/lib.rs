@@ -46,50 +46,50 @@ pub use muster_core::{
     Occasion, OnConflict, Origin, Parent, Priority, Quota, RateLimit, Unique, Until, WorkerClass,
 };
 
-/// Microseconds on the monotonic clock of the program that records, from its start.
+/// Microseconds since the start of the recording, on the recording program's monotonic clock.
 pub type Micros = u64;
 
-/// One line.
+/// One line of a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Record {
-    /// A client makes a call.
+    /// A client starts a call.
     Invoke(Invoke),
-    /// The call comes back.
+    /// A call completes.
     Complete(Complete),
-    /// A watch delivers a change of a job.
+    /// A watch delivers a change to a job.
     Watched(Watched),
-    /// A watch says how far it has come.
+    /// A watch reports its progress.
     Progress(Progress),
-    /// A handler begins.
+    /// A handler starts.
     Started(Started),
-    /// A handler ends, and its report is sent (again).
+    /// A handler finishes, and its report is sent or resent.
     Ended(Ended),
-    /// The report is answered.
+    /// A report receives a response.
     Answered(Answered),
     /// A handler used the fenced resource.
     Wrote(Wrote),
-    /// A node took the lead.
+    /// A node became the leader.
     Leader(Leader),
     /// A node applied a log entry.
     Applied(Applied),
-    /// A fault was injected and is over.
+    /// An injected fault has ended.
     Fault(Fault),
-    /// No fault begins after this.
+    /// No fault starts after this record.
     Healed {
-        /// When.
+        /// The time at which fault injection ended.
         at: Micros,
     },
-    /// Last scan: a job.
+    /// A job in the final scan.
     Job(FinalJob),
-    /// Last scan: a tenant.
+    /// A tenant in the final scan.
     Tenant(FinalTenant),
-    /// Last scan: a queue.
+    /// A queue in the final scan.
     Queue(FinalQueue),
-    /// Last scan: a node.
+    /// A node in the final scan.
     Node(FinalNode),
-    /// Last scan: the metered usage of a tenant and kind.
+    /// The metered usage of a tenant and kind in the final scan.
     Usage(FinalUsage),
-    /// The last scan is over.
+    /// The final scan has ended.
     Scanned(Scanned),
 }

@@ -4,19 +4,19 @@ use std::io::BufRead;
 
 use crate::{Header, Record, VERSION};
 
-/// A line that is not what it should be.
+/// The error for a line that cannot be read or parsed.
 #[derive(Debug, thiserror::Error)]
 #[error("line {line}: {reason}")]
 pub struct Malformed {
-    /// Counted from 1; 0 = the file as a whole.
+    /// The line number, starting at 1, or 0 if the error concerns the whole file.
     pub line: u64,
-    /// What is wrong.
+    /// A description of the error.
     pub reason: String,
 }
 
-/// Gives the records after the header with their lines; holds one line in memory.
+/// Iterates over the records after the header, with their line numbers. It holds only one line in memory.
 pub struct Reader<R> {
-    /// The first line.
+    /// The header from the first line.
     pub header: Header,
     input: R,
     line: u64,
@@ -24,7 +24,7 @@ pub struct Reader<R> {
 }
 
 impl<R: BufRead> Reader<R> {
-    /// Reads the header.
+    /// Creates a reader and reads the header.
     pub fn new(mut input: R) -> Result<Self, Malformed> {
         let mut text = Vec::new();
         let malformed = |reason: String| Malformed { line: 1, reason };
@@ -70,7 +70,8 @@ impl<R: BufRead> Iterator for Reader<R> {
     }
 }
 
-/// False at the end. A last line without its end was cut off and is no record.
+/// Reads the next line into `text`, and returns false at the end of the input. A last line without a newline was
+/// truncated, and is an error.
 fn next(input: &mut impl BufRead, text: &mut Vec<u8>) -> Result<bool, String> {
     text.clear();
     let length = input.read_until(b'\n', text).map_err(|fault| fault.to_string())?;

@@ -14,7 +14,7 @@ use muster_core::Name;
 
 use crate::*;
 
-/// Appends records to a file. Clones share it.
+/// Appends records to a file. Clones share the file.
 #[derive(Clone)]
 pub struct Recorder {
     shared: Arc<Shared>,
@@ -29,12 +29,12 @@ struct Shared {
 struct Output {
     file: BufWriter<File>,
     records: u64,
-    /// The first failure; nothing is written after it.
+    /// The first write error. Nothing is written after it.
     failed: Option<io::Error>,
 }
 
 impl Recorder {
-    /// Creates the file and writes the header. Time 0 is now.
+    /// Creates the file, writes the header and starts the recording clock at 0.
     pub fn create(path: &Path, header: &Header) -> io::Result<Self> {
         let began = Instant::now();
         let mut file = BufWriter::with_capacity(1 << 20, File::create(path)?);
@@ -54,12 +54,12 @@ impl Recorder {
         })
     }
 
-    /// The recording clock.
+    /// Returns the current time on the recording clock.
     pub fn now(&self) -> Micros {
         u64::try_from(self.shared.began.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
-    /// Appends a record. A failure is kept for [`Recorder::finish`].
+    /// Appends a record. An error is saved and later returned by [`Recorder::finish`].
     pub fn record(&self, record: &Record) {
         let text = serde_json::to_vec(record).map(|mut text| {
             text.push(b'\n');
@@ -78,7 +78,7 @@ impl Recorder {
         }
     }
 
-    /// A new client.
+    /// Returns the log of a new client.
     pub fn process(&self) -> Process {
         Process {
             recorder: self.clone(),
@@ -87,7 +87,7 @@ impl Recorder {
         }
     }
 
-    /// A worker of this name.
+    /// Returns the log of the worker with this name.
     pub fn worker(&self, name: impl Into<Name>) -> WorkerLog {
         WorkerLog {
             recorder: self.clone(),
@@ -95,7 +95,7 @@ impl Recorder {
         }
     }
 
-    /// A fault begins.
+    /// Marks the start of a fault, and returns the handle that records its end.
     pub fn fault(&self, kind: FaultKind, target: impl Into<String>) -> FaultLog {
         FaultLog {
             start: self.now(),
@@ -105,7 +105,7 @@ impl Recorder {
         }
     }
 
-    /// Writes what is buffered; returns how many records were written, or the first failure.
+    /// Flushes the buffer, and returns the number of records written or the first error.
     pub fn finish(&self) -> io::Result<u64> {
         let mut output = self.shared.output.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(fault) = output.failed.take() {
@@ -116,7 +116,7 @@ impl Recorder {
     }
 }
 
-/// A client: makes one call at a time.
+/// A client, which makes one call at a time.
 pub struct Process {
     recorder: Recorder,
     number: u32,
@@ -124,7 +124,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Records the beginning of a call; make the call after it.
+    /// Records the start of a call. The caller must send the request afterwards.
     pub fn invoke(&mut self, operation: Operation) -> CallLog {
         self.calls += 1;
         let call = CallLog {
@@ -142,7 +142,7 @@ impl Process {
     }
 }
 
-/// A call under way. Dropped without completion, its outcome counts as unknown.
+/// A call in flight. If it is dropped without being completed, its outcome counts as unknown.
 pub struct CallLog {
     recorder: Recorder,
     process: u32,
@@ -150,22 +150,22 @@ pub struct CallLog {
 }
 
 impl CallLog {
-    /// Done. `index`: as in [`Complete::index`].
+    /// Records that the call succeeded. See [`Complete::index`] for `index`.
     pub fn ok(self, answer: Answer, index: Option<u64>) {
         self.complete(Outcome::Ok(answer), index);
     }
 
-    /// Certainly without effect.
+    /// Records that the call failed without any effect.
     pub fn fail(self, why: impl Into<String>) {
         self.complete(Outcome::Fail(why.into()), None);
     }
 
-    /// Unknown.
+    /// Records that the call's outcome is unknown.
     pub fn info(self, why: impl Into<String>) {
         self.complete(Outcome::Info(why.into()), None);
     }
 
-    /// A change delivered by a watch.
+    /// Records a change that this watch delivered.
     pub fn watched(&self, job: Id, state: JobState, index: u64) {
         self.recorder.record(&Record::Watched(Watched {
             at: self.recorder.now(),
@@ -188,7 +188,7 @@ impl CallLog {
     }
 }
 
-/// A fault in force. Dropped without its end, it is not in the history.
+/// An active fault. If it is dropped without being ended, it does not appear in the history.
 pub struct FaultLog {
     recorder: Recorder,
     kind: FaultKind,
@@ -197,7 +197,7 @@ pub struct FaultLog {
 }
 
 impl FaultLog {
-    /// It is over. `took_effect`: as in [`Fault::took_effect`].
+    /// Records that the fault has ended. See [`Fault::took_effect`] for `took_effect`.
     pub fn over(self, took_effect: bool) {
         self.recorder.record(&Record::Fault(Fault {
             kind: self.kind,
@@ -209,7 +209,7 @@ impl FaultLog {
     }
 }
 
-/// A worker.
+/// Records the activity of one worker.
 #[derive(Clone)]
 pub struct WorkerLog {
     recorder: Recorder,
@@ -217,7 +217,7 @@ pub struct WorkerLog {
 }
 
 impl WorkerLog {
-    /// A handler begins.
+    /// Records that a handler has started.
     pub fn started(&self, job: Id, fence: u64, attempt: u32) {
         self.recorder.record(&Record::Started(Started {
             at: self.recorder.now(),
@@ -228,7 +228,7 @@ impl WorkerLog {
         }));
     }
 
-    /// A handler ended; call it before the report is sent, and before each repeat.
+    /// Records that a handler has finished. Call this before sending the report, and again before each retry.
     pub fn ended(&self, job: Id, fence: u64, how: How) {
         self.recorder.record(&Record::Ended(Ended {
             at: self.recorder.now(),
@@ -239,7 +239,7 @@ impl WorkerLog {
         }));
     }
 
-    /// The report was answered.
+    /// Records the response to a report.
     pub fn answered(&self, job: Id, fence: u64, accepted: bool) {
         self.recorder.record(&Record::Answered(Answered {
             at: self.recorder.now(),
@@ -250,7 +250,7 @@ impl WorkerLog {
         }));
     }
 
-    /// The handler used the fenced resource.
+    /// Records that the handler used the fenced resource.
     pub fn wrote(&self, job: Id, fence: u64, accepted: bool) {
         self.recorder.record(&Record::Wrote(Wrote {
             at: self.recorder.now(),

@@ -4,7 +4,7 @@ use muster_core::{ALL_TENANTS, Core, Feature, JobSpec, Origin, RolloutAction, Ro
 
 use crate::{Effect, RolloutChange};
 
-/// The effect of a command that succeeded.
+/// Returns the effect of a successful rollout command.
 pub(crate) fn rollout(command: &RolloutCommand) -> Effect {
     let change = match &command.action {
         RolloutAction::Set(settings) => (settings.build.clone()).map_or(RolloutChange::Changed, RolloutChange::Started),
@@ -16,7 +16,8 @@ pub(crate) fn rollout(command: &RolloutCommand) -> Effect {
     Effect::Rollout(Box::new(target), change)
 }
 
-/// The automatic rollbacks of the entry that `core` has just applied. No event announces them, so they are read from the state.
+/// Returns the automatic rollbacks of the entry that `core` has just applied. No event announces them, so they are read
+/// from the state.
 pub(crate) fn automatic_rollbacks(core: &Core) -> Vec<Effect> {
     let tenants = core.tenants().into_iter().map(|tenant| (tenant.id, Some(tenant.name)));
     let mut effects = Vec::new();
@@ -31,7 +32,8 @@ pub(crate) fn automatic_rollbacks(core: &Core) -> Vec<Effect> {
     effects
 }
 
-/// The jobs that rollouts leave without a worker. Release 0.3 lets jobs wait for draining workers, so nothing is recorded for it.
+/// Returns the jobs that rollouts leave without a worker. Release 0.3 lets jobs wait for draining workers, so nothing
+/// is recorded at its feature level.
 pub(crate) fn unserved_jobs(core: &Core) -> Vec<Effect> {
     if !core.has(Feature::SafeRollouts) {
         return Vec::new();

@@ -8,75 +8,77 @@ use serde::{Deserialize, Serialize};
 
 use crate::{BatchEffect, Claims, Counts, EventRule, EventWait, How, Id, Micros, Published};
 
-/// A node took the lead.
+/// A node became the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leader {
-    /// When.
+    /// The time of the record.
     pub at: Micros,
     /// The node.
     pub node: u64,
-    /// Its term.
+    /// The term in which it became the leader.
     pub term: u64,
 }
 
 /// A node applied a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applied {
-    /// When.
+    /// The time at which the entry was applied.
     pub at: Micros,
     /// The node.
     pub node: u64,
-    /// Which life of the node's process: grows with every restart. Within one, indexes only grow.
+    /// The incarnation of the node's process, which increases with every restart. Within one incarnation, log indexes
+    /// only increase.
     pub life: u32,
-    /// Log index.
+    /// The entry's log index.
     pub index: u64,
-    /// Term of the entry.
+    /// The entry's term.
     pub term: u64,
-    /// Digest of the entry as it stands in the log.
+    /// The digest of the entry's bytes in the log.
     pub digest: u64,
-    /// Replicated time after it, in milliseconds.
+    /// The replicated time after the entry, in milliseconds.
     pub now: u64,
-    /// State hash after it.
+    /// The state hash after the entry.
     pub hash: u64,
-    /// What it brought about, in order. Empty on nodes that do not record it: one node's are enough.
+    /// The entry's effects, in order. Empty on nodes that do not record effects, because one node's record is
+    /// sufficient.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub effects: Vec<Effect>,
 }
 
-/// One effect of an entry. Effects of commands stand before grants, which come at the end of an entry.
+/// One effect of a log entry. The effects of commands precede lease grants, which happen at the end of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Effect {
-    /// A new job.
+    /// A new job was accepted.
     Accepted(Box<AcceptedJob>),
     /// A live job entered another live state.
     Entered {
         /// The job.
         job: Id,
-        /// The state.
+        /// The new state.
         state: JobState,
     },
-    /// A waiting job took the payload of a later call.
+    /// A waiting job's payload was replaced by that of a later enqueue.
     Replaced {
         /// The job.
         job: Id,
-        /// The attempts that count from now on.
+        /// The job's attempt count after the replacement.
         attempts: u32,
-        /// When it may start, in milliseconds.
+        /// The earliest start time, in milliseconds.
         due: u64,
-        /// When it expires; 0 means never.
+        /// The expiry time; 0 means never.
         expires_at: u64,
-        /// Whether an earlier payload was started.
+        /// Whether an attempt was started with an earlier payload.
         started: bool,
-        /// The job's size for quotas from now on.
+        /// The job's new size for quota purposes.
         #[serde(default)]
         bytes: u64,
     },
-    /// A job waits for its backoff until an instant of replicated time.
+    /// A job waits until a given replicated time, for example because of its backoff.
     Waits {
         /// The job.
         job: Id,
-        /// Milliseconds.
+        /// The end of the wait, in milliseconds.
         until: u64,
     },
     /// A lease was granted.
@@ -87,198 +89,199 @@ pub enum Effect {
         fence: u64,
         /// Attempt number.
         attempt: u32,
-        /// The session that holds it; 0 = not recorded.
+        /// The session that holds the lease; 0 if it was not recorded.
         #[serde(default)]
         session: Id,
     },
-    /// A report was judged.
+    /// A worker's report was processed.
     Reported {
         /// The job.
         job: Id,
-        /// The fence it was made under.
+        /// The report's fencing token.
         fence: u64,
-        /// What it said.
+        /// The reported outcome.
         how: How,
-        /// What was said to it.
+        /// The response to the report.
         verdict: ReportVerdict,
     },
-    /// A lease was taken back without a report.
+    /// A lease was revoked without a report.
     Revoked {
         /// The job.
         job: Id,
-        /// The fence.
+        /// The lease's fencing token.
         fence: u64,
-        /// Why.
+        /// The reason for the revocation.
         why: How,
     },
-    /// A job ended.
+    /// A job finished.
     Ended {
         /// The job.
         job: Id,
-        /// How.
+        /// The terminal state.
         state: JobState,
-        /// Attempts begun that count.
+        /// The number of started attempts that were counted.
         attempts: u32,
-        /// Attempts that failed or ran out of time.
+        /// The number of attempts that failed or timed out.
         failures: u32,
-        /// Attempts whose worker vanished.
+        /// The number of attempts whose worker was lost.
         crashes: u32,
     },
-    /// A rule of the rule book from now on.
+    /// A limit rule was created or replaced.
     Limit(LimitRule),
-    /// A rule is gone.
+    /// A limit rule was deleted.
     LimitGone(LimitSelector),
-    /// A worker's report closed a limit key until an instant of replicated time.
+    /// A worker's report throttled a limit key until a given replicated time.
     Throttled {
-        /// Owner.
+        /// The tenant.
         tenant: Name,
-        /// The key.
+        /// The limit key.
         key: Name,
-        /// Milliseconds.
+        /// The end of the throttling, in milliseconds.
         until: u64,
     },
-    /// A dead job does not hold up the others of its ordering key any more.
+    /// A dead job no longer blocks the other jobs with its ordering key.
     Released {
         /// The dead job.
         job: Id,
     },
-    /// A queue was stopped or resumed.
+    /// A queue was paused or resumed.
     Paused {
-        /// Owner.
+        /// The tenant.
         tenant: Name,
         /// The queue.
         queue: Name,
-        /// Stopped.
+        /// Whether the queue is now paused.
         paused: bool,
     },
-    /// A kind was stopped or resumed.
+    /// A kind was paused or resumed.
     KindPaused {
-        /// Owner.
+        /// The tenant.
         tenant: Name,
         /// The kind.
         kind: Name,
-        /// Stopped.
+        /// Whether the kind is now paused.
         paused: bool,
     },
-    /// A live job has another priority from now on.
+    /// A live job's priority was changed.
     Prioritised {
         /// The job.
         job: Id,
-        /// Its priority.
+        /// The new priority.
         priority: Priority,
     },
-    /// What one priority level is worth in a tenant from now on.
+    /// A tenant's priority aging was set.
     Aging {
         /// The tenant.
         tenant: Name,
-        /// Milliseconds of waiting.
+        /// The waiting time that equals one priority level, in milliseconds.
         aging: u64,
     },
-    /// A worker's session is open.
+    /// A worker session was opened.
     SessionOpened {
         /// The session.
         session: Id,
-        /// What its worker accepts.
+        /// The jobs that the session's worker accepts.
         accepts: Box<WorkerClass>,
     },
-    /// How many attempts a session has made room for since it opened.
+    /// A session announced credits.
     Credits {
         /// The session.
         session: Id,
-        /// In total; a lower number than before changes nothing.
+        /// The total number of credits since the session opened. A total below the previous one has no effect.
         total: u64,
     },
-    /// A session is to get no more leases.
+    /// A session stopped accepting new leases.
     SessionQuiet {
         /// The session.
         session: Id,
     },
-    /// A session is gone.
+    /// A session was closed.
     SessionClosed {
         /// The session.
         session: Id,
     },
-    /// The quota of a tenant from now on.
+    /// A tenant's quota was set.
     Quota {
         /// The tenant.
         tenant: Name,
-        /// Its bounds.
+        /// The new quota.
         quota: Quota,
     },
-    /// It was decided what becomes of a tick of a schedule, or of several that came to the same.
+    /// The outcome of a schedule's tick was decided, or that of several ticks with the same outcome.
     Ticked {
         /// The schedule.
         schedule: u64,
-        /// The first instant, by the time of day.
+        /// The scheduled wall-clock time of the first tick.
         first: u64,
-        /// The last one.
+        /// The scheduled wall-clock time of the last tick.
         last: u64,
-        /// Somebody asked for it; it is no tick of its own.
+        /// Whether the run was requested by a trigger or backfill rather than being a regular tick.
         asked: bool,
-        /// Its job; 0: it got none.
+        /// The job that was enqueued; 0 if there was none.
         job: Id,
     },
-    /// How long a tenant keeps the jobs that end from now on.
+    /// A tenant's retention rules were set. They apply to jobs that finish from now on.
     Retention {
         /// The tenant.
         tenant: Name,
-        /// Its own rules.
+        /// The tenant's own rules.
         rules: Vec<Keep>,
     },
-    /// Ended jobs are to be taken out of the history.
+    /// A purge of finished jobs from the history was requested.
     Purged(Box<Purge>),
-    /// An attempt said something of itself, if only that it lives.
+    /// An attempt sent a note, which may be only a heartbeat.
     Noted(Box<Noted>),
-    /// The progress that the node shows of a job after this entry.
+    /// The job's progress as the node reports it after this entry.
     Shows {
         /// The job.
         job: Id,
-        /// Parts that are done; 0 without progress.
+        /// The number of completed units; 0 if the job has no progress.
         done: u64,
     },
-    /// A step of an attempt was answered as kept.
+    /// A step of an attempt was acknowledged as stored.
     StepKept {
         /// The job.
         job: Id,
-        /// The fence it was done under.
+        /// The fencing token of the attempt that completed the step.
         fence: u64,
-        /// Digests of its name and its result.
+        /// The digests of the step's name and result.
         step: (u64, u64),
     },
-    /// What comes with the grant that follows, if anything does.
+    /// The data that is delivered with the next grant. Recorded only if there is any.
     Given(Box<Given>),
-    /// A lease was taken back for want of a sign of life; stands before its `Revoked`.
+    /// A lease was revoked because its heartbeat timed out. Precedes its `Revoked`.
     Silent {
         /// The job.
         job: Id,
     },
     /// After an outage, heartbeat timeouts restart and attempts that are about to time out get more time.
     LeasesExtended,
-    /// Leases outlive their session.
+    /// A session was detached, so its leases outlive its connection.
     Detached {
         /// The session.
         session: Id,
-        /// They end after so many milliseconds without a sign of life; 0 = not for that.
+        /// The leases expire after this many milliseconds without a heartbeat; 0 means only when their attempts time
+        /// out.
         lease_for: u64,
     },
-    /// Something became of a batch.
+    /// A batch changed.
     Batch(Id, Box<BatchEffect>),
-    /// A rule for events from now on.
+    /// An event rule was set or deleted.
     EventRule {
-        /// Owner.
+        /// The tenant.
         tenant: Name,
-        /// Its name.
+        /// The rule's name.
         name: Name,
-        /// `None` = it is gone.
+        /// The rule, or `None` if it was deleted.
         rule: Option<Box<EventRule>>,
     },
-    /// An event was published; stands before what comes of it.
+    /// An event was published. Precedes the effects that the event causes.
     Published(Box<Published>),
-    /// A report was taken that asks for these jobs with its success.
+    /// A report of success that requests child jobs was accepted.
     Children {
-        /// The job of the report.
+        /// The parent job.
         job: Id,
-        /// The others.
+        /// The requested child jobs.
         children: Vec<Id>,
     },
     /// The children of a successful report were rejected, so the attempt did not succeed. Precedes its `Reported`.
@@ -296,21 +299,21 @@ pub enum Effect {
     Deadline {
         /// The job.
         job: Id,
-        /// Milliseconds from this entry.
+        /// The deadline, in milliseconds after this entry.
         after: u64,
     },
     /// An operator ended a job's delay or backoff.
     RanNow {
         /// The job.
         job: Id,
-        /// When its `expires_in` is over; 0 means never.
+        /// The time at which the job's `expires_in` elapses; 0 means never.
         expires_at: u64,
     },
-    /// The defaults of a queue or kind from now on.
+    /// The defaults of a queue or kind were set.
     Defaults(Box<Defaults>),
     /// An operator drained a worker.
     WorkerDrained {
-        /// Its session.
+        /// The worker's session.
         session: Id,
     },
     /// A fetch did not deliver this job, so its attempt used no slot time. Precedes its `Revoked`.
@@ -373,7 +376,7 @@ pub enum Effect {
     Counted {
         /// The tenant.
         tenant: Name,
-        /// Live jobs.
+        /// The counts of live jobs.
         live: Counts,
     },
 }
@@ -399,55 +402,55 @@ pub enum RolloutChange {
     Deleted,
 }
 
-/// Which ended jobs a purge asks for. Other parts of its filter are not recorded: runs that are judged use none.
+/// The finished jobs that a purge selects. Other filter fields are not recorded, because checked runs do not use them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Purge {
-    /// Owner.
+    /// The tenant.
     pub tenant: Name,
-    /// Of one queue only.
+    /// Restricts the purge to this queue.
     pub queue: Option<Name>,
-    /// Those that ended so; empty = however they did.
+    /// Restricts the purge to these terminal states; empty means all states.
     pub states: Vec<JobState>,
-    /// These only.
+    /// Restricts the purge to these jobs.
     pub jobs: Option<Vec<Id>>,
 }
 
-/// What an attempt said.
+/// A note from a running attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Noted {
     /// The job.
     pub job: Id,
-    /// The fence it was said under.
+    /// The attempt's fencing token.
     pub fence: u64,
-    /// When, by the clock of the node that heard it.
+    /// The time of the note, by the clock of the node that received it.
     pub said_at: u64,
-    /// Parts that are done.
+    /// The reported number of completed units.
     pub done: Option<u64>,
-    /// Digest of its checkpoint; 0 = an empty one.
+    /// The digest of the job checkpoint; 0 for an empty checkpoint.
     pub checkpoint: Option<u64>,
-    /// It was answered as taken, not as late.
+    /// Whether the note was accepted, rather than rejected because the lease was lost.
     pub taken: bool,
 }
 
-/// What an attempt receives of earlier attempts and of other jobs.
+/// The data that an attempt receives from earlier attempts and from other jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Given {
-    /// Digest of the checkpoint; 0 = none.
+    /// The digest of the job checkpoint; 0 if there is none.
     pub checkpoint: u64,
-    /// Digests of name and result of each step.
+    /// The digests of the name and result of each completed step.
     pub steps: Vec<(u64, u64)>,
-    /// Its parents, and how they ended.
+    /// The job's parents and their terminal states.
     pub parents: Vec<(Id, JobState)>,
 }
 
-/// The place of a job in a workflow.
+/// The position of a job in a workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// The workflow.
     pub workflow: Id,
-    /// From 0.
+    /// The job's zero-based position.
     pub position: u32,
-    /// The jobs that it waits for.
+    /// The jobs that this job depends on.
     pub parents: Vec<Parent>,
 }
 
@@ -456,69 +459,69 @@ pub struct Member {
 pub struct AcceptedJob {
     /// The job.
     pub job: Id,
-    /// Owner.
+    /// The tenant.
     pub tenant: Name,
-    /// Queue.
+    /// The queue.
     pub queue: Name,
-    /// Handler.
+    /// The kind.
     pub kind: Name,
-    /// What it wants of limits and order.
+    /// The job's limit keys, cost and ordering requirements.
     pub claims: Claims,
-    /// The dead job that it revives.
+    /// The dead job that this job redrives.
     pub redrives: Option<Id>,
-    /// Whether it may return to the original position of that job in their ordering key.
+    /// Whether this job may take the redriven job's original position in their ordering key.
     #[serde(default)]
     pub returns: bool,
-    /// First state.
+    /// The initial state.
     pub state: JobState,
-    /// Not to start before, as the client asked; milliseconds.
+    /// The earliest start time that the client requested, in milliseconds.
     pub due: u64,
-    /// Failures allowed.
+    /// The maximum number of failed attempts.
     pub max_attempts: u32,
-    /// Vanished workers allowed.
+    /// The maximum number of attempts lost to worker crashes.
     pub max_crashes: u32,
-    /// Wait between attempts.
+    /// The delay between attempts.
     pub backoff: Backoff,
-    /// What it counts for the quota.
+    /// The job's size for quota purposes.
     #[serde(default)]
     pub bytes: u64,
     /// The size of its payload.
     #[serde(default)]
     pub payload_bytes: u64,
-    /// Its priority then.
+    /// The job's priority when it was accepted.
     #[serde(default)]
     pub priority: Priority,
     /// Version of the payload's schema.
     #[serde(default)]
     pub version: u32,
-    /// Longest run of an attempt in milliseconds; 0 = no limit.
+    /// The time limit of each attempt, in milliseconds; 0 means no limit.
     #[serde(default)]
     pub attempt_timeout: u64,
-    /// It expires when it has not started so many milliseconds after it could; 0 = never.
+    /// The job expires if it has not started this many milliseconds after becoming available; 0 means never.
     #[serde(default)]
     pub expires_in: u64,
-    /// Labels that its worker must carry.
+    /// The labels that a worker must have to run the job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub required_labels: Vec<(Name, Name)>,
-    /// Labels that its worker had better carry.
+    /// The labels that the job prefers its worker to have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub preferred_labels: Vec<(Name, Name)>,
-    /// Slots of its worker that an attempt takes.
+    /// The number of worker slots that an attempt occupies.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub slots: u32,
-    /// An attempt loses its lease after so many milliseconds without a sign of life; 0 = never.
+    /// An attempt loses its lease after this many milliseconds without a heartbeat; 0 means never.
     #[serde(default)]
     pub heartbeat_timeout: u64,
-    /// Its place in a workflow.
+    /// The job's position in a workflow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<Member>,
-    /// Who caused it.
+    /// The source that created the job.
     #[serde(default)]
     pub origin: Origin,
-    /// The batch that it asks a place in.
+    /// The batch that the job requests to join.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch: Option<Id>,
-    /// The event that it waits for.
+    /// The event that the job waits for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait: Option<EventWait>,
     /// Properties that few jobs have.
@@ -574,14 +577,14 @@ fn is_one(slots: &u32) -> bool {
     *slots == 1
 }
 
-/// What was said to a report.
+/// The response to a worker's report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReportVerdict {
-    /// Taken.
+    /// The report was accepted.
     Accepted,
-    /// It had been taken before.
+    /// The report is a duplicate of an accepted report.
     Repeated,
-    /// The lease was not in force.
+    /// The lease was no longer active.
     LeaseLost,
 }

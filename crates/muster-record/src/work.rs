@@ -5,25 +5,25 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Id, Micros};
 
-/// A handler begins.
+/// A handler started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Started {
-    /// When, before the handler does anything.
+    /// The time, recorded before the handler does any work.
     pub at: Micros,
-    /// The worker, e.g. host and process.
+    /// The worker, identified for example by host and process.
     pub worker: Name,
     /// The job.
     pub job: Id,
     /// Fencing token: log index · 2^24 + position.
     pub fence: u64,
-    /// Attempt number as the worker was told.
+    /// The attempt number that the worker received.
     pub attempt: u32,
 }
 
-/// A handler ended and its report is about to be sent; written again for every repeat of the report.
+/// A handler finished, and its report is about to be sent. The record is written again for every retry of the report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ended {
-    /// When, before the report is sent.
+    /// The time, recorded before the report is sent.
     pub at: Micros,
     /// The worker.
     pub worker: Name,
@@ -31,42 +31,42 @@ pub struct Ended {
     pub job: Id,
     /// Fencing token.
     pub fence: u64,
-    /// What the report says.
+    /// The reported outcome.
     pub how: How,
 }
 
-/// How an attempt ended.
+/// The outcome of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum How {
-    /// Done.
+    /// The attempt succeeded.
     Succeeded,
-    /// Failed; the job may be tried again, after the backoff or, when not 0, after `retry_after_ms`.
+    /// The attempt failed. The job may be retried after its backoff, or after `retry_after_ms` if that is not 0.
     Failed {
         /// Overrides the backoff.
         #[serde(default)]
         retry_after_ms: u64,
     },
-    /// Failed, and not to be tried again.
+    /// The attempt failed permanently, so the job is not retried.
     FailedForGood,
-    /// Handed back, not counted.
+    /// The worker returned the job. The attempt is not counted.
     Preempted,
-    /// Put off, not counted.
+    /// The handler postponed the job. The attempt is not counted.
     Snoozed,
-    /// A service throttles, not counted.
+    /// An external service throttled the job. The attempt is not counted.
     Throttled,
-    /// Stopped because a cancel was asked for.
+    /// The handler stopped because the job was cancelled.
     Cancelled,
-    /// Taken back: it ran out of time.
+    /// The lease was revoked because the attempt timed out.
     TimedOut,
-    /// Taken back: its worker vanished.
+    /// The lease was revoked because the worker was lost.
     Crashed,
 }
 
-/// The report of an attempt is answered. No record: never answered.
+/// A worker received the response to a report. A report without this record never received a response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answered {
-    /// When.
+    /// The time of the response.
     pub at: Micros,
     /// The worker.
     pub worker: Name,
@@ -74,19 +74,19 @@ pub struct Answered {
     pub job: Id,
     /// Fencing token.
     pub fence: u64,
-    /// Taken (now or before), or else the lease was lost.
+    /// Whether the report was accepted, now or earlier. Otherwise the lease was lost.
     pub accepted: bool,
 }
 
-/// A handler used a resource that refuses fences lower than the highest it has seen for the job.
+/// A handler wrote to a resource that rejects fencing tokens lower than the highest it has seen for the job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wrote {
-    /// When.
+    /// The time of the write.
     pub at: Micros,
     /// The job.
     pub job: Id,
     /// Fencing token.
     pub fence: u64,
-    /// The resource took it.
+    /// Whether the resource accepted the write.
     pub accepted: bool,
 }

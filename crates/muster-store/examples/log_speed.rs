@@ -67,7 +67,7 @@ fn measure(log: &LogStore, next: &mut u64, entries: u64, in_flight: u64) -> Resu
 }
 
 fn entry(index: u64) -> LogEntry {
-    // Bytes that do not repeat, so that nothing below can compress them.
+    // Use pseudorandom bytes, so that no lower layer can compress them.
     let mut seed = index.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let data = (0..ENTRY_BYTES).map(|_| {
         seed ^= seed << 13;

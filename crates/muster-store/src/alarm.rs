@@ -11,25 +11,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Error, Result, files};
 
-/// File in the data directory that asks for a refill.
+/// The marker file in the data directory that requests a refill.
 const NOTE: &str = "damage.json";
-/// File in the data directory that says that its state differs from that of a majority.
+/// The marker file in the data directory that records that the state differs from the majority's.
 const DIVERGENCE: &str = "diverged.json";
 
-/// Why a directory is to be refilled, for people and for the next start.
+/// The contents of a marker file, which both operators and the next start read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Note {
     reason: String,
-    /// When it was found, in milliseconds since the Unix epoch.
+    /// When the problem was found, in milliseconds since the Unix epoch.
     found: u64,
 }
 
-/// The failure that ends a node.
+/// A storage failure that stops the node.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// What failed first.
+    /// The first error that occurred.
     pub error: Error,
-    /// Data is damaged, and the next start refills it. Else the next start finds out what is on disk.
+    /// Whether stored data is corrupt, in which case the next start refills it. Otherwise the next start recovers from
+    /// the data on disk.
     pub damage: bool,
 }
 
@@ -41,7 +42,7 @@ struct Raised {
     listeners: Vec<Listener>,
 }
 
-/// Shared by log and state of one data directory.
+/// The failure state that the log and the state of one data directory share.
 pub(crate) struct Alarm {
     dir: PathBuf,
     raised: Mutex<Raised>,
@@ -55,7 +56,8 @@ impl Alarm {
         }
     }
 
-    /// Calls `listener` with the first failure, at once if there was one. It must not block.
+    /// Registers `listener` for the first failure, and calls it immediately if one has already occurred. The listener
+    /// must not block.
     pub fn listen(&self, listener: Listener) {
         let mut raised = self.raised.lock();
         match &raised.first {
@@ -68,7 +70,8 @@ impl Alarm {
         }
     }
 
-    /// Passes the result of reading stored data on. Damage is noted for the next start.
+    /// Returns the result of a read unchanged, and raises the alarm if it is a fatal error. Corruption is recorded for
+    /// the next start.
     pub fn read<T>(&self, result: Result<T>) -> Result<T> {
         if let Err(error) = &result
             && error.is_fatal()
@@ -78,7 +81,8 @@ impl Alarm {
         result
     }
 
-    /// Passes the result of writing on. A refused write alone is no damage: the next start finds out what is there.
+    /// Returns the result of a write unchanged, and raises the alarm if it is a fatal error. A failed write does not
+    /// imply corruption, because the next start checks what is on disk.
     pub fn write<T>(&self, result: Result<T>) -> Result<T> {
         if let Err(error) = &result
             && error.is_fatal()
@@ -99,7 +103,7 @@ impl Alarm {
         };
         raised.first = Some(failure.clone());
         let listeners = std::mem::take(&mut raised.listeners);
-        // The lock is held until the note is written. Otherwise a second failing thread could exit the process before that.
+        // The lock is held until the marker is written. Otherwise a second failing thread could exit the process first.
         if damage {
             tracing::error!(%error, "stored data is corrupt; this node is exiting, and will refill its data from the other nodes on its \
                  next start");
@@ -119,7 +123,7 @@ impl Alarm {
     }
 }
 
-/// Marks a directory for a refill by its next start.
+/// Marks a directory so that the next start refills it.
 pub(crate) fn note(dir: &Path, reason: &str) -> Result<()> {
     write(dir, NOTE, reason)
 }
@@ -134,17 +138,17 @@ fn write(dir: &Path, name: &str, reason: &str) -> Result<()> {
     files::replace(dir, name, &bytes)
 }
 
-/// Why a directory was marked for a refill. A mark that cannot be read counts as well.
+/// Returns the reason why a directory is marked for a refill, if it is. A malformed marker also counts.
 pub(crate) fn noted(dir: &Path) -> Result<Option<String>> {
     read(dir, NOTE)
 }
 
-/// Notes that the state differs from that of a majority: the next start must not go on with it.
+/// Records that the state differs from the majority's, so that the next start does not use it.
 pub(crate) fn note_divergence(dir: &Path, reason: &str) -> Result<()> {
     write(dir, DIVERGENCE, reason)
 }
 
-/// How the state differs from that of a majority, if it was found to.
+/// Returns how the state differs from the majority's, if a divergence was recorded.
 pub(crate) fn diverged(dir: &Path) -> Result<Option<String>> {
     read(dir, DIVERGENCE)
 }
@@ -154,7 +158,7 @@ fn read(dir: &Path, name: &str) -> Result<Option<String>> {
     Ok(bytes.map(|bytes| reason(name, &bytes)))
 }
 
-/// What a note says, whatever is in it.
+/// Returns the reason in a marker file, or a generic reason if the file cannot be parsed.
 pub(crate) fn reason(name: &str, bytes: &[u8]) -> String {
     match serde_json::from_slice::<Note>(bytes) {
         Ok(note) => note.reason,
@@ -162,7 +166,7 @@ pub(crate) fn reason(name: &str, bytes: &[u8]) -> String {
     }
 }
 
-/// The notes are no longer needed. They are kept beside what was damaged.
+/// Moves the marker files into `aside`, next to the corrupt data.
 pub(crate) fn forget(dir: &Path, aside: &Path) -> Result<()> {
     for name in [NOTE, DIVERGENCE] {
         let note = dir.join(name);

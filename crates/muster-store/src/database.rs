@@ -4,19 +4,19 @@ use rocksdb::Options;
 
 use crate::{Error, Result};
 
-/// Open files of a database that is read from end to end, or only made.
+/// The limit of open files for a database that is only scanned sequentially or created.
 pub(crate) const FEW_FILES: usize = 64;
 
-/// Options to begin with.
+/// Returns the base options for a database.
 ///
-/// RocksDB would by itself try again after a failed write or sync, in the background and for ever. That is not wanted: the
-/// system may have dropped what it could not write and report success the next time. A failure is final, and the next start
-/// finds out what is there.
+/// Automatic recovery is disabled. By default, RocksDB retries a failed write or sync in the background indefinitely,
+/// but the operating system may have dropped the unwritten data and report success on the retry. A failure is therefore
+/// final, and the next start checks what is on disk.
 ///
-/// Flushes and merges may take half of the cores, but two threads at least and eight at most.
+/// Flushes and compactions may use half of the cores, with a minimum of two threads and a maximum of eight.
 ///
-/// Of its files RocksDB would by itself keep every one open, and history has more of them every day. With `files_max` it closes those that were
-/// not read lately.
+/// By default, RocksDB keeps all its files open, and the history gains more files every day. Above `files_max` it
+/// closes the least recently read files.
 pub(crate) fn options(files_max: usize) -> Result<Options> {
     let prepared = Options::default().get_options_from_string("max_bgerror_resume_count=0");
     let mut options = prepared.map_err(Error::database("preparing options"))?;

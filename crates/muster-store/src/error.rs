@@ -8,158 +8,160 @@ use muster_failpoint::Injected;
 
 use crate::log::LogPosition;
 
-/// Why an operation on the store failed.
+/// An error from a store operation.
 ///
-/// *Refused*: the caller asked for something that cannot be ([`Error::NotContiguous`], [`Error::Purged`],
-/// [`Error::TooLarge`], [`Error::OtherIdentity`]); nothing changed. *Refused to open*: [`Error::Locked`],
-/// [`Error::NewerFormat`], [`Error::MarkLost`]. *Damaged* ([`Error::is_damage`]): the node must not vote or lead until its
-/// peers have refilled it. *Fatal*: [`Error::Failed`], [`Error::Database`] and [`Error::Io`] while running: the node must
-/// exit.
+/// The errors fall into four classes:
+///
+/// - *Rejected*: the request is invalid and nothing changed ([`Error::NotContiguous`], [`Error::Purged`],
+///   [`Error::TooLarge`], [`Error::OtherIdentity`]).
+/// - *Cannot open*: [`Error::Locked`], [`Error::NewerFormat`] and [`Error::MarkLost`].
+/// - *Corrupt* ([`Error::is_damage`]): the node must not vote or lead until its peers have refilled it.
+/// - *Fatal*: after [`Error::Failed`], [`Error::Database`] or [`Error::Io`] at run time, the node must exit.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// Another process (or another handle of this one) has the data directory open.
+    /// Another process, or another handle in this process, has the data directory open.
     #[error("data directory {dir} is in use by another process")]
     Locked {
         /// The directory.
         dir: PathBuf,
     },
-    /// The operating system said no.
+    /// An operating system call failed.
     #[error("{doing}: {source}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         doing: String,
-        /// The system's word.
+        /// The error from the operating system.
         source: Arc<io::Error>,
     },
-    /// RocksDB said no.
+    /// A RocksDB call failed.
     #[error("{doing}: {source}")]
     Database {
-        /// What was being done.
+        /// The operation that failed.
         doing: &'static str,
-        /// RocksDB's word.
+        /// The error from RocksDB.
         source: rocksdb::Error,
     },
-    /// The data directory was written by a newer Muster.
+    /// The data directory was written by a newer version of Muster.
     #[error(
         "the data uses format {found}, but this version supports formats up to {newest}; use a newer version of Muster"
     )]
     NewerFormat {
-        /// Format of the data directory.
+        /// The format of the data directory.
         found: u32,
-        /// Newest format this program reads.
+        /// The newest format that this binary supports.
         newest: u32,
     },
-    /// The data directory holds data of a feature level that this program does not understand.
+    /// The data directory uses a feature level that this binary does not support.
     #[error(
         "the data is at feature level {found}, but this version supports levels up to {newest}; use a newer version \
          of Muster"
     )]
     NewerLevel {
-        /// Level of the data.
+        /// The feature level of the data.
         found: u32,
-        /// Highest level this program understands.
+        /// The highest level that this binary supports.
         newest: u32,
     },
-    /// A stored value has a version byte that this program does not know.
+    /// A stored value has a version byte that this binary does not recognise.
     #[error("{what} has version {found}, but this binary supports versions up to {newest}")]
     UnknownVersion {
-        /// Kind of value.
+        /// The kind of value.
         what: &'static str,
-        /// Version byte found.
+        /// The version byte that was found.
         found: u8,
-        /// Newest version this program reads.
+        /// The newest version that this binary supports.
         newest: u8,
     },
-    /// A stored value has a field or variant that this program does not know: a newer one wrote it.
+    /// A stored value has an unknown field or variant, so a newer version of Muster must have written it.
     #[error("{what} was written by a newer version of Muster: {detail}; use that version")]
     NewerValue {
-        /// Kind of value.
+        /// The kind of value.
         what: &'static str,
-        /// What is not known.
+        /// A description of the unknown field or variant.
         detail: String,
     },
-    /// Bytes that are not what they should be.
+    /// A stored value or file is corrupt.
     #[error("{what} is corrupt: {detail}")]
     Damaged {
-        /// Kind of value or file.
+        /// The kind of value or file.
         what: &'static str,
-        /// What is wrong.
+        /// A description of the corruption.
         detail: String,
     },
-    /// A log entry's hash does not fit its bytes or its predecessor, or the entry is missing.
+    /// A log entry is missing, or its hash does not match its bytes or its predecessor.
     #[error("log entry {index} is corrupt: {detail}")]
     LogDamaged {
-        /// Index of the entry.
+        /// The index of the entry.
         index: u64,
-        /// What is wrong.
+        /// A description of the corruption.
         detail: String,
     },
-    /// The log lacks entries that had been synced. The node may have acknowledged them: it must not vote or lead
-    /// until it was refilled by its peers.
+    /// The log is missing entries that had been synced. The node may have acknowledged them, so it must not vote or
+    /// lead until its peers have refilled it.
     #[error("log ends at {} but had been synced up to {expected}", shown(*found))]
     LogBelowMark {
-        /// What the log has: its end, or the entry found where the mark points.
+        /// The last position of the log, or the entry found at the index of the high-water mark.
         found: Option<LogPosition>,
-        /// What the mark says it must have.
+        /// The position that the high-water mark requires.
         expected: LogPosition,
     },
-    /// The stored vote is older than one that had been synced. The node could vote twice in a term.
+    /// The stored vote is older than a vote that had been synced, so the node could vote twice in a term.
     #[error("stored vote is number {found}, but number {expected} had been synced")]
     VoteBelowMark {
-        /// Number of the stored vote; 0 = none.
+        /// The sequence number of the stored vote, or 0 if there is none.
         found: u64,
-        /// Number the mark says it must have.
+        /// The sequence number that the high-water mark requires.
         expected: u64,
     },
-    /// Both copies of the high-water mark are unreadable or missing beside data. Which votes this node gave is not known, so
-    /// no refill makes it safe again: it must be replaced by a node with another id.
+    /// The directory contains data, but both copies of the high-water mark are unreadable or missing. The node's past
+    /// votes are unknown, so a refill cannot make it safe. It must be replaced by a node with a new id.
     #[error("both copies of the high-water mark are lost: {detail}; this node's votes are unknown")]
     MarkLost {
-        /// What is wrong with them.
+        /// A description of the problem with the copies.
         detail: String,
     },
-    /// The directory was marked: its data is to be thrown away and got anew from the other nodes.
+    /// The directory is marked for a refill: its data must be discarded and fetched from the other nodes.
     #[error("the data must be refilled from the other nodes: {reason}")]
     ToRefill {
-        /// Why, as it was noted.
+        /// The reason recorded in the marker file.
         reason: String,
     },
-    /// The state was found to differ from that of a majority. It must be rebuilt by an operator's word.
+    /// The state differs from that of a majority of the nodes. An operator must request a rebuild.
     #[error("{reason}")]
     Diverged {
-        /// What was found, as it was noted.
+        /// The reason recorded in the marker file.
         reason: String,
     },
-    /// The saved state ends before the log begins: entries between are lost.
+    /// The saved state ends before the log starts, so the entries in between are lost.
     #[error("the state is saved up to {}, but the log starts after {purged}", shown(*applied))]
     StateBelowLog {
-        /// Applied position of the saved state.
+        /// The applied position of the saved state.
         applied: Option<LogPosition>,
-        /// Position up to which the log was purged.
+        /// The position up to which the log was purged.
         purged: LogPosition,
     },
-    /// An append that does not follow the log's last entry.
+    /// An append does not directly follow the log's last entry.
     #[error("cannot append at index {found}; the next log index is {expected}")]
     NotContiguous {
-        /// Index that may be appended.
+        /// The next index of the log.
         expected: u64,
-        /// Index that was given.
+        /// The index that the caller supplied.
         found: u64,
     },
-    /// A read below the log's beginning.
+    /// A read requested an entry before the start of the log.
     #[error("log entry {index} was purged; the log starts after {purged}")]
     Purged {
-        /// Index asked for.
+        /// The requested index.
         index: u64,
-        /// Last purged index.
+        /// The last purged index.
         purged: u64,
     },
-    /// A value above its limit.
+    /// A value exceeds its size limit.
     #[error("{what} is {size} bytes long; the limit is {max} bytes")]
     TooLarge {
-        /// Kind of value.
+        /// The kind of value.
         what: &'static str,
-        /// Its size in bytes.
+        /// The size of the value in bytes.
         size: usize,
         /// The limit in bytes.
         max: usize,
@@ -170,22 +172,23 @@ pub enum Error {
          not to node {node} of cluster {cluster:032x}"
     )]
     OtherIdentity {
-        /// Cluster asked for.
+        /// The expected cluster id.
         cluster: u128,
-        /// Node asked for.
+        /// The expected node id.
         node: u64,
-        /// Cluster on disk.
+        /// The cluster id on disk.
         found_cluster: u128,
-        /// Node on disk.
+        /// The node id on disk.
         found_node: u64,
     },
-    /// A data directory that was to be made holds something already.
+    /// A data directory cannot be created, because the directory is not empty.
     #[error("{dir} is not empty; move its contents elsewhere, or choose another data directory")]
     NotEmpty {
         /// The directory.
         dir: PathBuf,
     },
-    /// An earlier write or sync failed. What is on disk is unknown, so nothing is done any more: the node must exit.
+    /// An earlier write or sync failed. The contents of the disk are unknown, so all further operations fail and the
+    /// node must exit.
     #[error("storage is unavailable after an earlier failure: {reason}")]
     Failed {
         /// The first failure.
@@ -196,22 +199,22 @@ pub enum Error {
     Closed,
 }
 
-/// Result of a store operation.
+/// The result of a store operation.
 pub type Result<T> = std::result::Result<T, Error>;
 
 fn shown(position: Option<LogPosition>) -> String {
     position.map_or_else(|| "nothing".to_owned(), |position| position.to_string())
 }
 
-/// The device could not read or write.
+/// The error number for a failed read or write on the device.
 const EIO: i32 = 5;
 
 impl Error {
-    /// True when stored data is damaged, lost or rolled back: the node must be refilled by its peers. What another attempt
-    /// may get past (no room, no rights, too many open files) is no damage.
+    /// Returns `true` if stored data is corrupt, lost or rolled back, so that the node's peers must refill it. Errors
+    /// that may be transient, such as a full disk, missing permissions or too many open files, do not count.
     pub fn is_damage(&self) -> bool {
         match self {
-            // A value of an unknown version in a directory whose format is known was not written by a newer program.
+            // The directory's format is supported, so an unknown version byte cannot come from a newer binary.
             Self::Damaged { .. }
             | Self::LogDamaged { .. }
             | Self::LogBelowMark { .. }
@@ -225,8 +228,8 @@ impl Error {
         }
     }
 
-    /// True when a checksum or a structure in stored data is wrong. A write that the disk refused is not: what was synced
-    /// before is checked by the next start.
+    /// Returns `true` if a checksum or structure in the stored data is invalid. A failed write does not count, because
+    /// the next start checks the data that was synced before it.
     pub(crate) fn is_corruption(&self) -> bool {
         match self {
             Self::Database { source, .. } => source.kind() == rocksdb::ErrorKind::Corruption,
@@ -235,7 +238,7 @@ impl Error {
         }
     }
 
-    /// True when nothing may go on: not a refusal.
+    /// Returns `true` if the store cannot continue, as opposed to having rejected one request.
     pub(crate) fn is_fatal(&self) -> bool {
         self.is_damage()
             || matches!(
@@ -244,7 +247,7 @@ impl Error {
             )
     }
 
-    /// For `map_err` on file operations.
+    /// Returns a closure for `map_err` that wraps the error of a file operation.
     pub(crate) fn io(doing: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io {
             doing: doing.into(),
@@ -252,12 +255,12 @@ impl Error {
         }
     }
 
-    /// What a failpoint returns: as if the operating system had said no.
+    /// Converts a failpoint's injected failure into an I/O error.
     pub(crate) fn injected(injected: Injected) -> Self {
         Self::io("stopped by a test")(injected.into())
     }
 
-    /// For `map_err` on database operations.
+    /// Returns a closure for `map_err` that wraps the error of a database operation.
     pub(crate) fn database(doing: &'static str) -> impl FnOnce(rocksdb::Error) -> Self {
         move |source| Self::Database { doing, source }
     }
@@ -270,7 +273,8 @@ impl Error {
     }
 }
 
-/// RocksDB reports damage in many ways, and lack of resources as an I/O error with the system's word for it.
+/// Returns whether a RocksDB error indicates corruption. RocksDB uses several error kinds for corruption, and reports a
+/// lack of resources as an I/O error with the operating system's message.
 fn database_is_damaged(error: &rocksdb::Error) -> bool {
     use rocksdb::ErrorKind as Kind;
     let text = error.as_ref();
@@ -299,7 +303,7 @@ mod tests {
         ] {
             assert_eq!(error.is_damage(), damage, "{error}");
         }
-        // RocksDB's own words.
+        // Errors produced by RocksDB itself.
         let dir = tempfile::tempdir().unwrap();
         let mut options = rocksdb::Options::default();
         options.create_if_missing(false);

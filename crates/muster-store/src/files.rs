@@ -8,19 +8,19 @@ use muster_failpoint::failpoint;
 
 use crate::{Error, Result};
 
-/// Makes a directory and its parents.
+/// Creates a directory and its parents.
 pub(crate) fn make_dir(dir: &Path) -> Result<()> {
     std::fs::create_dir_all(dir).map_err(Error::io(format!("creating directory {}", dir.display())))
 }
 
-/// Makes entries of a directory (new, renamed, removed files) durable.
+/// Syncs a directory, which makes the creation, renaming and removal of its files durable.
 pub(crate) fn sync_dir(dir: &Path) -> Result<()> {
     File::open(dir)
         .and_then(|file| file.sync_all())
         .map_err(Error::io(format!("syncing directory {}", dir.display())))
 }
 
-/// Replaces a small file: after a crash at any point it holds the old bytes or the new.
+/// Atomically replaces a small file. After a crash at any point, the file has either the old or the new contents.
 pub(crate) fn replace(dir: &Path, name: &str, bytes: &[u8]) -> Result<()> {
     let temporary = dir.join(format!("{name}.tmp"));
     let path = dir.join(name);
@@ -38,7 +38,7 @@ pub(crate) fn replace(dir: &Path, name: &str, bytes: &[u8]) -> Result<()> {
     sync_dir(dir)
 }
 
-/// Removes a file, if there is one.
+/// Removes a file if it exists.
 pub(crate) fn remove(path: &Path) -> Result<()> {
     match std::fs::remove_file(path) {
         Err(err) if err.kind() != std::io::ErrorKind::NotFound => {
@@ -48,7 +48,7 @@ pub(crate) fn remove(path: &Path) -> Result<()> {
     }
 }
 
-/// A small file's bytes; `None` if there is none.
+/// Reads a small file. Returns `None` if it does not exist.
 pub(crate) fn read_small(path: &Path) -> Result<Option<Vec<u8>>> {
     match std::fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
@@ -57,7 +57,8 @@ pub(crate) fn read_small(path: &Path) -> Result<Option<Vec<u8>>> {
     }
 }
 
-/// Takes the lock of a data directory; held until the file is dropped, also over a crash of the process.
+/// Locks a data directory. The lock is released when the returned file is dropped or the process exits, even by
+/// crashing.
 pub(crate) fn lock(dir: &Path) -> Result<File> {
     let path = dir.join("lock");
     let doing = || format!("locking {}", path.display());

@@ -129,7 +129,7 @@ fn old_bytes_are_read_and_written_alike() {
         &identity::encode(&identity).unwrap(),
         |bytes| identity::decode(bytes).unwrap(),
     );
-    // A packed snapshot, of files that stand for a database's.
+    // A packed snapshot, with dummy files in place of a database.
     let dir = tempfile::tempdir().unwrap();
     let (from, to) = (dir.path().join("from"), dir.path().join("to"));
     std::fs::create_dir(&from).unwrap();
@@ -189,8 +189,8 @@ fn the_encoding_of_rollout_fallbacks_is_stable() {
     );
 }
 
-/// What release 0.1 stored means what it meant. Fields that were added since are zero there and take no room, so the bytes that this program
-/// would write for the same value never change, and their hashes stand in a file.
+/// Values stored by release 0.1 must keep their meaning. Fields that were added later decode as zero and take no space,
+/// so re-encoding such a value always produces the same bytes. `format-1.txt` lists their hashes.
 #[test]
 fn what_the_first_release_wrote_means_the_same() {
     type Read = fn(&[u8]) -> Vec<u8>;
@@ -220,8 +220,8 @@ fn what_the_first_release_wrote_means_the_same() {
     assert_eq!(found, known);
 }
 
-/// The samples must have one of each, so that the fixtures have. A new variant does not compile here before it has a number,
-/// and does not pass before it is in the samples.
+/// The samples must contain every variant, so that the fixtures do too. A new variant does not compile until it has a
+/// number here, and the test fails until the variant is in the samples.
 #[test]
 fn the_samples_have_every_command_and_reply() {
     let command = |command: &Command| match command {

@@ -11,10 +11,10 @@ use crate::codec::{
 use crate::state::generation::{decode_pointer, encode_pointer};
 use crate::{Result, alarm, identity, log, members, state};
 
-/// A name, and what is to do no harm with any bytes.
+/// The name of a fuzz target, and a function that must not panic on any input.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// All of this crate.
+/// All fuzz targets of this crate.
 pub const TARGETS: &[Target] = &[
     ("store-batch", |bytes| again(bytes, decode_batch, encode_batch)),
     ("store-row", |bytes| again(bytes, decode_row, encode_row)),
@@ -39,7 +39,7 @@ pub const TARGETS: &[Target] = &[
     ("store-snapshot", state::fuzz::snapshot),
 ];
 
-/// A value that was decoded is encoded and decoded to the same.
+/// Checks that if `bytes` decode to a value, the value survives a round trip.
 pub(crate) fn again<T: PartialEq + Debug, B: AsRef<[u8]>>(
     bytes: &[u8],
     decode: impl Fn(&[u8]) -> Result<T>,

@@ -8,31 +8,32 @@ use serde::{Deserialize, Serialize};
 use crate::log::high_water_mark::HighWaterMark;
 use crate::{Error, Result, files};
 
-/// Format of the data directory written by this program. Format 1 is that of release 0.1, which is read as well.
+/// The data directory format that this binary writes. It also reads format 1, which release 0.1 wrote.
 pub const FORMAT: u32 = 2;
 
 const FILE: &str = "identity.json";
 const WHAT: &str = "identity file";
 
-/// Who a data directory belongs to.
+/// The owner of a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// Cluster.
+    /// The cluster id.
     pub cluster: u128,
-    /// Node, never reused.
+    /// The node id, which is never reused.
     pub node: u64,
-    /// Format of the data, [`FORMAT`] when written by this program.
+    /// The format of the data. This binary writes [`FORMAT`].
     pub format: u32,
-    /// When the directory was bound, in milliseconds since the Unix epoch.
+    /// When the directory was assigned to the node, in milliseconds since the Unix epoch.
     pub created: u64,
-    /// The cluster that this one took the place of, by recovery or restore. Nodes of it must not take part here.
+    /// The cluster that this cluster replaced through a recovery or restore. Its nodes must not participate in this
+    /// cluster.
     pub predecessor: Option<u128>,
-    /// Random number of the directory of a node that joined with a token; 0: one of the first nodes.
+    /// A random number that identifies the directory of a node that joined with a token, or 0 for a founding node.
     pub instance: u128,
 }
 
 impl Identity {
-    /// An identity of the present format, created now, of one of a cluster's first nodes.
+    /// Creates the identity of a founding node, with the current format and time.
     pub fn new(cluster: u128, node: u64) -> Self {
         let created = std::time::SystemTime::now()
             .duration_since(std::time::UNIX_EPOCH)
@@ -47,13 +48,14 @@ impl Identity {
         }
     }
 
-    /// True if the node joined a cluster that was there, or is about to: it must never begin one.
+    /// Returns `true` if the node joined an existing cluster or is about to. Such a node must never bootstrap a
+    /// cluster.
     pub fn joins(&self) -> bool {
         self.instance != 0
     }
 }
 
-/// The only part that every format keeps, read first.
+/// The only field that all formats share, which is parsed first.
 #[derive(Deserialize)]
 struct Format {
     format: u32,
@@ -69,7 +71,7 @@ struct Text {
     predecessor: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     instance: Option<String>,
-    /// CRC-32 of the lines above, so that a changed digit is noticed.
+    /// A CRC-32 of the other fields, which detects a changed digit.
     checksum: String,
 }
 
@@ -111,7 +113,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Identity> {
     };
     let text: Text = match serde_json::from_slice(bytes) {
         Ok(text) => text,
-        // A newer program may write other lines.
+        // A newer format may have different fields.
         Err(_) if format > FORMAT => return Err(newer),
         Err(err) => return Err(damaged(err)),
     };
@@ -136,14 +138,15 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Identity> {
     if format > FORMAT { Err(newer) } else { Ok(identity) }
 }
 
-/// Whose a directory is.
+/// The owner of a data directory, as determined from the identity file and the high-water mark.
 pub(crate) struct Ownership {
     pub identity: Option<Identity>,
-    /// The file was damaged, missing or another's, and is to be written anew.
+    /// Whether the identity file was corrupt, missing or from another node, and must be rewritten.
     pub repaired: bool,
 }
 
-/// Compares the identity file with the mark, which holds the same and is written twice. Changes nothing.
+/// Determines the owner by comparing the identity file with the high-water mark, which stores the same ids in two
+/// copies. Does not modify the directory.
 pub(crate) fn owner(dir: &Path, mark: Option<&HighWaterMark>) -> Result<Ownership> {
     let file = match load(dir) {
         Err(error @ (Error::NewerFormat { .. } | Error::Io { .. })) => return Err(error),
@@ -162,7 +165,7 @@ pub(crate) fn owner(dir: &Path, mark: Option<&HighWaterMark>) -> Result<Ownershi
     let Some(owner) = mark.owner else {
         return match file {
             Err(error) if mark.end.is_some() || mark.vote.is_some() => lost(error.to_string()),
-            // A node that never took part is as good as new.
+            // A node that has never voted or stored an entry can be treated as new.
             file => Ok(Ownership {
                 identity: file.unwrap_or_default(),
                 repaired: false,

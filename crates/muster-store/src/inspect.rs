@@ -10,69 +10,69 @@ use crate::log::inspect::LogSummary;
 use crate::state::{StateCounts, StateStore, generation};
 use crate::{Error, Identity, LogEntry, LogPosition, Result, alarm, files, log, refill};
 
-/// Faults that are described; more are counted.
+/// The maximum number of findings that are listed. Further faults are only counted.
 const FAULTS_MAX: usize = 100;
 
-/// Part of a data directory.
+/// A part of a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
-    /// Mark, identity, pointer, notes.
+    /// The high-water mark, the identity file, the state pointer and the marker files.
     Directory,
     /// The Raft log and the vote.
     Log,
-    /// Rows of the state, history and its indexes.
+    /// The rows of the state, the history and its indexes.
     State,
 }
 
-/// What was found about a part.
+/// A fault or remark from an inspection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// Where.
+    /// The affected part.
     pub part: Part,
-    /// Data is damaged or lost; else it is only worth knowing.
+    /// Whether data is corrupt or lost. Otherwise the finding is informational.
     pub damage: bool,
-    /// What.
+    /// A description of the finding.
     pub text: String,
 }
 
-/// How far the inspection has come.
+/// The progress of an inspection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// So many bytes of the log were read, of about so many.
+    /// The log is being read.
     Log {
-        /// Read.
+        /// The number of bytes read so far.
         bytes: u64,
-        /// About.
+        /// The estimated total.
         of: u64,
     },
-    /// So many records of the state were read, of about so many.
+    /// The state is being read.
     State {
-        /// Read.
+        /// The number of records read so far.
         records: u64,
-        /// About.
+        /// The estimated total.
         of: u64,
     },
 }
 
-/// What a data directory holds, and what is wrong with it.
+/// A summary of a data directory's contents and faults.
 #[derive(Clone, Debug, Default)]
 pub struct Inspection {
-    /// Whose it is.
+    /// The owner of the directory.
     pub identity: Option<Identity>,
-    /// The log.
+    /// A summary of the log.
     pub log: LogSummary,
-    /// Position of the last entry that the state contains.
+    /// The position of the last entry applied to the state.
     pub applied: Option<LogPosition>,
-    /// The state's records.
+    /// The numbers of records in the state.
     pub state: StateCounts,
-    /// What was found, at most a hundred.
+    /// The findings. Faults are listed only among the first hundred.
     pub findings: Vec<Finding>,
-    /// Faults beyond those.
+    /// The number of additional faults that are not listed.
     pub more: u64,
 }
 
 impl Inspection {
-    /// True when nothing is damaged or lost.
+    /// Returns `true` if no data is corrupt or lost.
     pub fn is_whole(&self) -> bool {
         self.more == 0 && self.findings.iter().all(|finding| !finding.damage)
     }
@@ -98,9 +98,9 @@ impl Inspection {
     }
 }
 
-/// Reads everything in the data directory of a stopped node and says what is wrong. Changes nothing in it.
+/// Reads the whole data directory of a stopped node and reports its faults, without modifying it.
 ///
-/// Refused: a directory that is none, is in use, or is newer than this program.
+/// Fails if `dir` is not a data directory, is in use, or has a newer format than this binary supports.
 pub fn inspect(dir: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Inspection> {
     let _lock = hold(dir)?;
     let scratch = Scratch::new()?;
@@ -132,7 +132,8 @@ pub fn inspect(dir: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Inspect
     Ok(found)
 }
 
-/// Keeps faults up to a bound that is never reached by chance.
+/// Returns a callback that collects faults, and stops the inspection at a limit that only widespread corruption
+/// reaches.
 fn collect(faults: &mut Vec<Error>) -> impl FnMut(Error) -> ControlFlow<()> {
     |error| {
         faults.push(error);
@@ -144,7 +145,7 @@ fn collect(faults: &mut Vec<Error>) -> impl FnMut(Error) -> ControlFlow<()> {
     }
 }
 
-/// Marks, identity and notes.
+/// Inspects the high-water mark, the identity file and the marker files.
 fn directory(dir: &Path, found: &mut Inspection) -> Result<HighWaterMark> {
     let mark = match HighWaterMarkFiles::look(dir) {
         Ok(mark) => mark,
@@ -239,7 +240,7 @@ fn state(dir: &Path, scratch: &Path, found: &mut Inspection, progress: &mut dyn 
     }
 }
 
-/// Log and state must meet.
+/// Checks that there is no gap between the state and the log.
 fn joined(found: &mut Inspection) {
     if let Some(purged) = found.log.purged
         && found.applied.is_none_or(|applied| applied.index < purged.index)
@@ -263,9 +264,10 @@ fn joined(found: &mut Inspection) {
     }
 }
 
-/// Gives the entries `from..=to` of a stopped node's log to `each`, until it says stop. Changes nothing.
+/// Passes the entries `from..=to` of a stopped node's log to `each`, until it returns `Break`. Does not modify the
+/// directory.
 ///
-/// [`Error::LogBelowMark`] when entries of this range had been synced and are not there.
+/// Returns [`Error::LogBelowMark`] if entries in this range had been synced and are missing.
 pub fn dump_log(dir: &Path, from: u64, to: u64, each: &mut dyn FnMut(LogEntry) -> ControlFlow<()>) -> Result<()> {
     let _lock = hold(dir)?;
     let scratch = Scratch::new()?;
@@ -277,7 +279,7 @@ pub fn dump_log(dir: &Path, from: u64, to: u64, each: &mut dyn FnMut(LogEntry) -
         stopped = flow.is_break();
         flow
     })?;
-    // Without a mark nobody knows where the log ended.
+    // Without the high-water mark, the expected end of the log is unknown.
     let Some(end) = HighWaterMarkFiles::look(dir).ok().flatten().and_then(|mark| mark.end) else {
         return Ok(());
     };
@@ -289,7 +291,7 @@ pub fn dump_log(dir: &Path, from: u64, to: u64, each: &mut dyn FnMut(LogEntry) -
     Err(Error::LogBelowMark { found: last, expected })
 }
 
-/// Takes the lock of a directory that is there, so that no node starts on it meanwhile.
+/// Locks an existing data directory, so that no node can start on it during the inspection.
 fn hold(dir: &Path) -> Result<File> {
     if !dir.join("mark-a").exists() && !dir.join(log::DIR).is_dir() {
         let none = std::io::Error::new(
@@ -311,7 +313,7 @@ fn size(dir: &Path) -> u64 {
         .sum()
 }
 
-/// Where RocksDB may write its diary.
+/// A temporary directory for RocksDB's info log.
 struct Scratch(PathBuf);
 
 impl Scratch {
@@ -328,7 +330,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // Only a diary; what stays does no harm.
+        // The directory contains only RocksDB's info log, so leaving it behind is harmless.
         drop(std::fs::remove_dir_all(&self.0));
     }
 }

@@ -16,7 +16,7 @@ const FILE: &str = "members.json";
 #[derive(Serialize, Deserialize)]
 struct Text {
     members: BTreeMap<u64, String>,
-    /// CRC-32 of the members, so that nobody is asked at an address that a flipped bit made.
+    /// A CRC-32 of the members, so that the node never contacts an address that a bit flip has changed.
     checksum: String,
 }
 
@@ -28,7 +28,7 @@ fn checksum(members: &BTreeMap<u64, String>) -> String {
     format!("{:08x}", hasher.finalize())
 }
 
-/// What was saved last; empty if nothing was, or if it is damaged.
+/// Returns the saved addresses, or an empty map if the file is missing or corrupt.
 pub(crate) fn load(dir: &Path) -> BTreeMap<u64, String> {
     let bytes = files::read_small(&dir.join(FILE)).ok().flatten();
     bytes.and_then(|bytes| decode(&bytes).ok()).unwrap_or_default()
@@ -56,7 +56,7 @@ fn damaged(why: impl ToString) -> Error {
     Error::damaged("members file", why.to_string())
 }
 
-/// Synced on return; writes nothing if it is there already.
+/// Saves the addresses and syncs the file. Writes nothing if they are unchanged.
 pub(crate) fn save(dir: &Path, members: &BTreeMap<u64, String>) -> Result<()> {
     if load(dir) == *members {
         return Ok(());

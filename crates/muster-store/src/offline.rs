@@ -6,17 +6,18 @@ use std::path::{Path, PathBuf};
 use crate::state::{FIRST, generation};
 use crate::{Error, Result, files};
 
-/// Where the state's files lie in a data directory that is laid out by hand, before [`adopt_state`] and its first open.
+/// Returns the directory for the state's files in a data directory that is being assembled offline, before
+/// [`adopt_state`] and the first open.
 pub fn state_dir(data: &Path) -> PathBuf {
     data.join(generation::name(FIRST))
 }
 
-/// Puts the state that was laid out there in force; durable on return.
+/// Makes the assembled state the active state. The change is durable on return.
 pub fn adopt_state(data: &Path) -> Result<()> {
     generation::point(data, FIRST)
 }
 
-/// Refuses a data directory in which there is anything at all; one that does not exist is empty.
+/// Fails unless the data directory is empty or does not exist.
 pub fn require_empty(data: &Path) -> Result<()> {
     let found = match fs::read_dir(data) {
         Ok(mut entries) => entries.next(),
@@ -29,8 +30,8 @@ pub fn require_empty(data: &Path) -> Result<()> {
     }
 }
 
-/// Copies a data directory so that nothing done in the copy changes the original, while its lock is held. Tables never
-/// change once written, so they are hard links where the file system allows it.
+/// Copies a data directory while holding its lock. Changes to the copy never affect the original. Table files are
+/// immutable, so they are hard-linked if the file system allows it.
 pub fn copy(from: &Path, to: &Path) -> Result<()> {
     let _lock = files::lock(from)?;
     require_empty(to)?;
@@ -48,7 +49,7 @@ fn copy_dir(from: &Path, to: &Path) -> Result<()> {
             copy_dir(&source, &target)?;
             continue;
         }
-        // The socket of a node that was killed.
+        // Skip special files, such as the socket of a node that was killed.
         if !kind.is_file() {
             continue;
         }
@@ -62,9 +63,9 @@ fn copy_dir(from: &Path, to: &Path) -> Result<()> {
     files::sync_dir(to)
 }
 
-/// Gives a finished working directory the place where a node looks for it; durable on return.
+/// Moves a completed working directory to the path of the data directory. The change is durable on return.
 pub fn put_in_place(working: &Path, data: &Path) -> Result<()> {
-    // An empty directory may be there: a mount point's, or one made by hand.
+    // An empty directory may already exist, for example as a mount point or because an operator created it.
     if let Err(error) = fs::remove_dir(data)
         && error.kind() != std::io::ErrorKind::NotFound
     {
@@ -73,7 +74,7 @@ pub fn put_in_place(working: &Path, data: &Path) -> Result<()> {
     rename(working, data)
 }
 
-/// Renames a directory within its file system; durable on return.
+/// Renames a directory within its file system. The change is durable on return.
 pub fn rename(from: &Path, to: &Path) -> Result<()> {
     fs::rename(from, to).map_err(Error::io(format!("renaming {} to {}", from.display(), to.display())))?;
     match to.parent() {

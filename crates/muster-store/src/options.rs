@@ -6,44 +6,45 @@ use std::time::Duration;
 /// Settings of a [`crate::Store`].
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
-    /// The data directory; made if it does not exist.
+    /// The data directory, which is created if it does not exist.
     pub dir: PathBuf,
-    /// Bytes of the newest log entries kept in memory. Entries that are not yet synced are kept beyond it.
-    /// Default 16 MiB.
+    /// The maximum bytes of recent log entries cached in memory. Entries that have not been synced stay in memory even
+    /// above this limit. Default 16 MiB.
     pub tail_bytes_max: usize,
-    /// Bytes of appends waiting for their sync before `append` blocks its caller. Default 64 MiB.
+    /// The bytes of queued appends above which `append` blocks its caller. Default 64 MiB.
     pub queue_bytes_max: usize,
-    /// Bytes of appends that share one write and sync at most; one append may be larger. Default 4 MiB.
+    /// The maximum bytes of appends that share one write and sync. A single append may be larger. Default 4 MiB.
     pub group_bytes_max: usize,
-    /// Bytes of the log's newest entries that are verified on open. Older ones are verified when read.
+    /// The bytes of recent log entries that are verified on open. Older entries are verified when they are read.
     /// Default 64 MiB.
     pub verify_bytes: usize,
-    /// The high-water mark is synced at most this often (and always for a vote or a truncation). It bounds the time
-    /// before a power cut in which lost entries go unnoticed. Default 200 ms.
+    /// The minimum interval between syncs of the high-water mark. A vote or a truncation always syncs it. After a power
+    /// failure, the loss of entries can go undetected only if they were written within this interval. Default 200 ms.
     pub mark_interval: Duration,
-    /// Checkpoint bytes written since the last flush of the state that cause the next. Default 32 MiB.
+    /// The checkpoint bytes written since the last flush of the state that trigger the next flush. Default 32 MiB.
     pub flush_bytes: usize,
-    /// Time since the last flush of the state after which a checkpoint flushes: bounds the replay after a restart.
-    /// Default 10 s.
+    /// The time since the last flush of the state after which a checkpoint triggers another flush. This bounds the log
+    /// replay after a restart. Default 10 s.
     pub flush_interval: Duration,
-    /// Bytes that are to stay free on the file system. With less, the cluster takes no new jobs; with less than a fourth, this
-    /// node accepts no entries. `None`: 512 MiB, at most 5 % of the file system. 0: not watched. Default `None`.
+    /// The bytes that should stay free on the file system. Below this, the cluster rejects new jobs, and below a
+    /// quarter of it, this node accepts no log entries. `None` means the smaller of 512 MiB and 5% of the file system,
+    /// and 0 disables the check. Default `None`.
     pub disk_reserve: Option<u64>,
-    /// Highest feature level of data that may be opened. Default [`muster_core::LEVEL_MAX`].
+    /// The highest feature level of data that may be opened. Default [`muster_core::LEVEL_MAX`].
     pub level_max: u32,
-    /// Bytes that live jobs may have in memory before payloads of waiting ones go into files; 0: all stay in memory. Default 512 MiB.
+    /// The memory in bytes that live jobs may use before the payloads of waiting jobs are paged out to files. With 0,
+    /// all payloads stay in memory. Default 512 MiB.
     pub payloads_max: u64,
-    /// Memory for cached blocks of rows and history. Default 64 MiB.
+    /// The size of the block cache for rows and history. Default 64 MiB.
     pub cache_bytes: usize,
-    /// Files that the databases may have open at the same time. Default 512.
+    /// The maximum number of files that the databases may have open at once. Default 512.
     pub files_max: usize,
-    /// Bytes of the log that its database gathers in memory before it writes a file; up to four times that while the disk is
-    /// slow. Default 8 MiB.
+    /// The size of the log database's write buffer. Up to four buffers are used while the disk is slow. Default 8 MiB.
     pub log_buffer_bytes: usize,
 }
 
 impl StoreOptions {
-    /// The defaults for a data directory.
+    /// Returns the default options for a data directory.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self {
             dir: dir.into(),
@@ -63,12 +64,12 @@ impl StoreOptions {
         }
     }
 
-    /// The part of [`Self::files_max`] that the log's database gets: it has few files, since it is purged.
+    /// Returns the log database's share of [`Self::files_max`]. The log has few files, because it is purged.
     pub(crate) fn log_files_max(&self) -> usize {
         self.files_max / 5
     }
 
-    /// The part of each state's. There are two of them while a snapshot is installed.
+    /// Returns each state database's share of the open files. Two are open while a snapshot is being installed.
     pub(crate) fn state_files_max(&self) -> usize {
         2 * self.files_max / 5
     }

@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 
 use crate::{Error, Result};
 
-/// Synced 4 KiB appends per second in a directory, measured for about 200 ms. The scratch file is removed.
+/// Measures the synced 4 KiB appends per second in a directory for about 200 ms, and removes the scratch file.
 ///
-/// It is the ceiling of `append` with one entry at a time, whatever the rest of the node does.
+/// The result is an upper bound on the rate of `append` with one entry at a time.
 pub fn disk_sync_rate(dir: &Path) -> Result<f64> {
     const SPAN: Duration = Duration::from_millis(200);
     let path = dir.join(format!("sync-probe-{}", std::process::id()));
     let result = measure(&path, SPAN).map_err(Error::io(format!("measuring the sync rate with {}", path.display())));
-    // Best effort: the measurement counts, and a scratch file left behind does no harm.
+    // Ignore errors, because a leftover scratch file is harmless and the measurement is still valid.
     let _ = std::fs::remove_file(&path);
     result
 }

@@ -19,10 +19,10 @@ use crate::log::high_water_mark::{HighWaterMark, HighWaterMarkFiles, Refill};
 use crate::state::{SNAPSHOTS, StateStore, generation};
 use crate::{Error, Identity, LogStore, Result, Store, StoreOptions, alarm, files, log, members};
 
-/// Where damaged data is put.
+/// The subdirectory to which corrupt data is moved.
 const ASIDE: &str = "damaged";
 
-/// A data directory that [`Store::open`] found damaged, held by its lock. Nothing in it has been changed.
+/// A locked data directory that [`Store::open`] found to be corrupt. Its contents have not been modified.
 #[derive(Debug)]
 pub struct DamagedStore {
     options: StoreOptions,
@@ -33,9 +33,9 @@ pub struct DamagedStore {
 }
 
 impl DamagedStore {
-    /// Opens what is needed to refill a directory: its mark.
+    /// Locks a directory and opens its high-water mark. A refill needs nothing else.
     ///
-    /// [`Error::MarkLost`] if that is lost as well, or if the directory was never bound to a node.
+    /// Returns [`Error::MarkLost`] if the mark is also lost, or if the directory was never assigned to a node.
     pub fn open(options: StoreOptions) -> Result<Self> {
         let lock = files::lock(&options.dir)?;
         let mark = HighWaterMarkFiles::look(&options.dir)?;
@@ -61,18 +61,21 @@ impl DamagedStore {
         })
     }
 
-    /// Whose data it is.
+    /// Returns the owner of the data.
     pub fn identity(&self) -> Identity {
         self.identity
     }
 
-    /// Where the members were when the node last knew, itself among them; empty if that is not known any more.
+    /// Returns the last known addresses of the members, including this node, or an empty map if they are lost.
     pub fn members(&self) -> BTreeMap<u64, String> {
         members::load(&self.options.dir)
     }
 
-    /// Moves everything but mark, identity and members into `damaged/` and opens an empty store that knows this node's last vote
-    /// and that it must not vote ([`Store::refilling`]). To be called only when the cluster can bring the data again.
+    /// Moves everything except the high-water mark, the identity and the member list into `damaged/`, and opens an
+    /// empty store. That store retains the node's last vote and records that the node must not vote
+    /// ([`Store::refilling`]).
+    ///
+    /// Call this only if the cluster can supply the data again.
     pub fn empty(mut self) -> Result<Store> {
         self.mark.refill = Refill::Emptying;
         self.mark.end = None;
@@ -85,14 +88,14 @@ impl DamagedStore {
     }
 }
 
-/// Marks the stopped node of a data directory for a refill by its next start.
+/// Marks the data directory of a stopped node so that the next start refills it.
 pub(crate) fn request(options: StoreOptions, reason: &str) -> Result<Identity> {
     let held = DamagedStore::open(options)?;
     alarm::note(&held.options.dir, reason)?;
     Ok(held.identity)
 }
 
-/// Does what [`Refill::Emptying`] says, from wherever an earlier try stopped.
+/// Performs the [`Refill::Emptying`] step, resuming from wherever an earlier attempt stopped.
 pub(crate) fn empty(dir: &Path, files: &HighWaterMarkFiles, mark: &mut HighWaterMark) -> Result<()> {
     let place = aside(dir)?;
     let mut names = vec![log::DIR.into(), generation::POINTER.into(), SNAPSHOTS.into()];
@@ -105,7 +108,7 @@ pub(crate) fn empty(dir: &Path, files: &HighWaterMarkFiles, mark: &mut HighWater
         let from = dir.join(&name);
         let to = place.join(&name);
         if to.exists() {
-            // The first damage is kept; this is what arrived in a refill that was damaged in its turn.
+            // Keep the data from the first corruption. This copy comes from a refill that became corrupt too.
             remove(&from)?;
             continue;
         }
@@ -133,7 +136,7 @@ pub(crate) fn empty(dir: &Path, files: &HighWaterMarkFiles, mark: &mut HighWater
     Ok(())
 }
 
-/// Whether damaged data was put aside.
+/// Returns whether corrupt data has been moved aside.
 pub(crate) fn aside_exists(dir: &Path) -> bool {
     dir.join(ASIDE).exists()
 }
@@ -158,7 +161,7 @@ fn remove(path: &Path) -> Result<()> {
     }
 }
 
-/// Removes what was put aside; a failure does no harm, the next open tries again.
+/// Deletes the data that was moved aside. A failure is harmless, because the next open tries again.
 pub(crate) fn remove_aside(dir: &Path) {
     let place = dir.join(ASIDE);
     if let Err(error) = remove(&place) {
@@ -198,7 +201,7 @@ mod tests {
         BTreeMap::from([(1, "a:1".to_owned()), (6, "f:1".to_owned())])
     }
 
-    /// A directory with entries and a vote, whose log's database is broken.
+    /// Returns a directory with entries and a vote, whose log database is corrupt.
     fn damaged() -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(options(dir.path())).unwrap();
@@ -228,7 +231,7 @@ mod tests {
         append(&store, 0..4);
         store.close().unwrap();
 
-        // A restart goes on, and still must not vote.
+        // After a restart the refill continues, and the node still must not vote.
         let store = Store::open(options(dir.path())).unwrap();
         assert!(store.refilling());
         assert_eq!(store.log().bounds().last.map(|last| last.index), Some(3));
@@ -240,7 +243,7 @@ mod tests {
         assert!(!store.refilling());
         assert_eq!(store.log().vote().unwrap().unwrap(), "for 2");
         store.close().unwrap();
-        // The mark is of the new log.
+        // The high-water mark now protects the new log.
         std::fs::remove_dir_all(dir.path().join("log")).unwrap();
         assert!(Store::open(options(dir.path())).unwrap_err().is_damage());
     }

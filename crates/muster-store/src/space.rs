@@ -12,51 +12,51 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use crate::{Error, Result, files};
 
-/// Largest reserve that is chosen when none is configured.
+/// The maximum default reserve.
 const RESERVE_MAX: u64 = 512 << 20;
-/// And the share of the file system that it is at most.
+/// The default reserve is at most the size of the file system divided by this.
 const RESERVE_SHARE: u64 = 20;
-/// The node writes nothing that can wait below this part of the reserve.
+/// The node postpones all non-urgent writes when the free space falls below the reserve divided by this.
 const FLOOR: u64 = 4;
-/// Part of the reserve that the ballast takes, and its bounds.
+/// The ballast's size is the reserve divided by this, clamped to the following bounds.
 const BALLAST: u64 = 16;
 const BALLAST_MIN: u64 = 1 << 20;
 const BALLAST_MAX: u64 = 64 << 20;
 
 const FILE: &str = "ballast";
 
-/// How much room there is.
+/// The free disk space relative to the reserve.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SpaceLevel {
-    /// At least the reserve.
+    /// At least the reserve is free.
     #[default]
     Enough = 0,
-    /// Less than the reserve: no new jobs.
+    /// Less than the reserve is free, so new jobs are rejected.
     Low = 1,
-    /// Less than a fourth of it: nothing that can wait is written.
+    /// Less than a quarter of the reserve is free, so all non-urgent writes are postponed.
     Out = 2,
 }
 
-/// What was found.
+/// A measurement of the free disk space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Space {
-    /// Bytes that this program may still write.
+    /// The bytes that this process can still write.
     pub free: u64,
-    /// Bytes that are to stay free.
+    /// The bytes that should stay free.
     pub reserve: u64,
-    /// What follows from it.
+    /// The level that results from `free` and `reserve`.
     pub room: SpaceLevel,
-    /// Bytes of the whole file system.
+    /// The size of the file system in bytes.
     pub size: u64,
 }
 
-/// Watches over the file system of one data directory.
+/// Monitors the file system of one data directory.
 pub(crate) struct SpaceGuard {
     dir: PathBuf,
-    /// As configured; `None`: by the size of the file system.
+    /// The configured reserve, or `None` to derive it from the size of the file system.
     reserve: Option<u64>,
     last: Mutex<Space>,
-    /// Held while the ballast is made or given up.
+    /// Locked while the ballast is being created or deleted.
     ballast: Mutex<Ballast>,
 }
 
@@ -64,7 +64,8 @@ pub(crate) struct SpaceGuard {
 enum Ballast {
     #[default]
     Possible,
-    /// It could not be made: some file systems set no room aside. The node does without it until it starts again.
+    /// Creating the ballast failed, because some file systems cannot preallocate space. The node does not try again
+    /// until it restarts.
     Impossible,
 }
 
@@ -78,12 +79,12 @@ impl SpaceGuard {
         }
     }
 
-    /// What was found last.
+    /// Returns the latest measurement.
     pub fn last(&self) -> Space {
         *self.last.lock()
     }
 
-    /// The room there would be with so many bytes more on the disk.
+    /// Returns the level that would result from writing `bytes` more.
     pub fn room_for(&self, bytes: u64) -> SpaceLevel {
         match self.measure() {
             Ok((free, reserve, _)) => self
@@ -94,7 +95,7 @@ impl SpaceGuard {
         }
     }
 
-    /// Looks at the file system, and makes or gives up the ballast.
+    /// Measures the free space, and creates or deletes the ballast accordingly.
     pub fn look(&self) -> Result<Space> {
         let mut possible = self.ballast.lock();
         let (free, reserve, whole) = self.measure()?;
@@ -109,7 +110,7 @@ impl SpaceGuard {
                 ballast = held,
                 "the disk is full; releasing the reserved space so that in-flight writes can finish"
             );
-            // What it gave is for what is in flight, so it does not count as room.
+            // The released space is meant for writes in flight, so the level is not recomputed.
         } else if *possible == Ballast::Possible
             && reserve > 0
             && space.room == SpaceLevel::Enough
@@ -129,7 +130,7 @@ impl SpaceGuard {
         Ok(space)
     }
 
-    /// Free bytes, the reserve, and the size of the file system.
+    /// Returns the free bytes, the reserve and the size of the file system.
     fn measure(&self) -> Result<(u64, u64, u64)> {
         let found = statvfs(&self.dir)
             .map_err(|error| Error::io(format!("checking the free space in {}", self.dir.display()))(error.into()))?;
@@ -138,7 +139,7 @@ impl SpaceGuard {
         Ok((found.f_bavail.saturating_mul(found.f_frsize), reserve, size))
     }
 
-    /// A level is left upwards only with some room to spare, so that it does not flap.
+    /// Classifies the free space. A level improves only once there is an extra margin, so that it does not flap.
     fn judge(&self, free: u64, reserve: u64) -> Space {
         let spare = reserve / 16;
         let now = self.last().room;
@@ -164,7 +165,7 @@ impl SpaceGuard {
 fn make(path: &Path, size: u64) -> Result<()> {
     let io = || Error::io(format!("creating {}", path.display()));
     let file = File::create(path).map_err(io())?;
-    // Blocks that are taken, not a hole.
+    // Allocate real blocks, because a sparse file would reserve nothing.
     fallocate(&file, FallocateFlags::empty(), 0, size).map_err(|error| io()(error.into()))?;
     file.sync_all().map_err(io())
 }

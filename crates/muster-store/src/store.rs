@@ -18,12 +18,12 @@ use crate::refill;
 use crate::space::{Space, SpaceGuard, SpaceLevel};
 use crate::{Error, Identity, LogPosition, LogStore, Result, StateStore, StoreOptions, files};
 
-/// An open data directory. Cheap to clone; the directory is released when the last clone is gone.
+/// An open data directory. It is cheap to clone, and the directory is unlocked when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct Store {
     log: LogStore,
     state: StateStore,
-    // Last, so that the lock outlives the databases.
+    // Declared last, so that the lock outlives the databases.
     dir: Arc<Dir>,
 }
 
@@ -43,11 +43,12 @@ impl std::fmt::Debug for Dir {
 }
 
 impl Store {
-    /// Opens or makes a data directory. Blocks on the disk.
+    /// Opens or creates a data directory. Blocks on disk I/O.
     ///
-    /// Refuses a directory that is in use ([`Error::Locked`]), newer than this program ([`Error::NewerFormat`]), or whose
-    /// votes are not known any more ([`Error::MarkLost`]). When [`Error::is_damage`] holds, data is damaged, missing or
-    /// rolled back: such a node must not vote, and [`crate::DamagedStore`] is the way to go on. A refusal changes nothing.
+    /// Fails if the directory is in use ([`Error::Locked`]), has a newer format ([`Error::NewerFormat`]), or has lost
+    /// the record of its votes ([`Error::MarkLost`]). If [`Error::is_damage`] is true for the error, data is corrupt,
+    /// missing or rolled back. Such a node must not vote, and must continue with [`crate::DamagedStore`]. A directory
+    /// that is rejected is left unchanged.
     pub fn open(options: StoreOptions) -> Result<Self> {
         files::make_dir(&options.dir)?;
         let lock = files::lock(&options.dir)?;
@@ -90,14 +91,14 @@ impl Store {
         let bound = mark.as_ref().is_some_and(|mark| mark.owner.is_some());
         let alarm = Arc::new(Alarm::new(dir));
         let space = Arc::new(SpaceGuard::new(dir, options.disk_reserve));
-        // A new directory has its databases before it has a mark.
+        // In a new directory, the databases are created before the high-water mark.
         let state = StateStore::open(&options, mark.is_none(), alarm.clone(), space.clone())?;
         failpoint!("store.open.between_databases", Error::injected);
         let log = LogStore::open(&options, files, mark, alarm.clone())?;
         failpoint!("store.open.before_check", Error::injected);
         check_joined(&log, &state)?;
         if let (false, Some(identity)) = (bound, &identity) {
-            // A crash came between the two writes of `set_identity`.
+            // The process crashed between the two writes of `set_identity`.
             log.bind(owner(identity))?;
         }
         if !refilling {
@@ -118,23 +119,23 @@ impl Store {
         })
     }
 
-    /// Marks the data of a stopped node for a refill by its next start, and says whose it is.
+    /// Marks the data of a stopped node so that the next start refills it, and returns the node's identity.
     pub fn request_refill(options: StoreOptions, reason: &str) -> Result<Identity> {
         refill::request(options, reason)
     }
 
-    /// Who this data belongs to; `None` in a new directory.
+    /// Returns the owner of the data, or `None` for a new directory.
     pub fn identity(&self) -> Option<Identity> {
         *self.dir.identity.lock()
     }
 
-    /// Where it lies.
+    /// Returns the path of the data directory.
     pub fn path(&self) -> &Path {
         &self.dir.path
     }
 
-    /// Binds a new data directory to a node, or checks that it is bound to it already
-    /// ([`Error::OtherIdentity`]). Synced on return.
+    /// Assigns a new data directory to a node, or checks that it already belongs to that node
+    /// ([`Error::OtherIdentity`]). The identity is synced on return.
     pub fn set_identity(&self, identity: Identity) -> Result<()> {
         let mut held = self.dir.identity.lock();
         match *held {
@@ -156,12 +157,13 @@ impl Store {
         }
     }
 
-    /// Format of the directory's data; of a new one that of this program.
+    /// Returns the format of the directory's data. A new directory has the current format.
     pub fn format(&self) -> u32 {
         self.dir.identity.lock().map_or(FORMAT, |identity| identity.format)
     }
 
-    /// Takes over the directory of an earlier release: from here on its program refuses it. Synced on return.
+    /// Upgrades the directory of an earlier release to the current format, after which that release cannot open it. The
+    /// change is synced on return.
     pub fn take_over(&self) -> Result<()> {
         let mut held = self.dir.identity.lock();
         if let Some(identity) = held.as_mut().filter(|identity| identity.format < FORMAT) {
@@ -172,21 +174,22 @@ impl Store {
         Ok(())
     }
 
-    /// Notes where the members are, for the day when this directory is damaged ([`crate::DamagedStore::members`]). Synced on
-    /// return; cheap when nothing changed. Blocks on the disk.
+    /// Saves the members' addresses for use if this directory becomes corrupt ([`crate::DamagedStore::members`]).
+    /// Blocks until they are synced, but is cheap if nothing has changed.
     pub fn note_members(&self, members: &BTreeMap<u64, String>) -> Result<()> {
         members::save(&self.dir.path, members)
     }
 
-    /// Where the members were when this node last noted it, itself among them; empty if that is not known any more.
+    /// Returns the last saved addresses of the members, including this node, or an empty map if they are lost.
     pub fn members(&self) -> BTreeMap<u64, String> {
         members::load(&self.dir.path)
     }
 
-    /// Makes this directory the beginning of another cluster: its state, as written last, is that at `position`, and its
-    /// log begins after it. Everything that the log holds is dropped, so all that matters must be in the state.
+    /// Turns this directory into the first node of a new cluster. The last written state must be at `position`, and the
+    /// new log starts after it. All log entries are dropped, so everything needed must already be in the state.
     ///
-    /// For a working copy of a directory that no node uses: a crash in between leaves it unusable.
+    /// Use this only on a working copy that no node uses, because a crash partway through leaves the directory
+    /// unusable.
     pub fn refound(&self, identity: Identity, position: LogPosition, vote: Bytes) -> Result<()> {
         self.state.flush()?;
         if self.state.durable_applied() != Some(position) {
@@ -200,19 +203,20 @@ impl Store {
         let mut held = self.dir.identity.lock();
         identity::save(&self.dir.path, &identity)?;
         self.log.bind(owner(&identity))?;
-        // There is nobody left to bring what an unfinished refill lacks.
+        // No peer is left that could complete an unfinished refill.
         self.end_refill()?;
         *held = Some(identity);
         Ok(())
     }
 
-    /// True while the data is being got anew from the other nodes: the node must neither vote nor lead.
+    /// Returns `true` while the data is being refilled from the other nodes. The node must neither vote nor lead during
+    /// that time.
     pub fn refilling(&self) -> bool {
         self.dir.refilling.load(Ordering::Acquire)
     }
 
-    /// Notes that the log holds again all that this node may have acknowledged, after everything appended is synced, and
-    /// removes the damaged data that was put aside. From here on the node may vote.
+    /// Records that the log again contains everything that this node may have acknowledged, once all appends are
+    /// synced. Then deletes the corrupt data that was moved aside. The node may vote afterwards.
     pub fn end_refill(&self) -> Result<()> {
         failpoint!("refill.end.before_mark", Error::injected);
         self.log.end_refill()?;
@@ -222,8 +226,8 @@ impl Store {
         Ok(())
     }
 
-    /// Notes that data of a feature level is about to be written, synced on return: a program that does not understand the
-    /// level refuses the directory from then on ([`Error::NewerLevel`]).
+    /// Records that data of this feature level is about to be written, and syncs the record. From then on, a binary
+    /// that does not support the level cannot open the directory ([`Error::NewerLevel`]).
     pub fn raise_level(&self, level: u32) -> Result<()> {
         failpoint!("level.raise.before_mark", Error::injected);
         self.log.raise_level(level)?;
@@ -231,59 +235,59 @@ impl Store {
         Ok(())
     }
 
-    /// Calls `listener` with the first failure that must end the process: damage that was read, a write or sync that
-    /// failed. At once if there was one. It must not block.
+    /// Registers `listener` for the first fatal failure, such as corrupt data or a failed write or sync. The listener
+    /// is called immediately if one has already occurred, and must not block.
     pub fn on_failure(&self, listener: Box<dyn FnOnce(Failure) + Send>) {
         self.dir.alarm.listen(listener);
     }
 
-    /// Reports damage that its reader found in what this store gave it, e.g. an entry that cannot be decoded.
+    /// Reports corruption that the caller found in data from this store, such as an entry that cannot be decoded.
     pub fn report_damage(&self, what: &'static str, detail: String) -> Error {
         let error = Error::Damaged { what, detail };
-        // Passed on to the listeners; the caller has it as well.
+        // This notifies the listeners. The caller receives the error as the return value.
         drop(self.dir.alarm.read::<()>(Err(error.clone())));
         error
     }
 
-    /// Looks how much room the file system has, and makes or gives up the ballast. To be called several times a second;
-    /// what it finds decides whether the state is flushed.
+    /// Measures the free disk space, and creates or deletes the ballast. Call this several times a second, because the
+    /// result determines whether the state is flushed.
     pub fn look_at_space(&self) -> Result<Space> {
         self.dir.space.look()
     }
 
-    /// What was found last.
+    /// Returns the latest measurement of the free disk space.
     pub fn space(&self) -> Space {
         self.dir.space.last()
     }
 
-    /// The room found last.
+    /// Returns the latest level of free disk space.
     pub fn room(&self) -> SpaceLevel {
         self.space().room
     }
 
-    /// The room there would be with so many bytes more on the disk.
+    /// Returns the level of free disk space that would result from writing `bytes` more.
     pub fn room_for(&self, bytes: u64) -> SpaceLevel {
         self.dir.space.room_for(bytes)
     }
 
-    /// Notes that the state of this node differs from that of a majority: [`Store::open`] refuses it from now on, until a
-    /// refill is asked for.
+    /// Records that this node's state differs from the majority's. [`Store::open`] then fails until a refill is
+    /// requested.
     pub fn note_divergence(&self, reason: &str) -> Result<()> {
         alarm::note_divergence(&self.dir.path, reason)
     }
 
-    /// The Raft log.
+    /// Returns the Raft log.
     pub fn log(&self) -> &LogStore {
         &self.log
     }
 
-    /// The state and history.
+    /// Returns the state and the history.
     pub fn state(&self) -> &StateStore {
         &self.state
     }
 
-    /// Flushes the state and ends the writer thread after what is queued was synced. Later operations of other
-    /// clones fail with [`Error::Closed`].
+    /// Syncs the queued log writes, stops the writer thread and flushes the state. Later operations on other clones
+    /// fail with [`Error::Closed`].
     pub fn close(self) -> Result<()> {
         let log = self.log.close();
         self.state.flush()?;
@@ -300,7 +304,7 @@ fn owner(identity: &Identity) -> Owner {
     }
 }
 
-/// Entries below the log's beginning are nowhere but in the state, so it must reach there.
+/// Checks that the state covers all purged log entries, because their effects exist nowhere else.
 fn check_joined(log: &LogStore, state: &StateStore) -> Result<()> {
     let applied = state.durable_applied();
     match log.bounds().purged {

@@ -2,7 +2,7 @@
 
 const LETTERS: &[u8; 32] = b"qpzry9x8gf2tvdw0s3jn54khce6mua7l";
 const GENERATOR: [u32; 5] = [0x3b6a_57b2, 0x2650_8e6d, 0x1ea1_19fa, 0x3d42_33dd, 0x2a14_62b3];
-/// Letters of the checksum.
+/// The length of the checksum, in characters.
 const CHECK: usize = 6;
 
 pub(super) fn encode(prefix: &str, bytes: &[u8; 32]) -> String {
@@ -13,19 +13,19 @@ pub(super) fn encode(prefix: &str, bytes: &[u8; 32]) -> String {
     format!("{prefix}1{}", letters.collect::<String>())
 }
 
-/// `None`: mistyped, or something else.
+/// Decodes a key. Returns `None` if the text is mistyped or is not a key with this prefix.
 pub(super) fn decode(prefix: &str, text: &str) -> Option<[u8; 32]> {
     let digits = text.strip_prefix(prefix)?.strip_prefix('1')?;
     let five = |letter| LETTERS.iter().position(|known| *known == letter).map(|at| at as u8);
     let fives: Vec<u8> = digits.bytes().map(five).collect::<Option<_>>()?;
     (remainder(prefix, fives.iter().copied()) == 1).then_some(())?;
     let bytes = regroup(fives.get(..fives.len().checked_sub(CHECK)?)?, 5, 8);
-    // What is left over of the last letter is zero.
+    // Re-encode the key to check that the padding bits of the last character are zero.
     let key = bytes.get(..32)?.try_into().ok()?;
     (encode(prefix, &key) == text).then_some(key)
 }
 
-/// The same bits in groups of another size; the last one is filled up with zeros.
+/// Regroups bits from groups of `from` into groups of `to`, padding the last group with zeros.
 fn regroup(groups: &[u8], from: u32, to: u32) -> Vec<u8> {
     let (mut bits, mut count, mut out) = (0_u32, 0, Vec::new());
     for group in groups {

@@ -11,16 +11,16 @@ use x25519_dalek::PublicKey;
 use super::keys::{DecryptKey, EncryptKey};
 
 const VERSION: &str = "age-encryption.org/v1\n";
-/// One for each reader; the next line is the wrapped key.
+/// The start of a recipient's stanza. The line after it holds the wrapped file key.
 const READER: &str = "-> X25519 ";
 const END: &str = "---";
 const FILE_KEY: usize = 16;
-/// What follows the head, and makes the key of the content.
+/// The size of the salt that follows the header and is used to derive the payload key.
 pub(super) const SALT: usize = 16;
-/// Longest head. Ours have 184 bytes.
+/// Maximum size of a header. Headers written by Muster have 184 bytes.
 pub(super) const BYTES_MAX: usize = 16 << 10;
 
-/// Derives 32 bytes.
+/// Derives a 32-byte key with HKDF-SHA256.
 fn derive(secret: &[u8], salt: &[u8], purpose: &str) -> Option<[u8; 32]> {
     let mut key = [0; 32];
     let derived = Salt::new(HKDF_SHA256, salt).extract(secret);
@@ -33,7 +33,7 @@ pub(super) fn cipher(key: &[u8; 32]) -> Option<LessSafeKey> {
     Some(LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, key).ok()?))
 }
 
-/// The key that wraps the key of a file, by what both sides know. It is used once, so its nonce is zero.
+/// Derives the key that wraps the file key from the shared secret. It is used only once, so its nonce can be zero.
 fn wrapping(shared: &[u8; 32], share: &[u8; 32], reader: &EncryptKey) -> Option<LessSafeKey> {
     let salt = [&share[..], &reader.0].concat();
     cipher(&derive(shared, &salt, "age-encryption.org/v1/X25519")?)
@@ -48,7 +48,7 @@ fn mark(file_key: &[u8], head: &str) -> Option<hmac::Tag> {
     Some(hmac::sign(&key, head.as_bytes()))
 }
 
-/// A new head with its salt, and the cipher of the content.
+/// Generates a header followed by its salt, and returns it with the cipher for the payload.
 pub(super) fn write(to: &EncryptKey) -> Option<(Vec<u8>, LessSafeKey)> {
     let (mut file_key, mut salt) = ([0; FILE_KEY], [0; SALT]);
     SystemRandom::new().fill(&mut file_key).ok()?;
@@ -68,7 +68,7 @@ pub(super) fn write(to: &EncryptKey) -> Option<(Vec<u8>, LessSafeKey)> {
     Some((head, cipher(&derive(&file_key, &salt, "payload")?)?))
 }
 
-/// Where a head ends with its salt; `None`: later.
+/// Returns the offset just past the header and its salt, or `None` if they are incomplete.
 pub(super) fn end(bytes: &[u8]) -> Option<usize> {
     let begins = bytes.windows(5).position(|window| window == b"\n--- ")? + 1;
     let line = bytes[begins..].iter().position(|byte| *byte == b'\n')? + 1;
@@ -76,7 +76,7 @@ pub(super) fn end(bytes: &[u8]) -> Option<usize> {
     (end <= bytes.len()).then_some(end)
 }
 
-/// The cipher of the content, if one of the keys is meant and nothing was changed.
+/// Returns the cipher for the payload, if one of `keys` is a recipient and the header is unmodified.
 pub(super) fn read(whole: &[u8], keys: &[DecryptKey]) -> Option<LessSafeKey> {
     let (text, salt) = whole.split_at_checked(whole.len().checked_sub(SALT)?)?;
     let text = std::str::from_utf8(text).ok()?;

@@ -13,14 +13,14 @@ use super::bech32;
 use crate::error::{Error, Result};
 
 const PUBLIC: &str = "age";
-/// Secret keys are written in capitals.
+/// The prefix of private keys, which are written in upper case.
 const SECRET: &str = "age-secret-key-";
 
-/// A public key: it encrypts, and cannot decrypt.
+/// A public key, which can encrypt but not decrypt.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct EncryptKey(pub(super) [u8; 32]);
 
-/// A private key: it decrypts.
+/// A private key, which can decrypt.
 #[derive(Clone)]
 pub struct DecryptKey(pub(super) StaticSecret);
 
@@ -76,13 +76,13 @@ impl fmt::Debug for DecryptKey {
 }
 
 impl DecryptKey {
-    /// A fixed key, so that the fuzzer's corpus can be decrypted.
+    /// Returns a fixed key, so that the fuzzer's corpus can be decrypted.
     #[cfg(any(test, fuzzing))]
     pub(crate) fn for_fuzzing() -> Self {
         Self(StaticSecret::from([7; 32]))
     }
 
-    /// Makes a new key and writes it to a file that only its owner can read. An existing file is never replaced.
+    /// Generates a key and writes it to a file that only its owner can read. An existing file is never replaced.
     pub fn create(file: &Path) -> Result<Self> {
         use std::os::unix::fs::OpenOptionsExt;
         let key = Self::random()?;
@@ -102,7 +102,7 @@ impl DecryptKey {
         Ok(Self(bytes.into()))
     }
 
-    /// Reads the keys of a file, at least one: as [`Self::create`] or `age-keygen` writes it.
+    /// Reads one or more keys from a file written by [`Self::create`] or `age-keygen`.
     pub fn load(file: &Path) -> Result<Vec<Self>> {
         let wrong = |reason: String| Error::Key {
             what: format!("decryption key {}", file.display()),
@@ -124,7 +124,7 @@ impl DecryptKey {
         })
     }
 
-    /// The public half, to which backups are encrypted.
+    /// Returns the public key, to which backups are encrypted.
     pub fn encrypt_key(&self) -> EncryptKey {
         EncryptKey(PublicKey::from(&self.0).to_bytes())
     }

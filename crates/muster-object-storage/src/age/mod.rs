@@ -16,7 +16,7 @@ pub use self::keys::{DecryptKey, EncryptKey};
 pub(crate) use self::stream::{Opener, Sealer, open, seal, sealed_length};
 use crate::error::{Error, Result};
 
-/// To whom content is encrypted that is written, and with which keys it is read.
+/// The key to which new content is encrypted, and the keys with which content is decrypted.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Secrecy {
     pub(crate) to: Option<EncryptKey>,
@@ -24,7 +24,7 @@ pub(crate) struct Secrecy {
 }
 
 impl Secrecy {
-    /// Whether there is a key for what is encrypted to this one. `None`: it is not encrypted.
+    /// Checks that a private key for `to` is available. `None` means that the object is not encrypted.
     pub(crate) fn check(&self, object: impl ToString, to: Option<EncryptKey>) -> Result<()> {
         let Some(to) = to else { return Ok(()) };
         let known: Vec<_> = self.keys.iter().map(DecryptKey::encrypt_key).collect();

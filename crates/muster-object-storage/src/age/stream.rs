@@ -9,15 +9,15 @@ use crate::error::{Error, Result};
 
 const PIECE: usize = 64 << 10;
 const MARK: usize = 16;
-/// Length of a head for one reader, with its salt.
+/// The size of a header with one recipient, including its salt.
 const HEAD: u64 = 184;
 
-/// Length of so many bytes once they are encrypted.
+/// Returns the size of `bytes` bytes after encryption.
 pub(crate) fn sealed_length(bytes: u64) -> u64 {
     HEAD + bytes + bytes.div_ceil(PIECE as u64).max(1) * MARK as u64
 }
 
-/// Numbers the pieces; the last byte tells the last one.
+/// Generates the nonces: the chunk number, followed by a byte that flags the last chunk.
 struct Counter(u64);
 
 impl Counter {
@@ -30,7 +30,7 @@ impl Counter {
     }
 }
 
-/// Encrypts what is pushed.
+/// A streaming encryptor.
 pub(crate) struct Sealer {
     cipher: LessSafeKey,
     counter: Counter,
@@ -38,7 +38,7 @@ pub(crate) struct Sealer {
 }
 
 impl Sealer {
-    /// The beginning of the file goes to `out`.
+    /// Starts a file and writes its header to `out`.
     pub(crate) fn new(to: &EncryptKey, out: &mut Vec<u8>) -> Result<Self> {
         let (head, cipher) = head::write(to).ok_or_else(failed)?;
         out.extend(head);
@@ -51,7 +51,7 @@ impl Sealer {
 
     pub(crate) fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) -> Result<()> {
         while !bytes.is_empty() {
-            // Only now is it known that this piece is not the last one.
+            // Only now is it certain that this chunk is not the last.
             if self.rest.len() == PIECE {
                 self.piece(false, out)?;
             }
@@ -83,14 +83,14 @@ fn failed() -> Error {
     Error::Invalid("a cryptographic operation failed".to_owned())
 }
 
-/// Why something cannot be decrypted.
+/// The error message for content that cannot be decrypted.
 const CHANGED: &str = "it was modified, or is encrypted to a different key";
 
-/// Decrypts what is pushed.
+/// A streaming decryptor.
 pub(crate) struct Opener<'a> {
     object: String,
     keys: &'a [DecryptKey],
-    /// `None`: the head has not come whole.
+    /// The payload cipher, or `None` until the whole header has arrived.
     cipher: Option<LessSafeKey>,
     counter: Counter,
     rest: Vec<u8>,
@@ -122,7 +122,7 @@ impl<'a> Opener<'a> {
                 None => return Ok(()),
             }
         }
-        // The last piece is opened at the end.
+        // The last chunk is decrypted by `finish`.
         let whole = (self.rest.len().saturating_sub(1)) / (PIECE + MARK);
         let mut rest = std::mem::take(&mut self.rest);
         for piece in rest.chunks_exact_mut(PIECE + MARK).take(whole) {
@@ -153,7 +153,7 @@ impl<'a> Opener<'a> {
     }
 }
 
-/// Encrypts something short.
+/// Encrypts a small buffer in one call.
 pub(crate) fn seal(to: &EncryptKey, bytes: &[u8]) -> Result<Vec<u8>> {
     let mut out = Vec::new();
     let mut sealer = Sealer::new(to, &mut out)?;
@@ -162,7 +162,7 @@ pub(crate) fn seal(to: &EncryptKey, bytes: &[u8]) -> Result<Vec<u8>> {
     Ok(out)
 }
 
-/// Decrypts it.
+/// Decrypts a small buffer in one call.
 pub(crate) fn open(object: &str, bytes: &[u8], keys: &[DecryptKey]) -> Result<Vec<u8>> {
     let mut out = Vec::new();
     let mut opener = Opener::new(object, keys);

@@ -3,7 +3,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::*;
 
-/// Made with `age-keygen` and `age` 1.1.1.
+/// Test vectors created with `age-keygen` and `age` 1.1.1.
 const SECRET: &str = "AGE-SECRET-KEY-14R7NT8L9GMG5VSAH8DYV2K0P7RDX5FHGECQGEF2JR443VGNQPN9S2RAQ7N";
 const PUBLIC: &str = "age19hhwc4hq673xhjl38c2w5zj7xm84vwrzjhza3hz476td9tpkus7qllt8dc";
 const SEALED: &str = "YWdlLWVuY3J5cHRpb24ub3JnL3YxCi0+IFgyNTUxOSBjeklJSmRaSXE5YnVwY0d5N2NVYkZ2S3NJZW5JVkxjTFkzSHBYWnJZOVhrCnhoVmtv\
@@ -61,7 +61,7 @@ fn long_content_passes_in_any_pieces() {
         }
         opener.finish(&mut opened).unwrap();
         assert!(opened == bytes, "{length} bytes");
-        // Whole pieces are missing at the end.
+        // Truncation at a chunk boundary is detected too.
         if length > PIECE {
             assert!(open("it", &sealed[..184 + PIECE + 16], &keys).is_err());
         }

@@ -12,7 +12,7 @@ use super::Payloads;
 use crate::error::{Error, Result};
 
 const MARKERS: &str = "markers";
-/// How many payloads are examined in a store that release 0.2 filled, which has no marker for them.
+/// The number of payloads examined in a store that was filled by release 0.2, which wrote no markers.
 const SAMPLE: usize = 1_000;
 
 impl Payloads {

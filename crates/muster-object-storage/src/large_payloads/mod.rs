@@ -19,12 +19,12 @@ use crate::error::{Error, Result};
 use crate::location::Location;
 use crate::repository::{DEADLINE, Repository, within};
 
-/// The table `[payloads]` of `cluster.toml`.
+/// The `[payloads]` table of `cluster.toml`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct PayloadOptions {
-    /// Where payloads go that are larger than a tenant may have in the log: a directory that all nodes share, or a bucket. Default: nowhere, and
-    /// they are refused.
+    /// The location for payloads that exceed a tenant's limit for the log: a directory that all nodes share, or a
+    /// bucket. Default: none, in which case such payloads are rejected.
     pub url: Option<String>,
     /// PEM file with additional root certificates for the object store, relative to the configuration file. Default for S3:
     /// `AWS_CA_BUNDLE`.
@@ -32,12 +32,12 @@ pub struct PayloadOptions {
 }
 
 impl PayloadOptions {
-    /// Whether the place can be used, as far as that is known without sending anything.
+    /// Validates the location as far as possible without sending a request.
     pub fn validate(&self) -> std::result::Result<(), String> {
         if let (None, Some(ca)) = (&self.url, &self.ca) {
             return Err(format!("ca is {}, but url is not set", ca.display()));
         }
-        // `ca` is read when the store is opened: its path is not resolved yet.
+        // `ca` is not checked until the store is opened, because its path is not resolved yet.
         match self.url.as_deref().map(|url| Location::check(url, None)) {
             None | Some(Ok(())) => Ok(()),
             Some(Err(Error::Location { url, reason })) => Err(format!("url is {url:?}: {reason}")),
@@ -46,7 +46,7 @@ impl PayloadOptions {
     }
 }
 
-/// The place for large payloads. Cheap to clone.
+/// The store for large payloads. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Payloads {
     location: Location,
@@ -54,23 +54,23 @@ pub struct Payloads {
     marked: Arc<Mutex<Option<(u128, Timestamp)>>>,
 }
 
-/// A payload that lies there.
+/// A payload in the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredPayload {
-    /// Its job, which may never have been accepted.
+    /// The payload's job, which may never have been accepted.
     pub job: JobId,
-    /// When it was stored, in replicated time.
+    /// When the payload was stored, in replicated time.
     pub stored_at: Timestamp,
     path: Path,
 }
 
-/// Goes through all payloads of a cluster.
+/// An iterator over all stored payloads of a cluster.
 pub struct StoredPayloads {
     objects: BoxStream<'static, object_store::Result<ObjectMeta>>,
 }
 
 impl Payloads {
-    /// Opens the place, if there is one. Nothing is sent yet.
+    /// Opens the store, if one is configured. No request is sent yet.
     pub fn open(options: &PayloadOptions) -> Result<Option<Self>> {
         let location = options
             .url
@@ -84,12 +84,12 @@ impl Payloads {
         Self { location, marked }
     }
 
-    /// A place in the memory of this process, for tests.
+    /// Creates an in-memory store for tests.
     pub fn in_memory() -> Self {
         Self::at(Location::in_memory())
     }
 
-    /// Writes, reads and removes something.
+    /// Checks the store by writing, reading and deleting a test object.
     pub async fn check(&self) -> Result<()> {
         let repository = self.location.payloads(0);
         let path = repository.payload(TenantId(0), &format!("check-{:016x}", rand::random::<u64>()));
@@ -107,7 +107,7 @@ impl Payloads {
         }
     }
 
-    /// Says where the payload of a job will lie. The job keeps it until then.
+    /// Records in `spec` where its payload will be stored. The payload stays in `spec` until the caller uploads it.
     pub fn plan(spec: &mut JobSpec, cluster: u128, tenant: TenantId, now: Timestamp) {
         let data = &spec.payload.data;
         let blob = Blob {
@@ -146,21 +146,21 @@ impl Payloads {
         })
     }
 
-    /// Gives a job that revives another one a copy of its payload.
+    /// Copies a payload for the new job that a redrive creates.
     pub async fn copy(&self, from: &Blob, to: &Blob) -> Result<()> {
         let ((repository, source), (_, target)) = (self.place(from), self.place(to));
         self.confirming_loss(from, || repository.copy(&source, &target)).await?;
         self.mark(to).await
     }
 
-    /// All that a cluster has stored, in no order.
+    /// Lists all payloads of a cluster, in no particular order.
     pub fn stored(&self, cluster: u128) -> StoredPayloads {
         StoredPayloads {
             objects: self.location.payloads(cluster).objects(),
         }
     }
 
-    /// Removes payloads; those that are gone already are removed.
+    /// Deletes payloads. Missing payloads are not an error.
     pub async fn remove(&self, cluster: u128, payloads: &[StoredPayload]) -> Result<()> {
         let paths: Vec<_> = payloads.iter().map(|payload| payload.path.clone()).collect();
         self.location.payloads(cluster).delete_all(&paths).await
@@ -175,7 +175,7 @@ impl Payloads {
 }
 
 impl StoredPayloads {
-    /// Some more, at most so many; none at the end.
+    /// Returns up to `most` further payloads. An empty result marks the end.
     pub async fn next(&mut self, most: usize) -> Result<Vec<StoredPayload>> {
         let mut found = Vec::new();
         while found.len() < most {
@@ -187,7 +187,7 @@ impl StoredPayloads {
     }
 }
 
-/// What others put there is left alone.
+/// Parses the name of a payload object. Returns `None` for other objects, so that they are left alone.
 fn parse(path: Path) -> Option<StoredPayload> {
     let (rest, job) = path.filename()?.rsplit_once('-')?;
     let (_, time) = rest.rsplit_once('-')?;

@@ -19,15 +19,16 @@ use crate::catalog::oldest_backup_index;
 use crate::error::{Error, Result};
 use crate::repository::Repository;
 
-/// Payloads that are looked at together.
+/// The number of payloads checked at a time.
 const PAGE: usize = 1_000;
 /// The folder of the tombstones.
 const UNUSED: &str = "unused";
-/// Time for the leader to answer.
+/// The timeout for the leader's response.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Payloads {
-    /// Younger payloads are left alone: their jobs may be on their way. Older ones can get none any more, since the core refuses them.
+    /// Younger payloads are not swept, because their jobs may still be in flight. An older payload can no longer get a
+    /// job, because the core would reject it.
     pub const AGE_MIN: Millis = 2 * BLOB_WAIT_MAX;
 
     /// Removes payloads that were stored more than `age_min` ago and that neither a known job nor a backup in `backups` can refer to.
@@ -45,11 +46,12 @@ impl Payloads {
             if page.is_empty() {
                 return Ok(removed);
             }
-            // From here on this node knows all jobs that were accepted. By the time that it knows, no others can come for what is so old.
+            // After this, the node knows every accepted job. By the replicated time that it then sees, no further job
+            // can be accepted for a payload that is old enough.
             let asked = raft.linearize(Instant::now() + TIMEOUT).await;
             asked
                 .map_err(|error| Error::Invalid(format!("could not confirm that this node is up to date: {error}")))?;
-            // Live ones first, since a job goes from there to the history.
+            // Check live jobs before the history, because jobs move in that direction.
             raft.read(|core| {
                 let now = core.meta().now;
                 page.retain(|payload| {
@@ -86,7 +88,7 @@ impl Payloads {
 /// The log indexes at which payloads were first found unused.
 struct Tombstones {
     repository: Repository,
-    /// By `JOB.TIME`.
+    /// The log index of each tombstone, keyed by `JOB.TIME`.
     unused_at: HashMap<String, LogIndex>,
     oldest_backup: Option<LogIndex>,
 }

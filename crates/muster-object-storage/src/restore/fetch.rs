@@ -14,7 +14,7 @@ use crate::manifest::{Manifest, ManifestFile};
 use crate::progress::{BackupPhase, Meter, ProgressSink};
 use crate::repository::Repository;
 
-/// Lays the state of a backup out in a new data directory, opens it, and checks that it is what the manifest says.
+/// Downloads a backup's state into a new data directory, opens it, and checks it against the manifest.
 pub(crate) async fn fetch_state(
     repository: &Repository,
     backup: &Manifest,
@@ -45,7 +45,7 @@ pub(crate) async fn fetch_state(
     .await
 }
 
-/// `opener`: what decrypts it, if it is encrypted.
+/// Downloads one file and verifies its size and hash. `opener` decrypts the file if it is encrypted.
 async fn fetch(
     repository: &Repository,
     (file, object): (&ManifestFile, &object_store::path::Path),

@@ -24,12 +24,12 @@ pub(crate) use self::fetch::fetch_state;
 pub(crate) use self::plan::Plan;
 pub(crate) use self::replay::{fetch_packed, replay};
 
-/// A point to be restored.
+/// The point to restore to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum At {
-    /// All that had happened at an instant, by the cluster's time of day.
+    /// The state at this time, by the cluster's time of day.
     Instant(Timestamp),
-    /// All up to a log entry.
+    /// The state after this log entry.
     Index(LogIndex),
 }
 
@@ -42,66 +42,67 @@ impl std::fmt::Display for At {
     }
 }
 
-/// A node of the new cluster whose directory is to be made here.
+/// A node of the new cluster whose data directory is created on this machine.
 #[derive(Clone, Debug)]
 pub struct RestoreNode {
-    /// Its id.
+    /// The node's id.
     pub node: NodeId,
-    /// Its data directory, which must be empty.
+    /// The node's data directory, which must be empty.
     pub data: PathBuf,
 }
 
-/// What to restore, and as what.
+/// The source of a restore and the cluster to create from it.
 #[derive(Clone, Debug)]
 pub struct RestoreRequest {
-    /// Where the backups are.
+    /// The location of the backups.
     pub location: Location,
-    /// The cluster that was backed up; `None`: the only one there.
+    /// The cluster that was backed up, or `None` for the only cluster in the location.
     pub from_cluster: Option<u128>,
-    /// The backup to begin with; `None`: the newest from which `at` can be reached.
+    /// The backup to start from, or `None` for the newest backup from which `at` can be reached.
     pub backup: Option<String>,
-    /// The point; `None`: that of `backup` if one is named, else the end of all that is there.
+    /// The point to restore to. If `None`, it is the position of `backup` if one is named, or else the latest available
+    /// point.
     pub at: Option<At>,
-    /// Whose signatures are believed.
+    /// Which signatures are accepted.
     pub trust: Trust,
-    /// Directories to be made on this machine.
+    /// The nodes whose directories are created on this machine.
     pub nodes: Vec<RestoreNode>,
     /// All nodes of the new cluster.
     pub members: Vec<MemberConfig>,
-    /// Id of the new cluster, as another machine's restore chose it; `None`: a new one.
+    /// The id of the new cluster, as chosen by the restore on another machine. If `None`, a new id is generated.
     pub cluster: Option<u128>,
-    /// Log index at which the new cluster begins, as another machine's restore chose it.
+    /// The log index at which the new cluster starts, as chosen by the restore on another machine.
     pub begin_index: Option<LogIndex>,
 }
 
-/// What was restored.
+/// The result of a restore.
 #[derive(Clone, Debug)]
 pub struct Restored {
     /// The cluster that was backed up.
     pub from_cluster: u128,
     /// The backup used.
     pub backup: Manifest,
-    /// Log entries applied after it.
+    /// The number of log entries applied after the backup.
     pub replayed: u64,
-    /// The last entry contained.
+    /// The last entry that the restored state includes.
     pub position: Position,
-    /// The cluster's time of day there, in milliseconds since the Unix epoch.
+    /// The cluster's time of day at that entry, in milliseconds since the Unix epoch.
     pub time_of_day: u64,
-    /// State hash there, which equals that of the old cluster at that index.
+    /// The state hash at that entry, which equals the old cluster's hash at the same index.
     pub state_hash: u64,
-    /// Live jobs. Those that ran wait again in the new cluster.
+    /// The live jobs. Jobs that were running become available again in the new cluster.
     pub jobs: Jobs,
-    /// Last entry in the archive, if there is one; what lies between is left out on request.
+    /// The last entry in the archive, if any. Entries after `position` were excluded by the request.
     pub archive_end: Option<LogIndex>,
-    /// The new cluster.
+    /// The id of the new cluster.
     pub cluster: u128,
-    /// Log index at which it begins.
+    /// The log index at which the new cluster starts.
     pub begin_index: LogIndex,
-    /// Directories made.
+    /// The nodes whose directories were created.
     pub nodes: Vec<RestoreNode>,
 }
 
-/// Makes the directories. On an error none of them is there.
+/// Creates the data directories. They are built under temporary names, which are removed if building fails.
 pub async fn restore(request: &RestoreRequest, progress: &ProgressSink) -> Result<Restored> {
     check(request)?;
     let repository = request.location.find(request.from_cluster).await?;
@@ -153,7 +154,7 @@ async fn make(
 ) -> Result<(StateFacts, u64, Beginning)> {
     let first = &working[0];
     for dir in working {
-        // Left by a restore that was interrupted.
+        // Remove any leftovers of an interrupted restore.
         remove(dir);
     }
     let mut state = fetch_state(repository, &plan.backup, first, progress).await?;
@@ -202,8 +203,8 @@ async fn make(
     Ok((facts, replayed.entries, beginning))
 }
 
-/// Above all that the old cluster is known to have reached, by a wide margin: also tokens of leases in entries that are
-/// lost are never given out again.
+/// Chooses the new cluster's first log index, by default far above any index that the old cluster is known to have
+/// reached. The margin ensures that fencing tokens from lost entries are never issued again.
 fn begin_index(catalog: &Catalog, request: &RestoreRequest, restored: LogIndex) -> Result<LogIndex> {
     let newest = catalog.good().map(|backup| backup.position.index).max();
     let known = restored
@@ -238,7 +239,7 @@ fn check(request: &RestoreRequest) -> Result<()> {
     Ok(())
 }
 
-/// Beside the data directory, so that a rename puts it in place.
+/// Returns a temporary directory next to the data directory, so that a rename can move it into place.
 fn working_dir(data: &Path) -> PathBuf {
     let mut name = data.file_name().unwrap_or_default().to_owned();
     name.push(".restoring");
@@ -253,13 +254,13 @@ fn remove(dir: &Path) {
     }
 }
 
-/// Opens a directory that was made here and loads its state. Blocks.
+/// Opens a directory that the restore created and loads its state. Performs blocking I/O.
 pub(crate) fn open_state(dir: &Path) -> Result<OfflineState> {
     let store = Store::open(StoreOptions::new(dir)).map_err(Error::store(format!("opening {}", dir.display())))?;
     OfflineState::open(store).map_err(Error::raft("loading the state"))
 }
 
-/// Work that blocks on the disk.
+/// Runs `work` on the blocking thread pool.
 pub(crate) async fn blocking<R: Send + 'static>(work: impl FnOnce() -> Result<R> + Send + 'static) -> Result<R> {
     tokio::task::spawn_blocking(work)
         .await
@@ -267,7 +268,7 @@ pub(crate) async fn blocking<R: Send + 'static>(work: impl FnOnce() -> Result<R>
 }
 
 impl Restored {
-    /// What the new cluster may lack, for people.
+    /// Describes the changes that the new cluster may lack, for display.
     pub fn missing(&self) -> String {
         let at = time(self.time_of_day);
         match self.archive_end {

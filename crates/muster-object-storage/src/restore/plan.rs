@@ -9,25 +9,26 @@ use crate::manifest::{Manifest, time};
 use crate::repository::Repository;
 use crate::segment::{self, SegmentHead};
 
-/// Where a replay ends.
+/// The point at which a replay stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stop {
-    /// With this entry.
+    /// Stop after this entry.
     Index(LogIndex),
-    /// Before the first entry that is later, in replicated time.
+    /// Stop before the first entry that is later than this replicated time.
     Time(u64),
 }
 
-/// A way from a backup to a point.
+/// A backup and the segments that lead from it to the requested point.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) backup: Manifest,
     pub(crate) segments: Vec<Segment>,
-    /// Where to stop; `None`: at the end of the stretches.
+    /// Where to stop, or `None` to stop at the end of the segments.
     pub(crate) stop: Option<Stop>,
 }
 
-/// The backup to begin with: the newest from which the point can be reached, unless one is named. `None`: there is none.
+/// Selects the backup to start from: the named backup, or else the newest from which the requested point can be
+/// reached. Returns `None` if no such backup precedes that point.
 pub(super) fn begin<'a>(catalog: &'a Catalog, request: &RestoreRequest) -> Result<Option<&'a Manifest>> {
     let named = request.backup.as_deref();
     let before = |backup: &&Manifest| match request.at {
@@ -40,7 +41,7 @@ pub(super) fn begin<'a>(catalog: &'a Catalog, request: &RestoreRequest) -> Resul
     }
     let found = catalog.good().rfind(before);
     if found.is_none() {
-        // Without any backup that can be believed its reason is the better answer.
+        // If the newest backup is missing or untrusted, that error is more useful than "out of range".
         catalog.backup(None)?;
     }
     Ok(found)
@@ -49,7 +50,7 @@ pub(super) fn begin<'a>(catalog: &'a Catalog, request: &RestoreRequest) -> Resul
 pub(super) async fn plan(repository: &Repository, catalog: &Catalog, request: &RestoreRequest) -> Result<Plan> {
     let Some(at) = request.at else {
         let backup = catalog.backup(request.backup.as_deref())?.clone();
-        // One that is named is restored as it is.
+        // A named backup is restored without replaying the log.
         let segments = match request.backup {
             Some(_) => Vec::new(),
             None => catalog.path(&backup, None)?,
@@ -88,8 +89,10 @@ fn ms(instant: jiff::Timestamp) -> Option<u64> {
     u64::try_from(instant.as_millisecond()).ok()
 }
 
-/// The stretches up to and with the last that begins before an instant, and the replicated time that was then; `None`: there is none so
-/// late. An instant that was there twice, since the clock was set back in between, is the later one.
+/// Returns the segments up to the last one that starts at or before the time of day `wanted`, and the corresponding
+/// replicated time. Returns `None` if the archive does not reach `wanted`.
+///
+/// If the time occurred twice because the clock was set back, the later occurrence is used.
 async fn through(
     repository: &Repository,
     catalog: &Catalog,
@@ -97,7 +100,7 @@ async fn through(
     backup: &Manifest,
     wanted: u64,
 ) -> Result<Option<(Vec<Segment>, u64)>> {
-    // Before a gap, if there is one: the instant may lie there.
+    // If there is a gap, search the segments before it, which may contain the wanted time.
     let (mut path, gap) = match catalog.path(backup, None) {
         Ok(path) => (path, None),
         Err(error @ Error::Gap { from, .. }) => (catalog.path(backup, Some(from - 1))?, Some(error)),
@@ -111,14 +114,15 @@ async fn through(
     let (offset, reached) = end.as_ref().map_or((backup.clock_offset, backup.time_of_day()), |end| {
         (end.clock_offset, end.times_of_day().1)
     });
-    // Nothing that is here is later: whether there was more until the instant is not known, unless it is the very end.
+    // If no archived entry is later than the wanted time, entries up to that time may be missing. The exception is the
+    // exact end of an archive without a gap.
     match gap {
         Some(gap) if reached <= wanted => return Err(gap),
         None if reached < wanted => return Ok(None),
         _ => {}
     }
     if offset != backup.clock_offset {
-        // The clock was set on the way, which is rare: from the end, stretch by stretch.
+        // The clock offset changed after the backup. This is rare, so search linearly from the end.
         while let Some(last) = path.last() {
             let last = head(*last).await?;
             if last.times_of_day().0 <= wanted {
@@ -128,7 +132,7 @@ async fn through(
         }
         return Ok(Some((path, replicated(wanted, backup.clock_offset))));
     }
-    // Their times grow, so the last that begins before the instant is found by halving.
+    // Segment times increase, so binary search finds the last segment that starts at or before the wanted time.
     let (mut low, mut high) = (0, path.len());
     while low < high {
         let middle = usize::midpoint(low, high);

@@ -18,23 +18,23 @@ use crate::progress::{BackupPhase, Meter, ProgressSink};
 use crate::repository::Repository;
 use crate::segment::{self, SegmentHead};
 
-/// What is fetched ahead of the stretch being applied: packed bytes, and stretches at least and at most.
+/// Limits on prefetching: the target size in stored bytes, and the minimum and maximum number of segments.
 const AHEAD_BYTES: u64 = 4 << 20;
 const AHEAD_MIN: u64 = 4;
 const AHEAD_MAX: u64 = 32;
 
-/// What a replay came to.
+/// The statistics of a replay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Replayed {
-    /// Entries applied.
+    /// The number of entries applied.
     pub(crate) entries: u64,
-    /// Stretches read.
+    /// The number of segments read.
     pub(crate) segments: u64,
-    /// Other backups on the way whose state hash was met.
+    /// The number of other backups whose state hash the replay reproduced.
     pub(crate) met: u64,
 }
 
-/// Applies the stretches of a plan. Wherever another backup lies on the way, the state must have its hash.
+/// Applies the segments of a plan. At the position of any other backup, the state must have that backup's hash.
 pub(crate) async fn replay(
     repository: &Repository,
     catalog: &Catalog,
@@ -63,7 +63,7 @@ pub(crate) async fn replay(
             return Ok(replay.replayed);
         };
         let at = replay.state.applied().map_or(from, |applied| applied.index);
-        // The cluster merges stretches while they are read: what holds these entries now is looked up, once at each place.
+        // The cluster may merge segments while they are being read. List the archive again, at most once per position.
         if !matches!(error, Error::Missing { .. }) || missed_at.replace(at) == Some(at) {
             return Err(error);
         }
@@ -75,14 +75,14 @@ pub(crate) async fn replay(
     }
 }
 
-/// A replay under way.
+/// A replay in progress.
 struct Replay<'a> {
     stop: Option<Stop>,
-    /// Other backups by position: their name and state hash.
+    /// The name and state hash of the other backups, by log index.
     waypoints: BTreeMap<LogIndex, (String, u64)>,
     state: &'a mut OfflineState,
     meter: Meter<'a>,
-    /// Where the chain is, and up to which entry.
+    /// The current value of the hash chain, and the index of the last entry that it covers.
     chain: Option<(Chain, LogIndex)>,
     replayed: Replayed,
 }
@@ -108,13 +108,13 @@ impl Replay<'_> {
                     return Ok(());
                 }
             }
-            // A long replay must not hold up what else this runtime has to do.
+            // Yield, so that a long replay does not starve other tasks on this runtime.
             tokio::task::yield_now().await;
         }
         Ok(())
     }
 
-    /// False: the point that is wanted lies before this entry.
+    /// Applies one entry. Returns false if the entry is past the requested point.
     fn apply_entry(&mut self, entry: LogEntry) -> Result<bool> {
         let applied = self.state.applied();
         if let Some(applied) = applied.filter(|applied| entry.position.index <= applied.index) {
@@ -146,13 +146,14 @@ impl Replay<'_> {
     }
 }
 
-/// How many stretches are fetched ahead of the one being applied: many small ones from far away, few that fill the memory.
+/// Returns how many segments to prefetch: many if they are small, to hide latency, and few if they are large, to save
+/// memory.
 fn ahead(segments: &[Segment]) -> usize {
     let largest = segments.iter().map(|segment| segment.bytes).max().unwrap_or(0);
     (AHEAD_BYTES / largest.max(1)).clamp(AHEAD_MIN, AHEAD_MAX) as usize
 }
 
-/// Whether an entry lies after the point that is wanted.
+/// Returns whether an entry is past the requested point.
 fn beyond(state: &OfflineState, entry: &LogEntry, stop: Option<Stop>) -> Result<bool> {
     Ok(match stop {
         None => false,
@@ -161,7 +162,7 @@ fn beyond(state: &OfflineState, entry: &LogEntry, stop: Option<Stop>) -> Result<
     })
 }
 
-/// An overlap with what is applied already must be of the same history.
+/// Checks that an entry that overlaps the applied state belongs to the same history.
 fn check_same(applied: LogPosition, entry: &LogEntry) -> Result<()> {
     if applied.index == entry.position.index && applied != entry.position {
         return Err(Error::tampered(
@@ -172,14 +173,14 @@ fn check_same(applied: LogPosition, entry: &LogEntry) -> Result<()> {
     Ok(())
 }
 
-/// The chain must go through from stretch to stretch, also where they overlap.
+/// Checks that the hash chain continues from the previous segment, even if the two overlap.
 fn check_chain(
     head: &SegmentHead,
     entries: &[LogEntry],
     before: Option<(Chain, LogIndex)>,
 ) -> Result<(Chain, LogIndex)> {
     let after = (Chain(head.chain_after), head.last.index);
-    // After a gap the archive begins anew; then there is nothing to compare with.
+    // The archive restarts after a gap, so there is no value to compare with.
     let Some((expected, at)) = before.filter(|_| !head.begins) else {
         return Ok(after);
     };
@@ -194,7 +195,7 @@ fn check_chain(
     Ok(after)
 }
 
-/// Fetches a stretch, proves it, and reads its entries.
+/// Downloads and verifies a segment, and decodes its entries.
 pub(crate) async fn fetch_segment(
     repository: &Repository,
     segment: Segment,
@@ -212,7 +213,7 @@ pub(crate) async fn fetch_segment(
     .await
 }
 
-/// Fetches a stretch and proves its packed form.
+/// Downloads a segment and verifies its body without decoding it.
 pub(crate) async fn fetch_packed(
     repository: &Repository,
     segment: Segment,
@@ -256,7 +257,7 @@ mod tests {
         let next = encode(&ArchiveEnd::after(&first), &ours[10..]);
         let chain = check_chain(&first, &ours[..10], None).unwrap();
         assert!(check_chain(&next, &ours[10..], Some(chain)).is_ok());
-        // Overlapping by five.
+        // A segment that overlaps by five entries.
         let five = encode(&begin, &ours[..5]);
         let overlapping = encode(&ArchiveEnd::after(&five), &ours[5..]);
         assert!(check_chain(&overlapping, &ours[5..], Some(chain)).is_ok());

@@ -17,7 +17,7 @@ async fn the_log_waits_for_its_archive_but_not_for_ever() {
     bed.create().await;
     bed.archived().await;
     let purged = || bed.node.raft.status().purged_index;
-    // The place is gone: a file stands where the folder was.
+    // Make the location unusable by replacing the folder with a file.
     let (log, aside) = (bed.objects("log"), bed.objects("aside"));
     std::fs::rename(&log, &aside).unwrap();
     std::fs::write(&log, "in the way").unwrap();
@@ -28,8 +28,8 @@ async fn the_log_waits_for_its_archive_but_not_for_ever() {
         status.error.is_some() && status.lag_entries > 0
     })
     .await;
-    // More than the log keeps by itself, less than it holds for the archive: what is archived goes, and nothing else. One more entry is
-    // called archived, so that its purge shows that the whole log was looked at.
+    // The log now exceeds `log_keep_bytes` but not `log_hold_bytes`, so only archived entries are purged. Mark one more
+    // entry as archived, so that its purge proves that the whole log was considered.
     let archived = before.index + 1;
     bed.node.raft.archived(archived);
     eventually("what is archived is purged", || purged() >= archived).await;
@@ -37,7 +37,7 @@ async fn the_log_waits_for_its_archive_but_not_for_ever() {
     bed.node.fill(2_000, 12).await;
     eventually("the log is purged all the same", || purged() > archived).await;
 
-    // In one step: the archive is never seen empty.
+    // Restore the folder atomically, so that the archive never appears empty.
     let link = bed.objects("link");
     std::os::unix::fs::symlink(&aside, &link).unwrap();
     std::fs::rename(&link, &log).unwrap();
@@ -45,7 +45,7 @@ async fn the_log_waits_for_its_archive_but_not_for_ever() {
     eventually("a backup is made by itself", || bed.files("backups").len() == 2).await;
     bed.node.enqueue(5_000..5_010).await;
     let end = bed.archived().await;
-    // Before the gap and after it, but not in it.
+    // Points before and after the gap can be restored, but points inside it cannot.
     let early = bed.restore("early", Some(At::Index(before.index))).await.unwrap();
     assert_eq!(early.state_hash, before.hash);
     let inside = bed.restore("inside", Some(At::Index(before.index + 2))).await;
@@ -55,7 +55,7 @@ async fn the_log_waits_for_its_archive_but_not_for_ever() {
     assert_eq!((late.position.index, late.state_hash), (end, bed.node.point().hash));
 }
 
-/// As of a disk that is not mounted any more: what comes next goes to an empty folder.
+/// Simulates an unmounted disk: later segments are written to an empty folder.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_gap_is_told_also_if_the_archive_comes_back_empty() {
     let bed = Harness::start(options(), |raft| {
@@ -84,7 +84,7 @@ async fn another_history_of_the_same_cluster_is_not_mixed_in() {
     bed.node.enqueue(0..10).await;
     bed.archived().await;
     drop(bed.backups.clone());
-    // The directory is rolled back, as by a snapshot of its disk, and the node goes on from there.
+    // Simulate a rollback to a disk snapshot, after which the node continues from the old state.
     let copy = bed.data("copy");
     let Harness {
         dir,
@@ -104,7 +104,7 @@ async fn another_history_of_the_same_cluster_is_not_mixed_in() {
         let backups = Backups::start_at(options(), location.clone(), Some(key.clone()), node.raft.clone());
         let applied = node.point().index;
         if ids.start == 100 {
-            // The first one adds entries in a term that the other one has for its own.
+            // The first history adds entries in a term that the second history also uses.
             eventually("its log is archived", || {
                 backups.status().archive.unwrap().archived_index >= applied
             })

@@ -24,7 +24,7 @@ async fn a_second_backup_sends_only_what_changed() {
     );
     let catalog = Catalog::load(&bed.repository(), &bed.trust()).await.unwrap();
     assert_eq!(catalog.good().count(), 2);
-    // What only the first one needed goes with it.
+    // Pruning the first backup removes only the files that the second does not need.
     let retention = Retention {
         keep: 1,
         keep_for: Duration::ZERO,

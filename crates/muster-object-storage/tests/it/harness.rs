@@ -29,7 +29,7 @@ impl ApplySink for NullSink {
     fn vouched(&self, _: u64, _: &[SessionId]) {}
 }
 
-/// A state that was there.
+/// The index, hash and time of a state that the node had.
 #[derive(Clone, Copy, Debug)]
 pub struct Point {
     pub index: u64,
@@ -46,7 +46,7 @@ impl Node {
     pub async fn start(dir: &Path, change: impl FnOnce(&mut RaftOptions)) -> Self {
         let (listener, members) = member();
         let mut options = RaftOptions::new(1, members);
-        // Each start has a port of its own.
+        // Each start uses a new port.
         options.moved = true;
         change(&mut options);
         let store = Store::open(StoreOptions::new(dir)).unwrap();
@@ -71,14 +71,14 @@ impl Node {
         );
     }
 
-    /// Incompressible bytes in the log.
+    /// Writes `mib` MiB of incompressible payloads to the log.
     pub async fn fill(&self, from: u128, mib: u128) {
         for id in from..from + mib {
             self.propose(Command::Enqueue(Box::new(job(id, 1 << 20)))).await;
         }
     }
 
-    /// A session that takes so many jobs.
+    /// Opens a session with the given number of credits.
     pub async fn work(&self, session: u128, credits: u64) {
         let spec = SessionSpec {
             session: SessionId(session),
@@ -113,7 +113,7 @@ impl Node {
         assert!(matches!(self.propose(command).await, Reply::Reported(_)));
     }
 
-    /// Ends what a session runs, well.
+    /// Reports success for those of `jobs` that are running.
     pub async fn finish(&self, session: u128, jobs: std::ops::Range<u128>) {
         let lease = |id| self.raft.read(|core| core.job(JobId(id)).and_then(|row| row.lease));
         let report = |id| {
@@ -146,8 +146,8 @@ impl Node {
     }
 }
 
-/// Ends with the threads of the node: one that still used RocksDB while the process ends would meet statics that
-/// are gone, and abort.
+/// Waits for the node's threads to stop. A thread that still used RocksDB during process exit would access destroyed
+/// statics and abort.
 impl Drop for Node {
     fn drop(&mut self) {
         let runtime = tokio::runtime::Handle::current();
@@ -157,7 +157,7 @@ impl Drop for Node {
     }
 }
 
-/// A free address, and a cluster of the one node that has it.
+/// Binds a free address, and returns it with the membership of a single-node cluster.
 pub fn member() -> (TcpListener, Vec<MemberConfig>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let member = MemberConfig {
@@ -242,7 +242,7 @@ impl Harness {
         self.location.repository(self.node.raft.status().cluster)
     }
 
-    /// Where the objects of the cluster lie.
+    /// Returns the path of a folder in the cluster's repository.
     pub fn objects(&self, folder: &str) -> PathBuf {
         let cluster = format!("cluster-{:032x}", self.node.raft.status().cluster);
         self.dir.path().join("backups").join(cluster).join(folder)
@@ -261,7 +261,7 @@ impl Harness {
         self.backups.create(&silent(), &CancellationToken::new()).await.unwrap()
     }
 
-    /// Waits until all that is applied is archived.
+    /// Waits until all applied entries are archived, and returns the last index.
     pub async fn archived(&self) -> u64 {
         let applied = self.node.point().index;
         eventually("the log is archived", || {
@@ -272,7 +272,7 @@ impl Harness {
         applied
     }
 
-    /// A directory for a restored node, which is not there yet.
+    /// Returns the path for a restored node's data directory, without creating it.
     pub fn data(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }

@@ -15,10 +15,10 @@ async fn payloads_stay_until_their_jobs_are_forgotten() {
     let node = Node::start(&dir.path().join("node"), |_| ()).await;
     let url = Some(dir.path().display().to_string());
     let payloads = Payloads::open(&PayloadOptions { url, ca: None }).unwrap().unwrap();
-    // First: the cluster's time is 0 until a command is applied.
+    // Apply a command first, because the cluster's time is 0 until then.
     node.work(1, 2).await;
     let (cluster, now) = (node.raft.status().cluster, node.point().time_ms);
-    // 1 runs, 2 ends, 3 never comes to be, and 4 may be on its way.
+    // Job 1 runs, job 2 finishes, job 3 is never enqueued, and job 4 may still be in flight.
     for (id, stored_at) in [(1, now - 10), (2, now - 10), (3, now - 10), (4, now + 3_600_000)] {
         let mut spec = job(id, 100);
         Payloads::plan(&mut spec, cluster, TenantId(1), stored_at);
@@ -36,7 +36,7 @@ async fn payloads_stay_until_their_jobs_are_forgotten() {
     let left: Vec<_> = left.iter().map(|payload| payload.job).collect();
     assert_eq!(left, [JobId(1), JobId(2), JobId(4)]);
 
-    // The job that runs is as it was described.
+    // The running job's payload is intact.
     let row = node.raft.read(|core| core.job(JobId(1))).unwrap();
     let data = payloads.get(row.spec.blob().unwrap()).await.unwrap();
     assert_eq!(data, job(1, 100).payload.data);

@@ -7,7 +7,7 @@ use muster_object_storage::{At, Catalog, Error, RestoreRequest, Trust, restore, 
 
 use crate::harness::{Harness, options};
 
-/// Refused with a text that has `part`, with nothing left.
+/// Asserts that a restore fails with a message that contains `part`, and leaves nothing behind.
 async fn refused(bed: &Harness, name: &str, at: Option<At>, change: impl FnOnce(&mut RestoreRequest), part: &str) {
     let mut request = bed.request(name, at);
     change(&mut request);
@@ -18,7 +18,7 @@ async fn refused(bed: &Harness, name: &str, at: Option<At>, change: impl FnOnce(
     assert!(!bed.data(&format!("{name}.restoring")).exists(), "{name}");
 }
 
-/// Changes a file, tries, and puts it back.
+/// Modifies or removes a file, asserts that restore and verification fail, and puts the file back.
 async fn with_changed(bed: &Harness, file: &Path, change: impl FnOnce(Vec<u8>) -> Option<Vec<u8>>, part: &str) {
     let good = std::fs::read(file).unwrap();
     match change(good.clone()) {
@@ -48,7 +48,7 @@ async fn whatever_is_wrong_is_refused() {
     }
     let end = bed.node.point();
 
-    // Objects that are not what was written.
+    // Corrupt or missing objects.
     let (manifest, files, log) = (bed.files("backups").remove(0), bed.files("files"), bed.files("log"));
     let size = std::fs::metadata(&manifest).unwrap().len() as usize;
     for at in [0, size / 3, size / 2, size - 10] {
@@ -112,7 +112,7 @@ async fn whatever_is_wrong_is_refused() {
         "is corrupt or was modified",
     )
     .await;
-    // A stretch in the place of another.
+    // One segment stored under the name of another.
     let other = std::fs::read(&log[log.len() - 2]).unwrap();
     with_changed(&bed, stretch, |_| Some(other), "is corrupt or was modified").await;
     let middle = &log[log.len() - 2];
@@ -122,7 +122,7 @@ async fn whatever_is_wrong_is_refused() {
     refused(&bed, "gap", Some(At::Index(end.index)), |_| (), "is missing entries").await;
     std::fs::write(middle, good).unwrap();
 
-    // Points that are not there.
+    // Points outside the available range.
     let range = "the available range is";
     refused(&bed, "past", Some(At::Index(backup.index - 1)), |_| (), range).await;
     refused(&bed, "future", Some(At::Index(end.index + 1)), |_| (), range).await;
@@ -130,7 +130,7 @@ async fn whatever_is_wrong_is_refused() {
     refused(&bed, "past", hour(-1), |_| (), range).await;
     refused(&bed, "future", hour(1), |_| (), range).await;
 
-    // Whose backups, and where to.
+    // Invalid sources and destinations.
     let dir = bed.dir.path();
     let stranger = muster_object_storage::SigningKey::create(&dir.join("stranger")).unwrap();
     let strange = Trust::Keys(vec![stranger.verify_key()]);
@@ -182,7 +182,7 @@ async fn whatever_is_wrong_is_refused() {
         "precious"
     );
 
-    // A manifest that was carried to another cluster's place.
+    // A manifest that was copied to another cluster's repository.
     let foreign = dir.join("backups").join(format!("cluster-{:032x}", 7)).join("backups");
     std::fs::create_dir_all(&foreign).unwrap();
     std::fs::copy(&manifest, foreign.join(manifest.file_name().unwrap())).unwrap();
@@ -197,7 +197,7 @@ async fn whatever_is_wrong_is_refused() {
     .await;
     std::fs::remove_dir_all(foreign.parent().unwrap()).unwrap();
 
-    // Newer than this program.
+    // A format that is newer than this version supports.
     let text = std::fs::read_to_string(&manifest).unwrap();
     let newer = text.replacen("\"format\":1", "\"format\":3", 1);
     let line = newer.lines().next().unwrap();
@@ -222,7 +222,7 @@ async fn whatever_is_wrong_is_refused() {
     let catalog = Catalog::load(&bed.repository(), &bed.trust()).await.unwrap();
     assert!(matches!(catalog.backup(Some("none")), Err(Error::NoSuchBackup { .. })));
 
-    // And after all that it is still whole.
+    // After all these changes are undone, the backup is still intact.
     let restored = bed.restore("whole", None).await.unwrap();
     assert_eq!(restored.state_hash, end.hash);
 }

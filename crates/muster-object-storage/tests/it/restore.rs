@@ -47,7 +47,7 @@ async fn every_point_after_a_backup_is_restored_exactly() {
         };
         assert_eq!(by_index.backup.id, newest.manifest.id, "from the newest that fits");
     }
-    // Stamps have milliseconds: what shares that of a point comes with it.
+    // Timestamps have millisecond precision, so later entries from the same millisecond are included.
     for point in &points {
         let name = format!("instant-{}", point.index);
         let by_instant = bed.restore(&name, Some(instant(*point))).await.unwrap();
@@ -87,7 +87,7 @@ async fn every_point_after_a_backup_is_restored_exactly() {
 async fn an_instant_is_one_of_the_clock_that_people_see() {
     const HOUR: u64 = 3_600_000;
     let bed = Harness::start(options(), |_| ()).await;
-    // The cluster's time is two hours ahead of the clocks, and then one.
+    // The replicated time is first two hours ahead of the time of day, and then one hour.
     let set_clock = |hours: i64| {
         let offset = -hours * HOUR as i64;
         bed.node
@@ -99,7 +99,7 @@ async fn an_instant_is_one_of_the_clock_that_people_see() {
     let at = async |hours: u64, jobs| {
         bed.node.enqueue(jobs).await;
         let point = bed.node.point();
-        // Its millisecond is over.
+        // Wait until the point's millisecond has passed.
         while bed.node.raft.clock() <= point.time_ms {
             tokio::task::yield_now().await;
         }
@@ -166,7 +166,7 @@ async fn a_restored_cluster_lives_on_and_gives_out_no_token_twice() {
     assert!(after.iter().all(|(_, new)| before.iter().all(|(_, old)| new > old)));
     node.enqueue(20..30).await;
     node.stop();
-    // And it starts again, from its own log.
+    // The restored node also restarts from its own log.
     let node = Node::start(&bed.data("new"), |_| ()).await;
     assert_eq!(node.raft.read(|core| core.live().total()), 29);
     node.stop();

@@ -39,7 +39,7 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
         Event::JobChanged { job, state, .. } => {
             let id = Id::from(*job);
             effects.push(Effect::Entered { job: id, state: *state });
-            // One that may start again may have started in the same entry.
+            // A job that became available may already have been leased again in the same entry.
             let waits = |row: &Arc<JobRow>| row.state == *state || *state == JobState::Available;
             if matches!(state, JobState::Retrying | JobState::Scheduled | JobState::Available)
                 && let Some(row) = core.job(*job).filter(waits)
@@ -134,7 +134,8 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
         | Event::HistoryRemoved(_)
         | Event::Published(_) => {}
         Event::CallMerged(call) => {
-            // An event is remembered as merged into itself, and a child may be a replay too.
+            // Skip published events, which are stored as merged into themselves, and child jobs, which may also be
+            // replays.
             let by = (call.merged_into).filter(|by| *by != call.spec.id && call.spec.origin != Origin::Parent);
             effects.extend(by.map(|by| Effect::Absorbed { by: by.into() }));
         }
@@ -143,7 +144,7 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
     }
 }
 
-/// The job of a tick comes from the entry itself, not from a caller.
+/// Records a schedule's tick. Its job is created by the entry itself rather than by a caller.
 fn ticked_effects(effects: &mut Vec<Effect>, core: &Core, ticked: &Ticked) {
     if let Some((spec, state)) = &ticked.job {
         let reply = muster_core::Enqueued {

@@ -17,7 +17,7 @@ use self::commands::command_effects;
 use self::events::event_effects;
 use crate::{Counts, Effect, Enqueued, Given, How, Id, rollouts_and_alerts};
 
-/// What a report says.
+/// Converts a reported attempt outcome to its history form.
 pub fn how(outcome: &AttemptOutcome) -> How {
     match outcome {
         AttemptOutcome::Succeeded { .. } | AttemptOutcome::SucceededWith { .. } => How::Succeeded,
@@ -33,7 +33,7 @@ pub fn how(outcome: &AttemptOutcome) -> How {
     }
 }
 
-/// Live jobs in the words of a history.
+/// Converts the core's live job counts to their history form.
 pub fn counts(live: &muster_core::LiveCounts) -> Counts {
     Counts {
         scheduled: live.scheduled,
@@ -44,7 +44,7 @@ pub fn counts(live: &muster_core::LiveCounts) -> Counts {
     }
 }
 
-/// The answer to an enqueue in the words of a history.
+/// Converts the core's reply to an enqueue to its history form.
 pub fn enqueued(enqueued: &muster_core::Enqueued) -> Enqueued {
     Enqueued {
         job: enqueued.job.into(),
@@ -53,9 +53,9 @@ pub fn enqueued(enqueued: &muster_core::Enqueued) -> Enqueued {
     }
 }
 
-/// Effects of an entry that `core` has just applied: those of each command, then what came at the entry's end.
-/// `repeat`: whether the administrative request at this position was done before, so that it has no effect.
-/// `counted`: with the core's own counts.
+/// Returns the effects of the entry that `core` has just applied: first those of each command, then those at the end of
+/// the entry. `repeat` returns true if the administrative request at a position is a duplicate, which has no effect. If
+/// `counted` is true, the core's live job counts are included.
 pub fn effects(
     core: &Core,
     commands: &[Command],
@@ -68,7 +68,7 @@ pub fn effects(
     let mut from = 0;
     let ends = applied.marks.iter().map(|mark| *mark as usize);
     for (position, ((command, reply), to)) in commands.iter().zip(&applied.replies).zip(ends).enumerate() {
-        // Who asked for it changes nothing.
+        // The audit wrapper does not change a command's effects.
         let command = match command {
             Command::Audited { command, .. } => command,
             other => other,
@@ -153,7 +153,7 @@ fn mark_retried_steps(effects: &mut [Effect], command: &Command) {
     }
 }
 
-/// The session and lease duration of a fetch.
+/// Returns the session and lease duration of a fetch command.
 fn fetch_of(command: &Command) -> Option<(&SessionSpec, u64)> {
     match command {
         Command::Lease(command) => match &**command {
@@ -164,12 +164,12 @@ fn fetch_of(command: &Command) -> Option<(&SessionSpec, u64)> {
     }
 }
 
-/// Parts that the last attempt of a job has done.
+/// Returns the units of work that the job's last attempt has reported as done.
 pub fn done(row: &JobRow) -> u64 {
     row.progress.as_ref().map_or(0, |progress| progress.done)
 }
 
-/// Jobs as they are after an entry, also those that it ended.
+/// Looks up job rows after an entry, including the jobs that the entry finished.
 struct Rows<'a> {
     core: &'a Core,
     ended: BTreeMap<JobId, &'a Arc<JobRow>>,
@@ -192,16 +192,16 @@ impl<'a> Rows<'a> {
     }
 }
 
-/// What an event follows from that it does not tell itself.
+/// Details of the command that caused an event, which the event itself does not contain.
 #[derive(Clone, Copy)]
 struct Cause {
-    /// The reason for which this command takes leases back, if it does.
+    /// The reason for any lease that this command revokes.
     why: How,
     /// Leases from later log entries were never delivered.
     received: LogIndex,
-    /// Whether the command takes back leases that a fetch did not deliver.
+    /// True if the command revokes leases that a fetch did not deliver.
     undelivered: bool,
-    /// The priority that it gives, if it does.
+    /// The priority that the command sets, if any.
     priority: Option<Priority>,
 }
 
@@ -273,7 +273,7 @@ fn granted(effects: &mut Vec<Effect>, assignment: &Assignment) {
     effects.extend(assignment.precaution.map(|_| Effect::Suspect { job }));
 }
 
-/// Digest of an entry's bytes as they stand in the log.
+/// Returns the digest of `bytes`, such as the encoded data of a log entry.
 pub fn digest(bytes: &[u8]) -> u64 {
     xxh3_64(bytes)
 }

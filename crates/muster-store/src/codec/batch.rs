@@ -11,18 +11,18 @@ use muster_core::{CommandBatch, Timestamp};
 use super::value::{VERSION, check_size, decode_body, encode_body, not_decoded, strip_version};
 use crate::{Error, Result};
 
-/// Largest batch, before and after packing: 32 MiB. A batch is built far smaller than this.
+/// The maximum size of a batch, before and after compression: 32 MiB. Real batches are far smaller.
 pub const BATCH_BYTES_MAX: usize = 32 << 20;
 
 const WHAT: &str = "command batch";
 const PLAIN: u8 = 0;
 const LZ4: u8 = 1;
-/// Below this size packing costs more than it saves.
+/// Below this size, compression costs more than it saves.
 const PACK_ABOVE: usize = 1024;
 const HEADER: usize = 2;
 const PACKED_HEADER: usize = HEADER + 4;
 
-/// Encodes a batch once for log, peers and disk.
+/// Encodes a batch. The same bytes are used for the log, replication and the disk.
 pub fn encode_batch(batch: &CommandBatch) -> Result<Bytes> {
     let mut out = Vec::with_capacity(1024);
     out.extend([VERSION, PLAIN]);
@@ -43,28 +43,29 @@ pub fn encode_batch(batch: &CommandBatch) -> Result<Bytes> {
     Ok(fitted(out))
 }
 
-/// Gives back the room that was not needed: the log's tail keeps these bytes for long, and counts only those that are used.
+/// Releases unused capacity, because the log's tail cache retains these bytes for a long time and counts only their
+/// length.
 fn fitted(mut bytes: Vec<u8>) -> Bytes {
     bytes.shrink_to_fit();
     bytes.into()
 }
 
-/// Decodes a batch. Hostile bytes give an error and allocate no more than a few times [`BATCH_BYTES_MAX`].
+/// Decodes a batch. Malformed input returns an error and allocates at most a few times [`BATCH_BYTES_MAX`].
 pub fn decode_batch(bytes: &[u8]) -> Result<CommandBatch> {
     check_size(WHAT, bytes.len(), BATCH_BYTES_MAX)?;
     let (counts, rest) = strip_version(WHAT, bytes)?;
     decode_body(WHAT, counts, &body(rest)?)
 }
 
-/// The time stamp of an encoded batch, without decoding its commands.
+/// Returns the timestamp of an encoded batch without decoding its commands.
 pub fn batch_stamp(bytes: &[u8]) -> Result<Timestamp> {
     check_size(WHAT, bytes.len(), BATCH_BYTES_MAX)?;
     let (counts, rest) = strip_version(WHAT, bytes)?;
-    // The stamp is the first field of a batch.
+    // The timestamp is the first field of a batch.
     muster_encoding::decode_first_field(&body(rest)?, counts).map_err(|err| not_decoded(WHAT, err))
 }
 
-/// The encoded batch, unpacked.
+/// Returns the encoded batch, decompressed if necessary.
 fn body(packed: &[u8]) -> Result<Cow<'_, [u8]>> {
     match packed.split_first() {
         Some((&PLAIN, body)) => Ok(Cow::Borrowed(body)),

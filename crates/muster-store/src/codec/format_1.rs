@@ -3,7 +3,7 @@
 //! Format 1 is `muster-encoding` without the field count before each struct. This table supplies those counts and must
 //! never change. Fields added later decode as zero.
 
-/// Struct or enum, variant with named fields or "", fields. Sorted.
+/// A sorted table of type name, variant name (empty for a struct) and number of fields.
 const FIELDS: &[(&str, &str, u8)] = &[
     ("AttemptOutcome", "Failed", 3),
     ("AttemptOutcome", "Snoozed", 1),
@@ -120,7 +120,7 @@ const FIELDS: &[(&str, &str, u8)] = &[
     ("WorkerClass", "", 5),
 ];
 
-/// How many fields a type had.
+/// Returns the number of fields that a struct or variant had in format 1.
 pub(super) fn fields(name: &str, variant: Option<&str>) -> Option<u8> {
     let wanted = (name, variant.unwrap_or_default());
     let at = FIELDS.binary_search_by(|(name, variant, _)| (*name, *variant).cmp(&wanted));

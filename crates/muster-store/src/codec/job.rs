@@ -12,12 +12,12 @@ const REMOVAL: &str = "history removal record";
 const POSTING: &str = "history index";
 const GROUP: &str = "dead job count";
 
-/// Encodes an ended job.
+/// Encodes a finished job.
 pub fn encode_job(row: &JobRow) -> Result<Vec<u8>> {
     encode(WHAT, row)
 }
 
-/// Decodes an ended job.
+/// Decodes a finished job.
 pub fn decode_job(bytes: &[u8]) -> Result<JobRow> {
     decode(WHAT, bytes)
 }

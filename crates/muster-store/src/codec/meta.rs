@@ -8,7 +8,7 @@ use crate::{LogPosition, Result};
 
 const WHAT: &str = "checkpoint position";
 
-/// Position and membership of a saved state.
+/// The applied position and the membership of a saved state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Meta {
     pub applied: Option<LogPosition>,

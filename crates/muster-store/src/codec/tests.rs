@@ -32,7 +32,8 @@ fn a_large_batch_is_packed_and_a_small_one_is_not() {
 
 #[test]
 fn an_encoded_batch_takes_no_more_memory_than_it_counts() {
-    // Packed, it needs a fraction of what packing might have needed; plain, less than a buffer that grew by doubling.
+    // A compressed batch must not keep its worst-case buffer, and a plain batch must not keep a buffer that grew by
+    // doubling.
     let plain = CommandBatch {
         stamped_at: 1,
         commands: vec![Command::Tick; 600],
@@ -80,7 +81,7 @@ fn a_bomb_is_refused_before_it_is_unpacked() {
     bytes.extend(u32::MAX.to_le_bytes());
     bytes.extend([0; 40]);
     assert!(matches!(decode_batch(&bytes), Err(Error::TooLarge { .. })));
-    // Two fields, of which the second announces 2^60 commands.
+    // Two fields, the second of which claims 2^60 commands.
     let mut bytes = vec![2, 0, 2, 0, 253];
     bytes.extend((1_u64 << 60).to_le_bytes());
     assert!(matches!(decode_batch(&bytes), Err(Error::Damaged { .. })));
@@ -108,7 +109,7 @@ fn name() -> impl Strategy<Value = Name> {
     ".{0,12}".prop_map(|text| Name::from(text.as_str()))
 }
 
-/// Names that differ by what marks the ends of names.
+/// Generates short names from characters that could be confused with a name's terminator.
 fn short() -> impl Strategy<Value = Name> {
     "[\u{0}a\u{ff}]{0,4}".prop_map(|text| Name::from(text.as_str()))
 }
@@ -231,7 +232,7 @@ proptest! {
         prop_assert_eq!(a.cmp(&b), encode_key(&a).cmp(&encode_key(&b)));
     }
 
-    /// Nothing panics; most is refused, and what is not is a value.
+    /// Decoding must return an error or a value, and never panic.
     #[test]
     fn hostile_bytes_do_no_harm(mut bytes in proptest::collection::vec(any::<u8>(), 0..400), version in 0_u8..3) {
         drop((decode_batch(&bytes), decode_row(&bytes), decode_job(&bytes), decode_key(&bytes)));

@@ -7,20 +7,20 @@ use serde::de::DeserializeOwned;
 use super::format_1;
 use crate::{Error, Result};
 
-/// No stored value is larger.
+/// The maximum size of a stored value.
 pub(super) const VALUE_BYTES_MAX: usize = 64 << 20;
 
-/// Of what is written.
+/// The version byte that this binary writes.
 pub(super) const VERSION: u8 = 2;
-/// Of what the first release wrote.
+/// The version byte that release 0.1 wrote.
 const FIRST_VERSION: u8 = 1;
 
-/// Appends the bytes of a value, without a version.
+/// Appends an encoded value to `out`, without a version byte.
 pub(super) fn encode_body<T: Serialize>(what: &'static str, value: &T, out: &mut Vec<u8>) -> Result<()> {
     encode_into(value, out).map_err(|err| Error::damaged(what, format!("it cannot be encoded: {err}")))
 }
 
-/// A version byte and the bytes of a value.
+/// Encodes a value, preceded by the version byte.
 pub(super) fn encode<T: Serialize>(what: &'static str, value: &T) -> Result<Vec<u8>> {
     // A job with a small payload fits without a reallocation.
     let mut out = Vec::with_capacity(1024);
@@ -30,13 +30,13 @@ pub(super) fn encode<T: Serialize>(what: &'static str, value: &T) -> Result<Vec<
     Ok(out)
 }
 
-/// Decodes a value that takes all of the bytes after its version.
+/// Decodes a value that is preceded by a version byte. Trailing bytes are an error.
 pub(super) fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T> {
     let (counts, body) = strip_version(what, bytes)?;
     decode_body(what, counts, body)
 }
 
-/// Decodes a value that takes all of the bytes.
+/// Decodes a value without a version byte. Trailing bytes are an error.
 pub(super) fn decode_body<T: DeserializeOwned>(what: &'static str, counts: FieldCounts, bytes: &[u8]) -> Result<T> {
     muster_encoding::decode(bytes, counts).map_err(|err| not_decoded(what, err))
 }
@@ -51,7 +51,7 @@ pub(super) fn not_decoded(what: &'static str, error: muster_encoding::Error) -> 
     }
 }
 
-/// How the value is encoded, and its bytes after the version.
+/// Parses the version byte. Returns the source of the field counts for that version, and the remaining bytes.
 pub(super) fn strip_version<'a>(what: &'static str, bytes: &'a [u8]) -> Result<(FieldCounts, &'a [u8])> {
     match bytes.split_first() {
         None => Err(Error::damaged(what, "it is empty")),

@@ -8,7 +8,8 @@ use rocksdb::{DB, DBCompressionType, DBRawIterator, ReadOptions, WriteBatch, Wri
 use super::record::{ChainEnd, PURGED_KEY, Record, VOTE_KEY, Vote, decode_link, entry_index, entry_key};
 use crate::{Error, Result, database};
 
-/// Opens the log's database. One that is missing is made only in a new directory: elsewhere it is lost.
+/// Opens the log's database. It is created only if `new` is set, because in an existing directory a missing database
+/// means data loss.
 pub(super) fn open(dir: &Path, buffer_bytes: usize, files_max: usize, new: bool) -> Result<DB> {
     // Entries are written in key order, so RocksDB can move their files between levels without rewriting them. That requires
     // separate files for the vote and the purge position, whose keys start with other bytes and sort after all entries.
@@ -22,7 +23,7 @@ pub(super) fn open(dir: &Path, buffer_bytes: usize, files_max: usize, new: bool)
     options.set_write_buffer_size(buffer_bytes);
     options.set_max_write_buffer_number(4);
     options.set_target_file_size_base(64 << 20);
-    // A synced append then changes no file size, so the file system's journal has nothing to do.
+    // With recycled files, a synced append changes no file size and so needs no commit of the file system's journal.
     options.set_recycle_log_file_num(4);
     options.set_bytes_per_sync(1 << 20);
     options.set_keep_log_file_num(4);
@@ -31,7 +32,7 @@ pub(super) fn open(dir: &Path, buffer_bytes: usize, files_max: usize, new: bool)
     DB::open(&options, dir).map_err(Error::database("opening the log"))
 }
 
-/// Stores a vote in a new database, synced.
+/// Stores a vote in a new database and syncs it.
 pub(super) fn put_vote(db: &DB, vote: Option<&Vote>) -> Result<()> {
     let mut options = WriteOptions::default();
     options.set_sync(true);
@@ -43,7 +44,7 @@ pub(super) fn put_vote(db: &DB, vote: Option<&Vote>) -> Result<()> {
         .map_err(Error::database("writing the log"))
 }
 
-/// About how many bytes the database takes.
+/// Returns the approximate size of the database in bytes.
 pub(super) fn bytes(db: &DB) -> Result<u64> {
     let mut bytes = 0;
     for property in [TOTAL_SST_FILES_SIZE, CUR_SIZE_ALL_MEM_TABLES] {
@@ -53,7 +54,7 @@ pub(super) fn bytes(db: &DB) -> Result<u64> {
     Ok(bytes)
 }
 
-/// Position up to which the log was purged, and the vote.
+/// Returns the position up to which the log was purged, and the vote.
 pub(super) fn purged_and_vote(db: &DB) -> Result<(Option<ChainEnd>, Option<Vote>)> {
     let get = |key: &[u8]| db.get(key).map_err(Error::database("reading the log"));
     let purged = get(PURGED_KEY)?.map(|bytes| decode_link(&bytes)).transpose()?;
@@ -61,7 +62,7 @@ pub(super) fn purged_and_vote(db: &DB) -> Result<(Option<ChainEnd>, Option<Vote>
     Ok((purged, vote))
 }
 
-/// What a freshly opened log holds.
+/// The contents of a log that has just been opened.
 #[derive(Debug)]
 pub(super) struct Recovered {
     pub purged: Option<ChainEnd>,
@@ -96,7 +97,7 @@ pub(super) fn recover(db: &DB, verify_bytes: usize, tail_bytes: usize) -> Result
         }
         iterator.prev();
     }
-    // The oldest entry was reached: it must be the one that follows what was purged.
+    // The scan reached the oldest entry, which must directly follow the purge position.
     if seen < verify_bytes
         && let (Some(first), Some(purged)) = (&above, &purged)
     {
@@ -111,7 +112,8 @@ pub(super) fn recover(db: &DB, verify_bytes: usize, tail_bytes: usize) -> Result
     })
 }
 
-/// Entries of `from..to`, contiguous from `from`, until `bytes_max` is reached. Empty if `from` is not there.
+/// Reads consecutive entries of `from..to`, up to `bytes_max` but at least one. Returns no entries if `from` is
+/// missing.
 pub(super) fn read(db: &DB, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Record>> {
     let mut iterator = db.raw_iterator_opt(range(from, to));
     iterator.seek_to_first();
@@ -133,7 +135,7 @@ pub(super) fn read(db: &DB, from: u64, to: u64, bytes_max: usize) -> Result<Vec<
     Ok(records)
 }
 
-/// One entry.
+/// Reads one entry.
 pub(super) fn read_one(db: &DB, index: u64) -> Result<Option<Record>> {
     db.get(entry_key(index))
         .map_err(Error::database("reading the log"))?
@@ -159,7 +161,7 @@ fn current(iterator: &DBRawIterator<'_>) -> Result<Option<Record>> {
     Record::decode(index, value).map(Some)
 }
 
-/// The first entry on disk at or above `from`.
+/// Returns the index of the first entry on disk at or after `from`.
 pub(super) fn first(db: &DB, from: u64) -> Result<Option<u64>> {
     let mut iterator = db.raw_iterator_opt(range(from, u64::MAX));
     iterator.seek_to_first();

@@ -5,21 +5,21 @@ use std::time::{Duration, Instant};
 
 use super::types::LogPosition;
 
-/// A stride ends when it has so many bytes or took so long.
+/// A segment is closed when it reaches this size or `SEGMENT_TIME`.
 const STRIDE_BYTES: u64 = 1 << 20;
 const STRIDE_TIME: Duration = Duration::from_secs(10);
 
-/// Entries that follow each other.
+/// A run of consecutive entries.
 #[derive(Clone, Copy, Debug)]
 struct Stride {
-    /// The last of them.
+    /// The position of the last entry.
     last: LogPosition,
     bytes: u64,
     begun: Instant,
     ended: Instant,
 }
 
-/// Bytes of the log, by stride.
+/// The size of the log, by segment.
 #[derive(Debug, Default)]
 pub(super) struct Extent {
     strides: VecDeque<Stride>,
@@ -27,7 +27,7 @@ pub(super) struct Extent {
 }
 
 impl Extent {
-    /// What was found on opening is one full stride: where in it the bytes lie is not known.
+    /// Treats the entries that exist at startup as one closed segment, because their individual sizes are unknown.
     pub fn new(end: Option<LogPosition>, bytes: u64, now: Instant) -> Self {
         let mut extent = Self::default();
         if let Some(end) = end {
@@ -36,12 +36,12 @@ impl Extent {
         extent
     }
 
-    /// Bytes of all entries.
+    /// Returns the total size of all entries.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Counts an entry that follows the last one.
+    /// Counts an appended entry.
     pub fn push(&mut self, position: LogPosition, bytes: u64, now: Instant) {
         self.bytes += bytes;
         match self.strides.back_mut() {
@@ -59,7 +59,8 @@ impl Extent {
         }
     }
 
-    /// Entries above `last` are gone. A stride that is cut in two is no longer counted; its rest is small.
+    /// Removes the entries after `last`. A segment that is only partly truncated is dropped entirely, because its
+    /// remainder is small.
     pub fn truncate(&mut self, last: Option<u64>) {
         while self
             .strides
@@ -72,7 +73,7 @@ impl Extent {
         }
     }
 
-    /// Entries up to `purged` are gone.
+    /// Removes the segments that end at or before `purged`.
     pub fn purge(&mut self, purged: u64) {
         while self.strides.front().is_some_and(|stride| stride.last.index <= purged) {
             if let Some(stride) = self.strides.pop_front() {
@@ -81,7 +82,7 @@ impl Extent {
         }
     }
 
-    /// The last entry above which at least `keep_bytes` lie, or which is at least `keep_for` old.
+    /// Returns the end of the newest segment that is followed by at least `keep_bytes`, or is at least `keep_for` old.
     pub fn purge_point(&self, keep_bytes: u64, keep_for: Duration, now: Instant) -> Option<LogPosition> {
         let mut above = 0;
         for stride in self.strides.iter().rev() {
@@ -108,7 +109,7 @@ mod tests {
         }
     }
 
-    /// Entries 1 to 100 of 100 KiB each, one a second.
+    /// Returns an extent with entries 1 to 100, of 100 KiB each and one second apart.
     fn extent(start: Instant) -> Extent {
         let mut extent = Extent::new(None, 0, start);
         for index in 1..=100 {

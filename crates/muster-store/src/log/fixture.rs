@@ -6,7 +6,7 @@ use super::*;
 
 type Decode = fn(&[u8]) -> String;
 
-/// Name, value, bytes and decoder of each kind of record.
+/// Returns the name, value, bytes and decoder of each kind of record.
 pub(crate) fn all(entry: LogEntry) -> Vec<(&'static str, String, Vec<u8>, Decode)> {
     let link = begin_at(entry.position);
     let vote = Vote {

@@ -4,8 +4,8 @@ use super::high_water_mark::HighWaterMark;
 use super::record::{Record, Vote, decode_link, encode_link, seal};
 use crate::fuzz::again;
 
-/// The first byte chooses a kind of record, and whether the rest is sealed with a checksum first, without which nothing
-/// gets past the checksum.
+/// Fuzzes the record decoders. The first byte selects the kind of record, and whether a valid checksum is appended to
+/// the input, because random input would never pass the checksum.
 pub(crate) fn records(bytes: &[u8]) {
     let Some((choice, rest)) = bytes.split_first() else {
         return;
@@ -28,7 +28,7 @@ pub(crate) fn records(bytes: &[u8]) {
     }
 }
 
-/// Good records, as they stand and without their checksums.
+/// Returns valid records, with and without their checksums.
 #[cfg(test)]
 pub(crate) fn seeds(entry: super::LogEntry) -> impl Iterator<Item = Vec<u8>> {
     let kind = |name: &str| {

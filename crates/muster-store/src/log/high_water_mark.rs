@@ -29,40 +29,40 @@ const WHAT: &str = "high-water mark";
 const VERSION: u8 = 1;
 const SIZE: usize = 1 + 8 + (16 + 8 + 16 + 16) + 4 + 1 + 1 + (24 + 16) + (8 + 1 + VOTE_BYTES_MAX) + 4;
 
-/// The node of a directory.
+/// The node that owns a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owner {
     pub cluster: u128,
     pub node: u64,
-    /// The cluster that this one took the place of.
+    /// The cluster that this cluster replaced.
     pub predecessor: Option<u128>,
-    /// Random number of the directory of a node that joined with a token; 0: one of the first nodes.
+    /// A random number that identifies the directory of a node that joined with a token, or 0 for a founding node.
     pub instance: u128,
 }
 
-/// Whether the data is being got anew from the other nodes. As long as it is, the node must not vote.
+/// The progress of a refill from the other nodes. The node must not vote during a refill.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Refill {
-    /// No: the data is this node's own.
+    /// No refill is in progress.
     #[default]
     No = 0,
-    /// The old data is being put aside.
+    /// The old data is being moved aside.
     Emptying = 1,
-    /// New data arrives.
+    /// New data is being received.
     Filling = 2,
 }
 
-/// What the mark says.
+/// The contents of the high-water mark.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HighWaterMark {
-    /// Counts writes of the mark; the greater of two copies holds.
+    /// Incremented on every write. Of the two copies, the one with the higher number is current.
     pub sequence: u64,
-    /// `None` until the directory was bound to a node.
+    /// The owner, or `None` until the directory is assigned to a node.
     pub owner: Option<Owner>,
-    /// Highest feature level of which there is data here: a program that does not understand it must not even look.
+    /// The highest feature level of the stored data. A binary that does not support this level must not open the data.
     pub level: u32,
     pub refill: Refill,
-    /// End of the log as it was synced.
+    /// The synced end of the log.
     pub end: Option<ChainEnd>,
     /// The last vote.
     pub vote: Option<Vote>,
@@ -78,7 +78,7 @@ impl HighWaterMark {
         });
         let mut out = vec![VERSION];
         out.extend(self.sequence.to_le_bytes());
-        // A cluster's id is never 0.
+        // A cluster id is never 0, so 0 encodes the absence of an owner.
         out.extend(owner.cluster.to_le_bytes());
         out.extend(owner.node.to_le_bytes());
         out.extend(owner.predecessor.unwrap_or(0).to_le_bytes());
@@ -164,7 +164,7 @@ impl HighWaterMark {
                 expected: expected.number,
             });
         }
-        // A number above the mark's is a vote whose answer was never given: the crash came between the two writes.
+        // A higher number means that the process crashed between the two writes, before it sent the vote response.
         if number == expected.number && found != Some(expected) {
             return Err(Error::damaged("vote", "it differs from the one that was synced"));
         }
@@ -172,7 +172,7 @@ impl HighWaterMark {
     }
 }
 
-/// The two files.
+/// The two files that store the high-water mark.
 #[derive(Debug)]
 pub(crate) struct HighWaterMarkFiles {
     a: File,
@@ -180,7 +180,7 @@ pub(crate) struct HighWaterMarkFiles {
 }
 
 impl HighWaterMarkFiles {
-    /// Opens or makes both and reads the mark in force; `None` when both files are new or empty.
+    /// Opens or creates both files and reads the current mark, which is `None` if both files are new or empty.
     pub fn open(dir: &Path) -> Result<(Self, Option<HighWaterMark>)> {
         let (a, bytes_a) = open(&dir.join("mark-a"))?;
         let (b, bytes_b) = open(&dir.join("mark-b"))?;
@@ -189,13 +189,13 @@ impl HighWaterMarkFiles {
         Ok((Self { a, b }, mark))
     }
 
-    /// Reads the mark in force and changes nothing.
+    /// Reads the current mark without modifying the directory.
     pub fn look(dir: &Path) -> Result<Option<HighWaterMark>> {
         let read = |name| Ok(files::read_small(&dir.join(name))?.unwrap_or_default());
         choose([read("mark-a")?, read("mark-b")?])
     }
 
-    /// Names of copies that are there and cannot be read.
+    /// Returns the names of the copies that are missing or cannot be decoded.
     pub fn damaged_copies(dir: &Path) -> Result<Vec<&'static str>> {
         let mut damaged = Vec::new();
         for name in ["mark-a", "mark-b"] {
@@ -229,7 +229,7 @@ impl HighWaterMarkFiles {
     }
 }
 
-/// The newer of two copies; one that is damaged is made good with the next write.
+/// Returns the newer of the two copies. A corrupt copy is ignored, and the next write repairs it.
 fn choose(copies: [Vec<u8>; 2]) -> Result<Option<HighWaterMark>> {
     let mut newest: Option<HighWaterMark> = None;
     let mut damage = None;
@@ -237,7 +237,7 @@ fn choose(copies: [Vec<u8>; 2]) -> Result<Option<HighWaterMark>> {
         match HighWaterMark::decode(copy) {
             Ok(mark) if newest.as_ref().is_none_or(|newest| newest.sequence < mark.sequence) => newest = Some(mark),
             Ok(_) => {}
-            // Its checksum is right, so a newer program wrote it.
+            // The checksum is valid, so a newer binary wrote this copy.
             Err(Error::UnknownVersion { found, newest, .. }) => {
                 return Err(Error::NewerFormat {
                     found: found.into(),
@@ -270,7 +270,7 @@ fn open(path: &Path) -> Result<(File, Vec<u8>)> {
         match file.read_at(&mut bytes[filled..], filled as u64) {
             Ok(0) => break,
             Ok(read) => filled += read,
-            // A copy on a bad sector is a damaged copy.
+            // Treat an unreadable copy, such as one on a bad sector, as corrupt.
             Err(error) => {
                 tracing::warn!(%error, path = %path.display(), "could not read one copy of the high-water mark");
                 return Ok((file, vec![0; SIZE]));

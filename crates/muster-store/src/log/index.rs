@@ -8,34 +8,34 @@ use super::extent::Extent;
 use super::record::{ChainEnd, Record, Vote};
 use super::types::LogBounds;
 
-/// A record and the number of the append that brought it.
+/// A record and the sequence number of the append that added it.
 #[derive(Clone, Debug)]
 struct CachedRecord {
     record: Record,
     append: u64,
 }
 
-/// The log as its callers see it: ahead of the disk by what is queued.
+/// The log as its callers see it, including queued writes that are not on disk yet.
 #[derive(Debug)]
 pub(super) struct Index {
-    /// Everything up to here is gone.
+    /// The last purged entry.
     pub purged: Option<ChainEnd>,
-    /// The last entry, or `purged`.
+    /// The last entry, or `purged` if the log is empty.
     pub end: Option<ChainEnd>,
-    /// The vote saved last.
+    /// The most recently saved vote.
     pub vote: Option<Vote>,
     tail: VecDeque<CachedRecord>,
     tail_bytes: usize,
-    /// Number of the last append made, and of the last one synced. Indexes would not do: after a truncation an index
-    /// comes twice, and the entry that was not synced must stay.
+    /// The sequence numbers of the last append and of the last synced append. Log indexes cannot serve this purpose,
+    /// because a truncation reuses them and the new, unsynced entry must stay in memory.
     appends: u64,
     synced: u64,
-    /// How much there is, on disk and in memory.
+    /// The size of the log, including entries that are only in memory.
     pub extent: Extent,
 }
 
 impl Index {
-    /// As found on disk, where it takes `bytes`.
+    /// Creates the index of a recovered log, whose size on disk is `bytes`.
     pub fn new(recovered: Recovered, bytes: u64) -> Self {
         let purged = recovered.purged.map(|link| link.position);
         let end = recovered
@@ -63,12 +63,13 @@ impl Index {
         }
     }
 
-    /// The only index that may be appended; `None` = any, the log never had an entry.
+    /// Returns the index that the next entry must have, or `None` if the log has never had an entry and accepts any
+    /// index.
     pub fn next(&self) -> Option<u64> {
         self.end.map(|end| end.position.index + 1)
     }
 
-    /// Takes records that follow the end; returns the number of this append.
+    /// Appends records to the end of the log, and returns the sequence number of this append.
     pub fn push(&mut self, records: &[Record]) -> u64 {
         self.appends += 1;
         let now = Instant::now();
@@ -84,7 +85,8 @@ impl Index {
         self.appends
     }
 
-    /// Notes that appends up to this number are synced, and keeps no more than `bytes_max` of the oldest synced entries.
+    /// Records that the appends up to `append` are synced, and evicts the oldest synced entries until the cache fits in
+    /// `bytes_max`.
     pub fn note_synced(&mut self, append: u64, bytes_max: usize) {
         self.synced = self.synced.max(append);
         while self.tail_bytes > bytes_max
@@ -101,23 +103,23 @@ impl Index {
         }
     }
 
-    /// Index of the oldest entry in memory.
+    /// Returns the index of the oldest cached entry.
     pub fn tail_first(&self) -> Option<u64> {
         self.tail.front().map(|kept| kept.record.entry.position.index)
     }
 
-    /// Hash of the predecessor of the oldest entry in memory.
+    /// Returns the hash of the predecessor of the oldest cached entry.
     pub fn tail_previous(&self) -> Option<u128> {
         self.tail.front().map(|kept| kept.record.previous)
     }
 
-    /// An entry in memory.
+    /// Returns an entry if it is cached.
     pub fn get(&self, index: u64) -> Option<&Record> {
         let offset = index.checked_sub(self.tail_first()?)?;
         self.tail.get(usize::try_from(offset).ok()?).map(|kept| &kept.record)
     }
 
-    /// Drops entries from `index` on; the log then ends at `end`.
+    /// Drops the entries from `index` onwards, so that the log ends at `end`.
     pub fn truncate(&mut self, index: u64, end: Option<ChainEnd>) {
         while self
             .tail

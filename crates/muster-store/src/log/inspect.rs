@@ -13,36 +13,36 @@ use crate::codec::decode_batch;
 use crate::database::{self, FEW_FILES};
 use crate::{Error, Result};
 
-/// Readahead of a full scan.
+/// The readahead size for a full scan.
 const READAHEAD: usize = 2 << 20;
 const _: () = assert!(VOTE_BYTES_MAX < 256, "its length stands in one byte of the mark");
 
-/// What a log holds.
+/// A summary of a log's contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogSummary {
-    /// Everything up to here was purged.
+    /// The position of the last purged entry.
     pub purged: Option<LogPosition>,
     /// The first entry.
     pub first: Option<LogPosition>,
     /// The last entry.
     pub last: Option<LogPosition>,
-    /// Entries that were read.
+    /// The number of entries that were read.
     pub entries: u64,
-    /// Their bytes.
+    /// The total size of those entries in bytes.
     pub bytes: u64,
-    /// Commands in them.
+    /// The number of commands in those entries.
     pub commands: u64,
 }
 
-/// Opens the database so that nothing in it is changed; RocksDB's diary goes to `scratch`.
+/// Opens the database read-only, with RocksDB's info log in `scratch`.
 fn open(dir: &Path, scratch: &Path) -> Result<DB> {
     let mut options = database::options(FEW_FILES)?;
     options.set_db_log_dir(scratch);
     DB::open_for_read_only(&options, dir, false).map_err(Error::database("opening the log"))
 }
 
-/// Reads every block, also of entries that were purged and not yet reclaimed: when it opens the log the database may
-/// meet damage there, too.
+/// Reads every block, including those of purged entries that have not been reclaimed, because corruption there can also
+/// prevent the log from opening.
 #[expect(
     deprecated,
     reason = "it costs time when ranges were deleted, and to read those is what it is for"
@@ -60,7 +60,8 @@ fn read_all(db: &DB) -> Result<()> {
     rows.status().map_err(Error::database("reading the log"))
 }
 
-/// Entries of the log from `from` on, each by itself: one that is damaged is an error, and the next is read.
+/// Iterates over the entries from `from` onwards. A corrupt entry yields an error, and iteration continues with the
+/// next entry.
 fn entries(db: &DB, from: u64) -> impl Iterator<Item = (u64, Result<Record>)> {
     let mut options = ReadOptions::default();
     options.set_readahead_size(READAHEAD);
@@ -79,7 +80,7 @@ fn entries(db: &DB, from: u64) -> impl Iterator<Item = (u64, Result<Record>)> {
                     last = super::record::entry_index(&key).unwrap_or(last);
                     Some((last, Record::decode(last, &value)))
                 }
-                // The database cannot be read on from here.
+                // The iterator cannot continue after a database error.
                 Err(source) => {
                     ended = true;
                     Some((last + 1, Err(Error::database("reading the log")(source))))
@@ -88,7 +89,7 @@ fn entries(db: &DB, from: u64) -> impl Iterator<Item = (u64, Result<Record>)> {
         })
 }
 
-/// Reads the whole log and holds it against its mark. `read` is called with each entry's bytes.
+/// Reads the whole log and checks it against the high-water mark. Calls `read` with the size of each entry.
 pub(crate) fn inspect(
     dir: &Path,
     scratch: &Path,
@@ -97,7 +98,7 @@ pub(crate) fn inspect(
     read: &mut dyn FnMut(u64),
 ) -> LogSummary {
     let mut summary = LogSummary::default();
-    // What is left out when the caller has seen enough is not counted.
+    // If `report` stops the scan early, the summary omits the remaining entries.
     let _stopped = walk(dir, scratch, mark, &mut summary, report, read);
     summary
 }
@@ -176,7 +177,8 @@ fn walk(
     }
 }
 
-/// Gives the entries of `from..=to` to `each`, until it says stop or one cannot be read. Returns how far the log is purged.
+/// Passes the entries of `from..=to` to `each`, until it returns `Break` or an entry cannot be read. Returns the purge
+/// position.
 pub(crate) fn dump(
     dir: &Path,
     scratch: &Path,

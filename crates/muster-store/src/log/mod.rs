@@ -58,7 +58,7 @@ pub struct LogStore {
     handle: Arc<Handle>,
 }
 
-/// What callers and the writer thread share.
+/// The state that callers share with the writer thread.
 struct Shared {
     options: StoreOptions,
     db: DB,
@@ -66,9 +66,9 @@ struct Shared {
     queue: Queue,
     failed: OnceLock<Arc<str>>,
     alarm: Arc<Alarm>,
-    /// Up to here this process purged, and it is synced; 0: it did not.
+    /// The index of the last purge that has been synced, or 0 if there is none.
     purged_on_disk: AtomicU64,
-    /// Up to here files were removed.
+    /// The index up to which the files of purged entries have been deleted.
     reclaimed: AtomicU64,
     /// Makes the next sync fail; set by tests only.
     fail_next_sync: AtomicBool,
@@ -89,8 +89,8 @@ impl fmt::Debug for LogStore {
 }
 
 impl LogStore {
-    /// Opens the log of a data directory, verifies its newest entries and compares it with its mark. Without a mark the
-    /// directory is new: log and mark are made.
+    /// Opens the log of a data directory, verifies its newest entries and checks it against the high-water mark. If
+    /// `mark` is `None`, the directory is new, and both the log and the mark are created.
     pub(crate) fn open(
         options: &StoreOptions,
         files: HighWaterMarkFiles,
@@ -124,20 +124,20 @@ impl LogStore {
         })
     }
 
-    /// Makes an empty log that remembers a vote, synced on return.
+    /// Creates an empty log that contains only `vote`. The log is synced on return.
     pub(crate) fn make_empty(dir: &Path, vote: Option<&Vote>) -> Result<()> {
-        // One row goes in.
+        // A small write buffer is enough for a single row.
         let db = disk::open(&dir.join(DIR), 1 << 20, FEW_FILES, true)?;
         failpoint!("log.make.before_vote", Error::injected);
         disk::put_vote(&db, vote)
     }
 
-    /// Adds entries that follow the last one. They are readable when this returns; `done` is called by the writer
-    /// thread once they are synced. Everything that waits shares one sync. Blocks while more than
-    /// [`crate::StoreOptions::queue_bytes_max`] wait.
+    /// Appends entries to the end of the log. They are readable when this returns, and the writer thread calls `done`
+    /// once they are synced. All queued appends share one sync. Blocks while more than
+    /// [`crate::StoreOptions::queue_bytes_max`] bytes are queued.
     ///
-    /// An error given to `done` is fatal, except [`Error::NotContiguous`] and [`Error::TooLarge`], which say that
-    /// nothing was added.
+    /// An error passed to `done` is fatal, except for [`Error::NotContiguous`] and [`Error::TooLarge`], which mean that
+    /// nothing was appended.
     pub fn append(&self, entries: Vec<LogEntry>, done: AppendDone) {
         let shared = &self.handle.shared;
         shared.queue.wait_for_room(shared.options.queue_bytes_max);
@@ -163,15 +163,15 @@ impl LogStore {
         }
     }
 
-    /// Entries with `from <= index < to`, contiguous from `from`, as many as fit in `bytes_max` but at least one if
-    /// there is one. Those that come from disk are verified. Empty when `from` is above the last entry.
+    /// Reads consecutive entries of `from..to`, starting at `from`. Returns as many as fit in `bytes_max`, but at least
+    /// one, or none if `from` is beyond the last entry. Entries that are read from disk are verified.
     pub fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<LogEntry>> {
         let shared = &self.handle.shared;
         shared.usable()?;
         shared.alarm.read(shared.read(from, to, bytes_max))
     }
 
-    /// Position of the entry at an index. `None` when it was purged or is above the last one.
+    /// Returns the position of the entry at `index`, or `None` if it was purged or is beyond the last entry.
     pub fn position_at(&self, index: u64) -> Result<Option<LogPosition>> {
         let entry = match self.read(index, index.saturating_add(1), 0) {
             Err(Error::Purged { .. }) => return Ok(None),
@@ -180,31 +180,32 @@ impl LogStore {
         Ok(entry.map(|entry| entry.position))
     }
 
-    /// Where the log begins and ends.
+    /// Returns the bounds of the log.
     pub fn bounds(&self) -> LogBounds {
         self.handle.shared.index.lock().bounds()
     }
 
-    /// Bytes of all entries, about.
+    /// Returns the approximate size of all entries in bytes.
     pub fn bytes(&self) -> u64 {
         self.handle.shared.index.lock().extent.bytes()
     }
 
-    /// The database's current RocksDB properties. May block briefly.
+    /// Returns the database's current RocksDB properties. May block briefly.
     pub fn properties(&self) -> crate::DatabaseProperties {
         let db = &self.handle.shared.db;
         crate::DatabaseProperties::read(|name| db.property_int_value(name).ok().flatten().into_iter().collect())
     }
 
-    /// How far the log can be purged so that at least `keep_bytes` stay, or, if it is further, everything that is younger
-    /// than `keep_for`. `None`: nothing need go. In steps of about 1 MiB or 10 s; what an earlier process left goes
-    /// all at once.
+    /// Returns the position up to which the log can be purged, or `None` if no purge is needed.
+    ///
+    /// An entry can be purged once at least `keep_bytes` follow it or it is older than `keep_for`. The position
+    /// advances in steps of about 1 MiB or 10 s, and all entries from before the process started form one step.
     pub fn purge_point(&self, keep_bytes: u64, keep_for: Duration) -> Option<LogPosition> {
         let index = self.handle.shared.index.lock();
         index.extent.purge_point(keep_bytes, keep_for, Instant::now())
     }
 
-    /// Removes all entries above a position (`None`: all entries). Durable on return.
+    /// Removes all entries after `position`, or all entries if it is `None`. The change is durable on return.
     pub fn truncate_after(&self, position: Option<LogPosition>) -> Result<()> {
         let shared = &self.handle.shared;
         shared.usable()?;
@@ -277,7 +278,7 @@ impl LogStore {
         shared.queue.push(Op::Purge { purged }).map_err(|_| shared.closed())
     }
 
-    /// Whether [`Self::reclaim`] has something to do.
+    /// Returns whether [`Self::reclaim`] has any work to do.
     pub fn is_reclaimable(&self) -> bool {
         let shared = &self.handle.shared;
         shared.reclaimed.load(Ordering::Acquire) < shared.purged_on_disk.load(Ordering::Acquire)
@@ -299,7 +300,8 @@ impl LogStore {
         Ok(())
     }
 
-    /// Stores the vote, at most 64 bytes: durable on return, in the log and in the mark, and ordered with appends.
+    /// Stores a vote of at most 64 bytes in both the log and the high-water mark. The write is ordered with appends and
+    /// is durable on return.
     pub fn save_vote(&self, vote: Bytes) -> Result<()> {
         let shared = &self.handle.shared;
         shared.usable()?;
@@ -324,17 +326,17 @@ impl LogStore {
         wait.recv().unwrap_or_else(|_| Err(shared.closed()))
     }
 
-    /// Notes in the mark whom the directory belongs to.
+    /// Records the directory's owner in the high-water mark.
     pub(crate) fn bind(&self, owner: Owner) -> Result<()> {
         self.change_mark(HighWaterMarkChange::Owner(owner))
     }
 
-    /// Notes in the mark that the log holds again what the node had, after all that was appended is synced.
+    /// Records in the high-water mark that the refill is complete, once all appends are synced.
     pub(crate) fn end_refill(&self) -> Result<()> {
         self.change_mark(HighWaterMarkChange::Refilled)
     }
 
-    /// Notes in the mark that data of a feature level is about to come.
+    /// Records in the high-water mark that data of this feature level is about to be written.
     pub(crate) fn raise_level(&self, level: u32) -> Result<()> {
         self.change_mark(HighWaterMarkChange::Level(level))
     }
@@ -349,14 +351,14 @@ impl LogStore {
         wait.recv().unwrap_or_else(|_| Err(shared.closed()))
     }
 
-    /// The vote stored last.
+    /// Returns the most recently stored vote.
     pub fn vote(&self) -> Result<Option<Bytes>> {
         self.handle.shared.usable()?;
         let index = self.handle.shared.index.lock();
         Ok(index.vote.as_ref().map(|vote| vote.data.clone()))
     }
 
-    /// Ends the writer thread after all that waits was done.
+    /// Stops the writer thread after it has completed all queued operations.
     pub(crate) fn close(&self) -> Result<()> {
         self.handle.stop();
         match self.handle.shared.failed.get() {
@@ -374,16 +376,16 @@ impl Shared {
         }
     }
 
-    /// Why nothing is done any more.
+    /// Returns the error that explains why the log no longer accepts operations.
     fn closed(&self) -> Error {
         self.failed
             .get()
             .map_or(Error::Closed, |reason| Error::Failed { reason: reason.clone() })
     }
 
-    /// Makes everything that waits, and everything later, fail.
+    /// Fails all queued and future operations.
     fn fail(&self, error: &Error) {
-        // A second failure changes nothing: the first is the one to report.
+        // Only the first failure is reported.
         drop(self.failed.set(error.to_string().into()));
         drop(self.alarm.write::<()>(Err(error.clone())));
         for op in self.queue.drain() {
@@ -415,7 +417,7 @@ impl Shared {
         let records = disk::read(&self.db, from, disk_to, bytes_max)?;
         let index = self.index.lock();
         let Some(last) = records.last() else {
-            // It may have been purged or truncated meanwhile; if not, it is missing.
+            // Unless the entry was purged or truncated during the read, it is missing.
             return if readable(&index, from)? && from < to {
                 Err(Error::LogDamaged {
                     index: from,
@@ -444,7 +446,7 @@ impl Shared {
         Ok(entries)
     }
 
-    /// Place of an existing entry in the chain. What is not in memory is on disk and synced.
+    /// Returns the position and hash of an existing entry. An entry that is not cached is on disk and synced.
     fn link_at(&self, index: &Index, at: u64) -> Result<ChainEnd> {
         if let Some(record) = index.get(at) {
             return Ok(record.link());
@@ -456,7 +458,8 @@ impl Shared {
         })
     }
 
-    /// The first entry at or above `from`, so that a truncation of everything does not walk from 0.
+    /// Returns the index of the first entry at or after `from`, so that truncating the whole log does not iterate from
+    /// index 0.
     fn first_on_disk(&self, index: &Index, from: u64) -> Result<u64> {
         let tail = index.tail_first().unwrap_or(u64::MAX);
         let disk = disk::first(&self.db, from)?.unwrap_or(u64::MAX);
@@ -470,7 +473,7 @@ impl Handle {
         let Some(thread) = self.thread.lock().take() else {
             return;
         };
-        // A callback that holds the last clone drops it on the writer thread, which cannot wait for itself.
+        // If a callback drops the last clone, this runs on the writer thread, which cannot join itself.
         if thread.thread().id() != std::thread::current().id() && thread.join().is_err() {
             tracing::error!("the log's writer thread panicked");
         }
@@ -497,7 +500,7 @@ fn start(shared: Arc<Shared>, files: HighWaterMarkFiles, mark: HighWaterMark, pa
         .map_err(Error::io(format!("starting the writer thread of {}", path.display())))
 }
 
-/// Compares what was found with the mark; makes the mark of a new log.
+/// Checks the recovered log against the high-water mark, or creates the mark if the log is new.
 fn check_mark(
     db: &DB,
     recovered: &disk::Recovered,
@@ -542,7 +545,7 @@ fn check_mark(
     Ok(mark)
 }
 
-/// Chains entries to the end of the log.
+/// Validates entries and links them to the end of the hash chain.
 fn chain(index: &Index, entries: Vec<LogEntry>) -> Result<Vec<Record>> {
     let mut next = index.next();
     let mut previous = index.end.map_or(0, |end| end.hash);
@@ -569,7 +572,7 @@ fn chain(index: &Index, entries: Vec<LogEntry>) -> Result<Vec<Record>> {
     Ok(records)
 }
 
-/// Whether there is an entry at or above `from`.
+/// Returns whether the log has an entry at or after `from`. Fails if `from` was purged.
 fn readable(index: &Index, from: u64) -> Result<bool> {
     if let Some(purged) = index.purged
         && from <= purged.position.index
@@ -582,7 +585,7 @@ fn readable(index: &Index, from: u64) -> Result<bool> {
     Ok(index.end.is_some_and(|end| from <= end.position.index))
 }
 
-/// Adds entries of memory from `from` on.
+/// Adds the cached entries of `from..to` to `entries`, up to `bytes_max`.
 fn from_tail(index: &Index, from: u64, to: u64, bytes_max: usize, entries: &mut Vec<LogEntry>) {
     let mut bytes = 0;
     for at in from..to {

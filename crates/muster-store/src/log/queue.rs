@@ -11,40 +11,41 @@ use super::record::{ChainEnd, Record, Vote};
 use super::types::AppendDone;
 use crate::{Error, Result};
 
-/// One thing for the writer thread to do.
+/// An operation for the writer thread.
 pub(super) enum Op {
-    /// Write entries; `number` as given by the index.
+    /// Writes entries. `number` is the sequence number that the index assigned to the append.
     Append {
         records: Vec<Record>,
         number: u64,
         done: AppendDone,
     },
-    /// Remove entries `from..=to`; the log then ends at `end`.
+    /// Removes the entries `from..=to`, so that the log ends at `end`.
     Truncate {
         from: u64,
         to: u64,
         end: Option<ChainEnd>,
         done: SyncSender<Result<()>>,
     },
-    /// Store the purge position.
+    /// Stores the purge position.
     Purge { purged: ChainEnd },
-    /// Store a vote.
+    /// Stores a vote.
     Vote { vote: Vote, done: SyncSender<Result<()>> },
-    /// Change what the mark says beside end and vote, after all that came before is synced.
+    /// Changes a field of the high-water mark other than the log's end and the vote, once all earlier operations are
+    /// synced.
     HighWaterMark {
         change: HighWaterMarkChange,
         done: SyncSender<Result<()>>,
     },
 }
 
-/// A change of the mark that no change of the log brings along.
+/// A change to the high-water mark that does not result from a write to the log.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum HighWaterMarkChange {
-    /// The directory belongs to a node.
+    /// The directory is assigned to a node.
     Owner(Owner),
-    /// What the node had is here again.
+    /// The refill is complete.
     Refilled,
-    /// Data of this feature level is about to come.
+    /// Data of this feature level is about to be written.
     Level(u32),
 }
 
@@ -56,7 +57,7 @@ impl Op {
         }
     }
 
-    /// Answers an operation that was not done.
+    /// Completes the operation with an error, without performing it.
     pub fn refuse(self, error: &Error) {
         match self {
             Self::Append { done, .. } => done(Err(error.clone())),
@@ -75,13 +76,13 @@ struct Waiting {
     closed: bool,
 }
 
-/// What the writer thread got.
+/// The result of waiting for operations.
 pub(super) enum Taken {
-    /// Work.
+    /// Operations to write together.
     Group(Vec<Op>),
-    /// Nothing came for the given time.
+    /// No operation arrived before the timeout.
     Idle,
-    /// Nothing will ever come.
+    /// The queue is closed and empty.
     Closed,
 }
 
@@ -93,7 +94,7 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// Blocks while more than `bytes_max` wait.
+    /// Blocks while more than `bytes_max` bytes are queued.
     pub fn wait_for_room(&self, bytes_max: usize) {
         let mut waiting = self.waiting.lock();
         while waiting.bytes > bytes_max && !waiting.closed {
@@ -101,7 +102,7 @@ impl Queue {
         }
     }
 
-    /// Adds an operation; gives it back when the queue is closed.
+    /// Adds an operation, or returns it as the error if the queue is closed.
     pub fn push(&self, op: Op) -> std::result::Result<(), Op> {
         let mut waiting = self.waiting.lock();
         if waiting.closed {
@@ -114,8 +115,9 @@ impl Queue {
         Ok(())
     }
 
-    /// Takes what waits, up to `bytes_max` but at least one; waits for it, at most `idle` if given.
-    /// A truncation comes alone, since the mark must be lowered before it is written.
+    /// Takes queued operations up to `bytes_max`, but at least one. If the queue is empty, waits for an operation, for
+    /// at most `idle` if that is given. A truncation is always taken alone, because the high-water mark must be lowered
+    /// before it is written.
     pub fn take(&self, bytes_max: usize, idle: Option<Duration>) -> Taken {
         let mut waiting = self.waiting.lock();
         while waiting.ops.is_empty() {
@@ -150,7 +152,7 @@ impl Queue {
         Taken::Group(group)
     }
 
-    /// Lets nothing more in; what waits is still done.
+    /// Rejects further operations. Those already queued are still performed.
     pub fn close(&self) {
         self.waiting.lock().closed = true;
         self.work.notify_all();

@@ -16,23 +16,23 @@ const WHAT: &str = "log entry";
 
 pub(super) const KEY_SIZE: usize = 9;
 const ENTRY_TAG: u8 = b'e';
-/// Position and hash up to which the log was purged.
+/// The key of the position and hash up to which the log was purged.
 pub(super) const PURGED_KEY: &[u8] = b"p";
-/// The vote.
+/// The key of the vote.
 pub(super) const VOTE_KEY: &[u8] = b"v";
 
-/// End of a stretch of the chain.
+/// The position and hash of an entry, to which the next entry in the chain links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChainEnd {
     pub position: LogPosition,
     pub hash: u128,
 }
 
-/// An entry with its place in the chain.
+/// An entry with its hashes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
     pub entry: LogEntry,
-    /// Hash of the entry before; 0 for the first of all.
+    /// The hash of the previous entry, or 0 for the very first entry.
     pub previous: u128,
     pub hash: u128,
 }
@@ -51,7 +51,7 @@ impl Record {
         }
     }
 
-    /// Size as stored, without the key.
+    /// Returns the stored size, excluding the key.
     pub fn size(&self) -> usize {
         HEADER + self.entry.data.len()
     }
@@ -67,7 +67,7 @@ impl Record {
         out.extend_from_slice(&self.entry.data);
     }
 
-    /// Decodes and verifies the entry's own hash.
+    /// Decodes an entry and verifies its hash.
     pub fn decode(index: u64, bytes: &[u8]) -> Result<Self> {
         let damaged = |detail: String| Error::LogDamaged { index, detail };
         let mut rest = bytes;
@@ -101,7 +101,7 @@ impl Record {
         })
     }
 
-    /// Checks that this entry follows another.
+    /// Checks that this entry directly follows `before` in both index and hash.
     pub fn check_follows(&self, before: &ChainEnd) -> Result<()> {
         let index = self.entry.position.index;
         if index != before.position.index + 1 {
@@ -132,7 +132,7 @@ fn hash(position: &LogPosition, kind: EntryKind, previous: u128, data: &[u8]) ->
     xxh3_128(&header)
 }
 
-/// Where the chain begins anew after everything was purged: above a snapshot whose entries this node never had.
+/// Returns the start of a new chain, for a log that continues after a snapshot whose entries this node never had.
 pub(super) fn begin_at(position: LogPosition) -> ChainEnd {
     ChainEnd {
         position,
@@ -146,7 +146,7 @@ pub(super) fn entry_key(index: u64) -> [u8; KEY_SIZE] {
     key
 }
 
-/// Index of an entry's key; `None` for other keys.
+/// Returns the index in an entry's key, or `None` for any other key.
 pub(super) fn entry_index(key: &[u8]) -> Option<u64> {
     let (tag, index) = key.split_first()?;
     let index = index.try_into().ok()?;
@@ -176,13 +176,13 @@ pub(super) fn decode_link(bytes: &[u8]) -> Result<ChainEnd> {
     parts().ok_or_else(|| Error::damaged(WHAT, format!("it has {} bytes", bytes.len())))
 }
 
-/// Most bytes of a vote: it stands in the mark as well, which is of one size.
+/// The maximum size of a vote. The vote is also stored in the high-water mark, which has a fixed size.
 pub(super) const VOTE_BYTES_MAX: usize = 64;
 
-/// The vote as stored: opaque, numbered so that a lost one is noticed.
+/// A stored vote. Its data is opaque, and its sequence number reveals a lost vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Vote {
-    /// Counts votes saved, from 1.
+    /// The sequence number of the vote, starting at 1.
     pub number: u64,
     pub data: Bytes,
 }
@@ -213,7 +213,7 @@ pub(super) fn seal(mut out: Vec<u8>) -> Vec<u8> {
     out
 }
 
-/// The bytes between version and CRC.
+/// Verifies the CRC and the version, and returns the bytes between them.
 pub(super) fn unseal<'a>(what: &'static str, bytes: &'a [u8]) -> Result<&'a [u8]> {
     let (body, crc) = bytes
         .split_last_chunk::<4>()

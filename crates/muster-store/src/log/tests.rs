@@ -58,7 +58,8 @@ fn copy(from: &Path) -> TempDir {
     to
 }
 
-/// A copy made when the mark has reached `end`: it is written right after the append is answered.
+/// Copies the directory once its high-water mark has reached `end`. The mark is written just after the append
+/// completes.
 fn copy_marked(from: &Path, end: LogPosition) -> TempDir {
     for _ in 0..1_000 {
         let image = copy(from);
@@ -83,7 +84,7 @@ fn copy_into(from: &Path, to: &Path) {
     }
 }
 
-/// The write-ahead file of the log's database that is being written.
+/// Returns the path of the log database's current write-ahead file.
 fn wal(dir: &Path) -> PathBuf {
     let logs = std::fs::read_dir(dir.join("log"))
         .unwrap()
@@ -154,7 +155,7 @@ fn files_of_purged_entries_go_by_a_call_of_its_own() {
         append(&log, more.collect()).unwrap();
         last += 10;
     }
-    // Files go from below the level into which the database flushes.
+    // Only files below level 0 can be reclaimed.
     let db = &log.handle.shared.db;
     db.compact_range(None::<&[u8]>, None::<&[u8]>);
     assert!(!log.is_reclaimable(), "nothing was purged");
@@ -267,7 +268,7 @@ fn a_damaged_entry_is_named() {
                 Err(Error::LogDamaged { index, .. }) => assert_eq!(index, at, "{what}"),
                 other => panic!("{what} at {at}: {other:?}"),
             }
-            // Beyond what is verified on open, the read notices.
+            // An entry that is not verified on open is verified when it is read.
             let none = StoreOptions {
                 verify_bytes: 1,
                 tail_bytes_max: 0,
@@ -290,7 +291,7 @@ fn a_swapped_or_missing_entry_breaks_the_chain() {
     let log = open(dir.path()).unwrap();
     append(&log, entries(0..8, 1)).unwrap();
     drop(log);
-    // An entry that is whole in itself, of another history.
+    // An entry with a valid hash, but from a different log.
     let other = Record::new(entry(4, 1, 7), 12345);
     let mut bytes = Vec::new();
     other.encode_into(&mut bytes);
@@ -405,8 +406,8 @@ fn an_empty_log_with_a_vote_goes_on_from_it() {
     assert_eq!(open(dir.path()).unwrap().vote().unwrap().unwrap(), "three");
 }
 
-/// Cuts the write-ahead file at every place of its last part. With the mark as of `marked` entries: what opens is a prefix
-/// that reaches the mark, everything else is refused.
+/// Truncates the write-ahead file at many offsets near its end, with the high-water mark from the copy `marked`. The
+/// log must either open as a prefix that reaches the mark, or fail to open.
 #[test]
 fn a_tail_cut_anywhere_gives_a_prefix_or_is_refused() {
     let dir = tempfile::tempdir().unwrap();
@@ -517,7 +518,7 @@ fn step() -> impl Strategy<Value = LogOperation> {
     ]
 }
 
-/// A log as a vector.
+/// A model of the log, based on a vector.
 #[derive(Default)]
 struct Model {
     purged: Option<LogPosition>,

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::Error;
 
-/// Position of an entry: the term and leader that proposed it, and its index.
+/// The position of an entry: its index, and the term and leader that proposed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LogPosition {
-    /// Raft term of the leader that proposed it.
+    /// The Raft term in which the entry was proposed.
     pub term: u64,
-    /// That leader.
+    /// The id of the leader that proposed the entry.
     pub node: u64,
-    /// Index in the log.
+    /// The entry's index in the log.
     pub index: u64,
 }
 
@@ -24,11 +24,11 @@ impl fmt::Display for LogPosition {
     }
 }
 
-/// What an entry is for.
+/// The kind of a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum EntryKind {
-    /// Nothing; a leader's first entry.
+    /// An empty entry, which starts a leader's term.
     Blank = 1,
     /// The cluster's membership.
     Membership = 2,
@@ -37,7 +37,7 @@ pub enum EntryKind {
 }
 
 impl EntryKind {
-    /// The kind with this number, as it is stored.
+    /// Returns the kind that is stored as this byte.
     pub fn from_byte(byte: u8) -> Option<Self> {
         [Self::Blank, Self::Membership, Self::Commands]
             .into_iter()
@@ -45,23 +45,24 @@ impl EntryKind {
     }
 }
 
-/// One entry. The data is opaque here and never re-encoded: the same bytes go to the log, to the peers and to disk.
+/// A log entry. The store treats its data as opaque and never re-encodes it, so the log, the peers and the disk all
+/// have the same bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Where it stands.
+    /// The entry's position in the log.
     pub position: LogPosition,
-    /// What it is for.
+    /// The kind of entry.
     pub kind: EntryKind,
-    /// Its bytes, at most [`crate::codec::BATCH_BYTES_MAX`].
+    /// The entry's data, at most [`crate::codec::BATCH_BYTES_MAX`] bytes.
     pub data: Bytes,
 }
 
-/// Where the log begins and ends.
+/// The first and last positions of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogBounds {
-    /// Everything up to here was purged; the log begins after it.
+    /// The last purged position. The log starts after it.
     pub purged: Option<LogPosition>,
-    /// The last entry, synced or not; `purged` when there is none after it.
+    /// The last entry, whether or not it is synced, or `purged` if the log is empty.
     pub last: Option<LogPosition>,
 }
 

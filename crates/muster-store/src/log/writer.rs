@@ -13,12 +13,12 @@ use super::queue::{HighWaterMarkChange, Op, Taken};
 use super::record::{ChainEnd, PURGED_KEY, VOTE_KEY, encode_link, entry_key};
 use crate::{Error, Result};
 
-/// What a group came to.
+/// The result of writing a group of operations.
 #[derive(Default)]
 struct Written {
-    /// It was synced.
+    /// Whether the write was synced.
     synced: bool,
-    /// The mark must be synced before anything of it is answered.
+    /// Whether the high-water mark must be synced before any operation in the group completes.
     mark: bool,
     /// The new end of the log.
     end: Option<ChainEnd>,
@@ -28,7 +28,7 @@ pub(super) struct Writer {
     shared: Arc<Shared>,
     files: HighWaterMarkFiles,
     mark: HighWaterMark,
-    /// The mark changed since it was synced last.
+    /// Whether the mark has changed since its last sync.
     mark_due: bool,
     mark_synced: Instant,
     buffer: Vec<u8>,
@@ -46,7 +46,7 @@ impl Writer {
         }
     }
 
-    /// Works until the queue is closed and empty, or something failed.
+    /// Processes operations until the queue is closed and empty, or a write fails.
     pub fn run(&mut self) {
         loop {
             let idle = self.mark_due.then(|| self.mark_wait());
@@ -76,10 +76,11 @@ impl Writer {
             .saturating_sub(self.mark_synced.elapsed())
     }
 
-    /// Writes a group and answers it. An error says that the disk is not to be trusted any more.
+    /// Writes a group of operations and completes them. After an error, the contents of the disk can no longer be
+    /// trusted.
     fn group(&mut self, group: Vec<Op>) -> Result<()> {
         let written = self.write(&group).and_then(|written| {
-            // A vote counts once it is in the mark, and so does what was appended under it.
+            // A vote, and the entries appended with it, are acknowledged only once the high-water mark contains them.
             if written.mark {
                 failpoint!("log.vote.before_mark", Error::injected);
                 self.raise_mark(&written)?;
@@ -91,7 +92,7 @@ impl Writer {
         let written = match written {
             Ok(written) => written,
             Err(error) => {
-                // The callers hear of it only after every later operation is sure to fail.
+                // Fail the log before notifying the callers, so that every later operation is certain to fail.
                 self.shared.fail(&error);
                 for op in group {
                     op.refuse(&error);
@@ -105,7 +106,7 @@ impl Writer {
                     self.shared.note_synced(number);
                     done(Ok(()));
                 }
-                // Nobody waits any more only if the waiting thread is gone.
+                // Sending fails only if the waiting thread has exited.
                 Op::Truncate { done, .. } | Op::Vote { done, .. } | Op::HighWaterMark { done, .. } => {
                     drop(done.send(Ok(())));
                 }
@@ -153,10 +154,12 @@ impl Writer {
                     purged = Some(*link);
                     let end = written.end.or(self.mark.end).map(|end| end.position.index);
                     if end.is_none_or(|end| end < link.position.index) {
-                        // After a snapshot: the log ends there, and what lies below is in the state.
+                        // After a snapshot is installed, the log ends at its position, and the state contains all
+                        // earlier entries.
                         written.end = Some(*link);
                     }
-                    // Files go after this: a power cut must not leave a log without them and without the position.
+                    // Files are deleted after this write, so it must be synced. Otherwise a power failure could lose
+                    // both the files and the purge position.
                     written.synced = true;
                 }
                 Op::Vote { vote, .. } => {
@@ -210,7 +213,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Before entries below the mark are removed for good, the mark says so.
+    /// Lowers and syncs the high-water mark, which must happen before the entries that it covers are deleted.
     fn lower_mark(&mut self, end: Option<ChainEnd>) -> Result<()> {
         self.mark.end = end;
         self.sync_mark()

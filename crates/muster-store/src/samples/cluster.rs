@@ -21,7 +21,7 @@ fn grants() -> std::sync::Arc<[Grant]> {
     [grant(3, Role::Producer), grant(4, Role::Viewer)].into()
 }
 
-/// One row of each kind.
+/// Returns one row of each kind.
 pub(crate) fn rows() -> Vec<(&'static str, Row)> {
     vec![
         (
@@ -90,7 +90,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
     ]
 }
 
-/// Every command about nodes and callers, and an administrative request.
+/// Returns every command for nodes and API keys, and one administrative request.
 pub(crate) fn commands() -> Vec<Command> {
     let changes = [
         MembershipChange::Add { node: 4, voter: true },

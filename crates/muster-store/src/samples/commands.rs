@@ -242,7 +242,7 @@ pub(crate) fn batch() -> CommandBatch {
     }
 }
 
-/// One of each kind.
+/// Returns one reply of each kind.
 pub(crate) fn replies() -> Vec<Reply> {
     let enqueued = Enqueued {
         job: JobId(7),

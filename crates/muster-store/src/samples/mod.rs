@@ -73,7 +73,7 @@ pub(crate) fn spec(number: u64) -> JobSpec {
     }
 }
 
-/// A job that brings another one if it is cancelled.
+/// Returns a job with an `on_cancel` job and the other extras.
 fn followed() -> JobSpec {
     let mut spec = spec(20);
     spec.extras = Some(Box::new(JobExtras {
@@ -124,7 +124,7 @@ fn defaults() -> JobDefaults {
     }
 }
 
-/// What stays of a job whose row has left.
+/// Returns the record that remains of a job after its row has been removed.
 pub(crate) fn known() -> KnownJob {
     KnownJob {
         tenant: TenantId(3),
@@ -143,7 +143,7 @@ pub(crate) fn known() -> KnownJob {
     }
 }
 
-/// A job that ended at `index`.
+/// Returns a job that finished at `index`.
 pub(crate) fn job(number: u64, index: u64) -> JobRow {
     JobRow {
         spec: Arc::new(spec(number)),
@@ -249,7 +249,7 @@ fn attempt(index: u64, again: bool) -> Attempt {
     }
 }
 
-/// A count of dead jobs.
+/// Returns the summary of a group of dead jobs.
 pub(crate) fn dead_group() -> DeadGroup {
     DeadGroup {
         jobs: 3,
@@ -355,7 +355,7 @@ fn redrive() -> Redrive {
     }
 }
 
-/// A call that was refused.
+/// Returns the audit record of a rejected call.
 pub(crate) fn audit_record() -> AuditRecord {
     AuditRecord {
         previous: None,

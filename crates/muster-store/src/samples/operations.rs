@@ -87,7 +87,7 @@ fn prices() -> Prices {
     }
 }
 
-/// A job with the fields that release 0.3 added.
+/// Returns a job with the fields that release 0.3 added.
 fn job() -> JobRow {
     let mut job = JobRow {
         sole_build: Some("v2".into()),
@@ -263,7 +263,7 @@ pub(crate) fn batch() -> CommandBatch {
     }
 }
 
-/// A rollout and a command with the fields that release 0.4 added.
+/// Returns a rollout and a command with the fields that release 0.4 added.
 pub(crate) fn rollout_with_fallback() -> (Row, CommandBatch) {
     let Some((_, Row::Rollout(rollout))) = rows().into_iter().find(|(name, _)| *name == "row-rollout") else {
         panic!("the samples contain a rollout");

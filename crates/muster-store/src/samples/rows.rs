@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// One row of each kind.
+/// Returns one row of each kind.
 pub(crate) fn rows() -> Vec<(&'static str, Row)> {
     let mut rows = vec![
         ("row-meta", Row::Meta(meta())),

@@ -23,7 +23,7 @@ fn schedule() -> Arc<ScheduleSpec> {
     })
 }
 
-/// One row of each kind.
+/// Returns one row of each kind.
 pub(crate) fn rows() -> Vec<(&'static str, Row)> {
     let run = |job| ScheduledRun {
         instant: 1_700_000_000_100,
@@ -80,7 +80,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
     ]
 }
 
-/// What a leader says.
+/// Returns the command with which a leader advances a schedule.
 pub(crate) fn command() -> Command {
     let found = Advance {
         schedule: 60 << 20,

@@ -61,7 +61,7 @@ pub(crate) fn member() -> WorkflowJob {
     }
 }
 
-/// A job that waits for another one.
+/// Returns a job that depends on another job.
 fn job() -> JobSpec {
     JobSpec {
         extras: Some(Box::new(JobExtras {

@@ -13,7 +13,7 @@ use super::generation::Generation;
 use crate::codec::{decode_audit, encode_audit};
 use crate::{Error, Result};
 
-/// Begins their keys; the number follows, big-endian.
+/// The key prefix of audit records. It is followed by the record's big-endian number.
 const AUDIT: &[u8] = b"audit";
 const WHAT: &str = "audit log";
 
@@ -21,7 +21,8 @@ fn key(number: u64) -> Vec<u8> {
     [AUDIT, &number.to_be_bytes()].concat()
 }
 
-/// Writes the records that came since the last checkpoint, and removes those that have left by its rows.
+/// Writes the records added since the last checkpoint, and deletes those that the checkpoint's audit row no longer
+/// retains.
 pub(super) fn put<'a>(
     state: &Generation,
     batch: &mut WriteBatch,
@@ -42,7 +43,8 @@ pub(super) fn put<'a>(
     Ok(())
 }
 
-/// Written records with these numbers, at most `limit`: in their order, or the last first.
+/// Reads up to `limit` stored records with these numbers, in ascending order or, if `last_first` is set, in descending
+/// order.
 pub(super) fn read(
     state: &Generation,
     numbers: Range<u64>,
@@ -64,8 +66,8 @@ pub(super) fn read(
     records.collect()
 }
 
-/// Reads all of it: each record lies under its number and has the hash that follows from the one before, from the hash that the oldest part
-/// has left behind up to the end of the chain.
+/// Verifies the whole audit log. Each record must be stored under its number and continue the hash chain, from the hash
+/// that precedes the oldest retained part to the end of the chain.
 pub(super) fn check(state: &Generation, report: Report<'_>) -> Result<()> {
     let row = match state.row(&RowKey::Audit)? {
         Some(Row::Audit(row)) => row,
@@ -116,7 +118,7 @@ mod tests {
     use super::*;
     use crate::samples;
 
-    /// A chain of records, each of which follows on the one before.
+    /// Returns `count` records that form a valid hash chain.
     fn chain(count: u64) -> Vec<Arc<AuditRecord>> {
         let mut hash = [0; 32];
         let record = |number| {
@@ -131,7 +133,7 @@ mod tests {
         (1..=count).map(record).collect()
     }
 
-    /// What the core keeps when the records from `first` on are left.
+    /// Returns the core's audit row for a chain that retains the records from `first` onwards.
     fn row(chain: &[Arc<AuditRecord>], first: u64) -> Row {
         let before = |number: u64| number.checked_sub(2).map_or([0; 32], |at| chain[at as usize].hash);
         Row::Audit(AuditRow {

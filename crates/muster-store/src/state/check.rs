@@ -12,31 +12,31 @@ use super::stats;
 use crate::codec::{decode_row, encode_key};
 use crate::{Error, Result};
 
-/// Readahead of a full scan.
+/// The readahead size for a full scan.
 const READAHEAD: usize = 2 << 20;
 
-/// How much was read.
+/// The numbers of records that a check read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StateCounts {
-    /// Rows of the state.
+    /// The number of state rows.
     pub rows: u64,
-    /// Ended jobs in the history.
+    /// The number of finished jobs in the history.
     pub ended_jobs: u64,
-    /// Entries of the index by job id.
+    /// The number of entries in the index by job id.
     pub ids: u64,
-    /// Entries of the index by idempotency key.
+    /// The number of entries in the index by idempotency key.
     pub keys: u64,
-    /// Feature level by the row of counters.
+    /// The feature level in the state's metadata row.
     pub level: u32,
 }
 
-/// Told of each fault; says whether to go on.
+/// A callback that receives each fault and decides whether the check continues.
 pub(crate) type Report<'a> = &'a mut dyn FnMut(Error) -> ControlFlow<()>;
 
-/// Looks at a key and its value.
+/// A callback that checks one key and its value.
 type RecordVisitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<()>;
 
-/// Reads all records. `read` is called with every 1,000th record.
+/// Reads and checks all records. Calls `read` with the running total after every 1,000 records.
 pub(super) fn records(state: &Generation, report: Report<'_>, read: &mut dyn FnMut(u64)) -> Result<StateCounts> {
     let mut counts = StateCounts::default();
     if let Err(error) = state.meta()
@@ -68,7 +68,7 @@ pub(super) fn records(state: &Generation, report: Report<'_>, read: &mut dyn FnM
     Ok(counts)
 }
 
-/// The records that [`super::load`] does not read: those of ended jobs and of calls.
+/// Checks the records that [`super::load`] does not read: finished jobs, audit records and statistics.
 pub(super) fn ended(state: &Generation, report: Report<'_>) -> Result<()> {
     let mut ticks = Ticks {
         total: 0,
@@ -77,7 +77,7 @@ pub(super) fn ended(state: &Generation, report: Report<'_>) -> Result<()> {
     ended_records(state, report, &mut ticks, &mut StateCounts::default())
 }
 
-/// Counts records that were read.
+/// Counts the records read, and reports progress.
 struct Ticks<'a> {
     total: u64,
     read: &'a mut dyn FnMut(u64),
@@ -125,7 +125,7 @@ fn ended_records(
     Ok(())
 }
 
-/// Follows every index entry to its job, and every job back to its index entries.
+/// Checks that every index entry refers to a job, and that every job has its index entries.
 pub(super) fn indexes(state: &Generation, report: Report<'_>) -> Result<()> {
     let time = state.time()?;
     let mut recount = history::check::Recount::default();
@@ -159,7 +159,7 @@ pub(super) fn indexes(state: &Generation, report: Report<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Calls `look` with all pairs of a family. A fault of the database itself ends the scan of the family.
+/// Calls `look` with every key and value of a column family. A database error ends the scan of that family.
 fn scan(state: &Generation, family: &ColumnFamily, report: Report<'_>, look: RecordVisitor<'_>) -> ControlFlow<()> {
     let mut options = ReadOptions::default();
     options.fill_cache(false);

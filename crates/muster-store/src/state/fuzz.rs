@@ -8,8 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::{history, pack};
 use crate::fuzz::again;
 
-/// Unpacks a snapshot into a directory of its own. An odd first byte: the rest is a list of parts, each a tag, the length
-/// of its body and the body, which get right checksums; an even one: it is the stream as it stands.
+/// Unpacks a snapshot into a scratch directory.
+///
+/// If the first byte is odd, the rest is a list of parts, each with a tag, a length and a body, to which valid
+/// checksums are added. If it is even, the rest is the raw stream.
 pub(crate) fn snapshot(bytes: &[u8]) {
     let Some((choice, rest)) = bytes.split_first() else {
         return;
@@ -23,12 +25,13 @@ pub(crate) fn snapshot(bytes: &[u8]) {
     std::fs::write(place.0.join("packed"), stream).expect("the temporary directory is writable");
     let to = place.0.join("unpacked");
     drop(pack::unpack(&place.0.join("packed"), &to));
-    // Whatever it says of names, nothing lies outside.
+    // No file name in the input may escape the target directory.
     let outside = std::fs::read_dir(&place.0).expect("just made").count();
     assert!(outside <= 2, "a file was unpacked elsewhere");
 }
 
-/// Entries of the history's indexes: the holder of an idempotency key, and a job's id with its place, 16 bytes of key before the value.
+/// Fuzzes the decoders of the history's index entries: the holder of an idempotency key, and an id entry whose first 16
+/// bytes are the key.
 pub(crate) fn indexes(bytes: &[u8]) {
     again(bytes, history::decode_holder, |holder| {
         Ok(history::encode_holder(holder))
@@ -39,7 +42,8 @@ pub(crate) fn indexes(bytes: &[u8]) {
     }
 }
 
-/// A directory that goes with its owner; in memory where there is such a place, since each input needs one.
+/// A directory that is deleted on drop. It is on a memory file system if one is available, because every input needs a
+/// new directory.
 struct ScratchDirectory(PathBuf);
 
 impl ScratchDirectory {
@@ -64,7 +68,7 @@ impl Drop for ScratchDirectory {
     }
 }
 
-/// A good snapshot of two files, both ways.
+/// Returns a valid snapshot in each of the two input formats.
 #[cfg(test)]
 pub(crate) fn seeds(meta: &crate::codec::Meta) -> impl Iterator<Item = Vec<u8>> {
     let dir = tempfile::tempdir().unwrap();

@@ -17,22 +17,22 @@ use crate::database::{self, FEW_FILES};
 use crate::{Error, Result, files};
 
 pub(super) const META_KEY: &[u8] = b"meta";
-/// File that names the generation in force.
+/// The file that names the current generation.
 pub(crate) const POINTER: &str = "state.current";
-/// Of the directories of generations.
+/// The prefix of the generations' directory names.
 const PREFIX: &str = "state-";
 
 pub(super) struct Generation {
-    // First, so that the database is closed before its directory goes.
+    // Declared first, so that the database is closed before its directory is deleted.
     pub db: DB,
     cleanup: Cleanup,
-    /// Of the history.
+    /// The buckets of the history.
     buckets: RwLock<Arc<BTreeSet<Bucket>>>,
-    /// Those whose removed rows were freed, up to a log index.
+    /// For each bucket, the log index up to which the files of removed rows have been deleted.
     freed: Mutex<HashMap<Bucket, LogIndex>>,
-    /// What leaves the history by then may go from the disk.
+    /// The history time of the last flushed checkpoint. Jobs that have expired by this time may be deleted from disk.
     flushed_time: Arc<AtomicU64>,
-    /// Records of calls before this one are removed; 0: not known.
+    /// The audit records before this number have been deleted. 0 means unknown.
     pub audited_from: AtomicU64,
 }
 
@@ -54,12 +54,12 @@ impl Drop for Cleanup {
 }
 
 impl Generation {
-    /// Opens the database of a generation, or makes a new one.
+    /// Opens the database of a generation, or creates it if `new` is set.
     pub fn open(path: &Path, cache_bytes: usize, files_max: usize, new: bool) -> Result<Self> {
         let mut options = database::options(files_max)?;
         options.create_if_missing(new);
         options.create_missing_column_families(new);
-        // There is no write-ahead log, so only a flush of all families together keeps them at one position.
+        // There is no write-ahead log, so only an atomic flush keeps all column families at the same position.
         options.set_atomic_flush(true);
         options.set_bytes_per_sync(1 << 20);
         options.set_keep_log_file_num(4);
@@ -89,7 +89,7 @@ impl Generation {
         Ok(state)
     }
 
-    /// Opens the database so that nothing in it is changed; RocksDB's diary goes to `scratch`.
+    /// Opens the database read-only, with RocksDB's info log in `scratch`.
     pub fn open_read_only(path: &Path, scratch: &Path) -> Result<Self> {
         let mut options = database::options(FEW_FILES)?;
         options.set_db_log_dir(scratch);
@@ -100,7 +100,7 @@ impl Generation {
         Self::opened(db.map_err(Error::database("opening the state"))?, path, flushed_time)
     }
 
-    /// What had left the history by this time is hidden as of the last checkpoint written.
+    /// Returns the history time of the last written checkpoint. Jobs that have expired by this time are hidden.
     pub fn time(&self) -> Result<Timestamp> {
         let now = match self.row(&RowKey::Meta)? {
             Some(Row::Meta(meta)) => meta.now,
@@ -112,24 +112,24 @@ impl Generation {
         })
     }
 
-    /// A row of the state as of the last checkpoint written.
+    /// Returns a state row as of the last written checkpoint.
     pub fn row(&self, key: &RowKey) -> Result<Option<Row>> {
         let bytes = self.db.get_cf(self.rows_of(key)?, encode_key(key));
         let bytes = bytes.map_err(Error::database("reading the state"))?;
         bytes.map(|bytes| decode_row(&bytes)).transpose()
     }
 
-    /// The same, when that checkpoint was last flushed.
+    /// Returns the history time of the last flushed checkpoint.
     pub fn flushed_time(&self) -> Timestamp {
         self.flushed_time.load(Ordering::Relaxed)
     }
 
-    /// All that the history has.
+    /// Returns all buckets of the history.
     pub fn buckets(&self) -> Arc<BTreeSet<Bucket>> {
         self.buckets.read().clone()
     }
 
-    /// Notes these before anything is written there.
+    /// Registers buckets. This must happen before anything is written to them.
     pub fn add_buckets(&self, buckets: [Bucket; 2]) {
         let are_known = {
             let known = self.buckets.read();
@@ -140,7 +140,8 @@ impl Generation {
         }
     }
 
-    /// Whether files of removed rows are still to be freed, which is to be done now.
+    /// Records that the files of a bucket's rows removed at `index` are being deleted. Returns `false` if that has
+    /// already been done.
     pub fn begin_freeing(&self, bucket: Bucket, index: LogIndex) -> bool {
         self.freed.lock().insert(bucket, index) != Some(index)
     }
@@ -150,7 +151,7 @@ impl Generation {
         self.freed.lock().retain(|bucket, _| !buckets.contains(bucket));
     }
 
-    /// Records in all families, about.
+    /// Returns the estimated number of rows and history records.
     pub fn records(&self) -> u64 {
         let families = [ROWS, JOBS, HISTORY, IDS, KEYS].map(|name| self.family(name));
         let counts = families.into_iter().flatten().map(|family| {
@@ -162,24 +163,24 @@ impl Generation {
         counts.sum()
     }
 
-    /// The value of a RocksDB property in each column family.
+    /// Returns the value of a RocksDB property in each column family.
     pub fn property(&self, name: &str) -> Vec<u64> {
         let families = FAMILIES.into_iter().filter_map(|family| self.family(family).ok());
         let values = families.filter_map(|family| self.db.property_int_value_cf(family, name).ok()?);
         values.collect()
     }
 
-    /// The directory goes when the last user is done.
+    /// Marks the directory for deletion when the last reference is dropped.
     pub fn retire(&self) {
         self.cleanup.replaced.store(true, Ordering::Relaxed);
     }
 
-    /// All that hold rows of the state.
+    /// Returns the column families that contain state rows.
     pub fn rows(&self) -> Result<[&ColumnFamily; 2]> {
         Ok([self.family(ROWS)?, self.family(JOBS)?])
     }
 
-    /// Where the row of this key lies.
+    /// Returns the column family that stores the row with this key.
     pub fn rows_of(&self, key: &RowKey) -> Result<&ColumnFamily> {
         self.family(if matches!(key, RowKey::Job(_)) { JOBS } else { ROWS })
     }
@@ -207,7 +208,7 @@ impl Generation {
         bytes.map_or_else(|| Ok(Meta::default()), |bytes| decode_meta(&bytes))
     }
 
-    /// Makes all families durable at one position.
+    /// Flushes all column families atomically.
     pub fn flush(&self) -> Result<()> {
         let families = FAMILIES.map(|name| self.family(name));
         let families = families.into_iter().collect::<Result<Vec<_>>>()?;
@@ -221,14 +222,14 @@ impl Generation {
     }
 }
 
-/// Number of the generation in force. `None` when nothing says so.
+/// Returns the number of the current generation, or `None` if the pointer file is missing.
 pub(crate) fn current(dir: &Path) -> Result<Option<u64>> {
     files::read_small(&dir.join(POINTER))?
         .map(|bytes| decode_pointer(&bytes))
         .transpose()
 }
 
-/// Removes all generations but one: what an interrupted install left.
+/// Removes all generations except `number`. An interrupted snapshot installation can leave others behind.
 pub(super) fn remove_others(dir: &Path, number: u64) -> Result<()> {
     let keep = name(number);
     for path in all(dir)? {
@@ -239,7 +240,7 @@ pub(super) fn remove_others(dir: &Path, number: u64) -> Result<()> {
     Ok(())
 }
 
-/// Directories of generations, in force or not.
+/// Returns the directories of all generations, including the current one.
 pub(crate) fn all(dir: &Path) -> Result<Vec<PathBuf>> {
     let io = || Error::io(format!("listing {}", dir.display()));
     let mut found = Vec::new();
@@ -256,12 +257,13 @@ pub(crate) fn all(dir: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Puts a generation in force: the one step by which an install happens.
+/// Makes a generation current. This is the atomic step that commits a snapshot installation.
 pub(crate) fn point(dir: &Path, number: u64) -> Result<()> {
     files::replace(dir, POINTER, &encode_pointer(number))
 }
 
-/// The number, its CRC-32, a line end: readable, and a changed digit does not point elsewhere.
+/// Encodes the pointer as a line of text with the number and its CRC-32, so that it is human-readable and a changed
+/// digit is detected.
 pub(crate) fn encode_pointer(number: u64) -> Vec<u8> {
     let text = number.to_string();
     format!("{text} {:08x}\n", crc32fast::hash(text.as_bytes())).into_bytes()

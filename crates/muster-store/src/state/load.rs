@@ -11,14 +11,14 @@ use super::types::{Loaded, Restored};
 use crate::codec::{Meta, decode_row, encode_key};
 use crate::{Error, Result};
 
-/// Bytes of rows that the reader hands over at a time.
+/// The bytes of rows that the reader passes to the decoder at a time.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Chunks read ahead of the decoder.
+/// The number of chunks that are read ahead of the decoder.
 const AHEAD: usize = 8;
 
 type Raw = Vec<(Box<[u8]>, Box<[u8]>)>;
 
-/// All rows in one list.
+/// Loads all rows into one list.
 pub(super) fn all(state: &Generation) -> Result<Loaded> {
     let Meta { applied, membership } = state.meta()?;
     Ok(Loaded {
@@ -43,7 +43,8 @@ pub(super) fn restore(state: &Generation, pager: Option<&Pager>) -> Result<Resto
     })
 }
 
-/// Passes all rows to `consume`, those of jobs last. Fails if a row does not decode or is stored under another row's key.
+/// Passes all rows to `consume`, with the job rows last. Fails if a row does not decode or is stored under another
+/// row's key.
 pub(super) fn rows<T: Send>(
     state: &Generation,
     consume: impl FnOnce(&mut dyn Iterator<Item = Row>) -> T + Send,
@@ -64,18 +65,18 @@ pub(super) fn rows<T: Send>(
         let consumed = decoding
             .join()
             .unwrap_or_else(|_| Err(Error::damaged("state row", "decoding it panicked")));
-        // A decoding error comes first, because it stops the reader.
+        // A decoding error takes precedence, because it also stops the reader.
         let consumed = consumed?;
         outcome.map(|()| consumed)
     })
 }
 
-/// Returns early if the decoder has stopped.
+/// Reads all rows and sends them to the decoder in chunks. Returns early if the decoder has stopped.
 fn send(state: &Generation, chunks: SyncSender<Raw>) -> Result<()> {
     let (mut chunk, mut bytes) = (Vec::new(), 0);
     let rows = state.rows()?.into_iter().flat_map(|family| {
         let mut options = ReadOptions::default();
-        // Each row is read once: the cache is for those that are looked up.
+        // Each row is read only once, so leave the cache to point lookups.
         options.fill_cache(false);
         options.set_readahead_size(2 << 20);
         state.db.iterator_cf_opt(family, options, IteratorMode::Start)

@@ -54,16 +54,16 @@ use crate::log::LogPosition;
 use crate::space::{SpaceGuard, SpaceLevel};
 use crate::{Error, Result, StoreOptions};
 
-/// Directory of snapshots in the data directory.
+/// The subdirectory of the data directory that contains snapshots.
 pub(crate) const SNAPSHOTS: &str = "snapshots";
 
-/// Purges may take so long at a time.
+/// The maximum time that one sweep spends on purges.
 const PURGE_TIME: Duration = Duration::from_millis(200);
 
-/// Number of a new directory's first state.
+/// The number of the first generation in a new directory.
 pub(crate) const FIRST: u64 = 1;
 
-/// Rows of the state as of a checkpoint, and the history of ended jobs. Cheap to clone.
+/// The checkpointed rows of the state, and the history of finished jobs. Cheap to clone.
 #[derive(Clone)]
 pub struct StateStore {
     shared: Arc<Shared>,
@@ -73,15 +73,15 @@ struct Shared {
     options: StoreOptions,
     state: RwLock<Arc<Generation>>,
     overlay: Mutex<Overlay>,
-    /// What was to leave the history by this time has left it.
+    /// The current history time. Jobs that expire at or before it are hidden.
     time: AtomicU64,
     durable: Mutex<Option<LogPosition>>,
-    /// How far the purge under way has come, by its log index.
+    /// The purge in progress, and the cursor at which it continues.
     purging: Mutex<Option<(Arc<Removal>, HistoryCursor)>>,
-    /// Held over every change of the database, so that a flush or snapshot is of one position.
+    /// Held during every change to the database, so that a flush or snapshot captures a single position.
     writing: Mutex<Writing>,
     snapshots: Mutex<Snapshots>,
-    /// A received snapshot that was verified and waits for its install.
+    /// A received snapshot that has been verified and is waiting to be installed.
     prepared: Mutex<Option<Prepared>>,
     alarm: Arc<Alarm>,
     space: Arc<SpaceGuard>,
@@ -106,18 +106,18 @@ impl Prepared {
 }
 
 impl Shared {
-    /// Damage met while reading ends the node.
+    /// Passes a read result through the alarm, so that corruption stops the node.
     fn read<T>(&self, result: Result<T>) -> Result<T> {
         self.alarm.read(result)
     }
 }
 
 struct Writing {
-    /// Of the last checkpoint written.
+    /// The metadata of the last written checkpoint.
     meta: Meta,
-    /// Number of the database directory.
+    /// The number of the current generation.
     number: u64,
-    /// Size of the last checkpoint.
+    /// The size of the last checkpoint's write batch.
     batch_bytes: usize,
     unflushed_bytes: usize,
     flushed_at: Instant,
@@ -132,7 +132,7 @@ impl Writing {
         }
     }
 
-    /// Remembers a failure: a database that failed once is not written again.
+    /// Records the failure, if `result` is one. A database that has failed is never written again.
     fn note<T>(&mut self, alarm: &Alarm, result: Result<T>) -> Result<T> {
         if let Err(error) = &result {
             self.failed = Some(error.to_string().into());
@@ -156,7 +156,7 @@ impl fmt::Debug for StateStore {
 }
 
 impl StateStore {
-    /// Opens the state of a data directory; makes one in a new directory.
+    /// Opens the state of a data directory, or creates it if the directory is new.
     pub(crate) fn open(options: &StoreOptions, new: bool, alarm: Arc<Alarm>, space: Arc<SpaceGuard>) -> Result<Self> {
         let number = match generation::current(&options.dir)? {
             Some(number) => number,
@@ -208,7 +208,7 @@ impl StateStore {
         })
     }
 
-    /// Makes an empty state and puts it in force, synced on return. A half-made one is replaced.
+    /// Creates an empty state and makes it current, replacing any partly created state. It is synced on return.
     pub(crate) fn make_empty(dir: &Path) -> Result<()> {
         let path = dir.join(generation::name(FIRST));
         snapshot::remove(&path);
@@ -217,8 +217,8 @@ impl StateStore {
         generation::point(dir, FIRST)
     }
 
-    /// Reads everything of the database at `path` without changing it: records, and where the indexes lead. `read` is called
-    /// with how many records were read, of about how many.
+    /// Checks all records and indexes of the database at `path` without modifying it. Calls `read` with the number of
+    /// records read so far and the estimated total.
     pub(crate) fn inspect(
         path: &Path,
         scratch: &Path,
@@ -229,7 +229,7 @@ impl StateStore {
         let of = state.records();
         let counts = check::records(&state, report, &mut |records| read(records, of))?;
         check::indexes(&state, report)?;
-        // Rows that cannot be read are reported by now.
+        // Unreadable rows have already been reported.
         Ok((counts, load::restore(&state, None).ok()))
     }
 
@@ -237,13 +237,13 @@ impl StateStore {
         self.shared.state.read().clone()
     }
 
-    /// The database's current RocksDB properties. May block briefly.
+    /// Returns the database's current RocksDB properties. May block briefly.
     pub fn properties(&self) -> crate::DatabaseProperties {
         let state = self.state();
         crate::DatabaseProperties::read(|name| state.property(name))
     }
 
-    /// All saved rows in one list, which takes several times the memory of [`StateStore::restore`].
+    /// Loads all saved rows into one list, which takes several times the memory of [`StateStore::restore`].
     pub fn load(&self) -> Result<Loaded> {
         self.shared.read(load::all(&self.state()))
     }
@@ -253,13 +253,13 @@ impl StateStore {
         self.shared.read(load::restore(&self.state(), Some(&self.shared.pager)))
     }
 
-    /// Keeps payloads of a long queue out of memory.
+    /// Returns the pager, which keeps the payloads of a large backlog out of memory.
     pub fn pager(&self) -> &Pager {
         &self.shared.pager
     }
 
-    /// Writes a checkpoint as one atomic batch, flushes if it is time, and drops its ended jobs from the overlay.
-    /// Blocks on the disk; call it off the apply loop.
+    /// Writes a checkpoint as one atomic batch, flushes if a flush is due, and drops the checkpoint's finished jobs
+    /// from the overlay. Blocks on disk I/O, so do not call it from the apply loop.
     pub fn write(&self, checkpoint: Checkpoint) -> Result<CheckpointSize> {
         let start = Instant::now();
         let mut writing = self.shared.writing.lock();
@@ -269,12 +269,12 @@ impl StateStore {
             applied: checkpoint.applied,
             membership: checkpoint.membership,
         };
-        // Twice as large as the last one: what is reserved and not used costs nothing, a batch that grows is copied.
+        // Reserve twice the size of the last batch. Unused capacity costs nothing, whereas a growing batch is copied.
         let mut batch = WriteBatch::with_capacity_bytes(2 * writing.batch_bytes);
         for row in &checkpoint.ahead {
             put_row(&state, &mut batch, row)?;
         }
-        // They may have been put ahead.
+        // Deletions must follow the rows in `ahead`, which may have the same keys.
         let mut deleted = 0;
         for key in checkpoint.changes.deleted() {
             batch.delete_cf(state.rows_of(&key)?, encode_key(&key));
@@ -312,7 +312,7 @@ impl StateStore {
         let options = &self.shared.options;
         let due =
             writing.unflushed_bytes >= options.flush_bytes || writing.flushed_at.elapsed() >= options.flush_interval;
-        // The log has it all; a flush that finds no room would end the node.
+        // Skip the flush if the disk is full, because a failed flush is fatal. The log still has all the changes.
         let room = |space: &SpaceGuard| space.look().map_or(true, |space| space.room != SpaceLevel::Out);
         let flushed = due && room(&self.shared.space);
         if flushed {
@@ -366,22 +366,25 @@ impl StateStore {
         Ok(())
     }
 
-    /// Position up to which the state survives a power cut: the log may be purged up to here.
+    /// Returns the position up to which the state survives a power failure. The log may be purged up to this position.
     pub fn durable_applied(&self) -> Option<LogPosition> {
         *self.shared.durable.lock()
     }
 
-    /// Makes an ended job readable in the history at once; a later checkpoint with it in `ended` writes it.
+    /// Makes a finished job readable in the history immediately. A later checkpoint that has the job in `ended` writes
+    /// it to disk.
     pub fn note_ended(&self, row: Arc<JobRow>) {
         self.shared.overlay.lock().add(row);
     }
 
-    /// Makes the record of a call readable at once; a later checkpoint with it in `audited` writes it.
+    /// Makes an audit record readable immediately. A later checkpoint that has the record in `audited` writes it to
+    /// disk.
     pub fn note_audited(&self, record: Arc<AuditRecord>) {
         self.shared.overlay.lock().audited.push_back(record);
     }
 
-    /// Notes the state's time: what was to leave the history by then has left it, on all nodes at the same log entry.
+    /// Sets the history time, which hides the jobs that have expired by then. The time comes from the state, so all
+    /// nodes hide a job at the same log entry.
     pub fn note_time(&self, time: Timestamp) {
         self.shared.time.store(time, Ordering::Release);
     }
@@ -397,22 +400,24 @@ impl StateStore {
         }
     }
 
-    /// Takes jobs out of the history at once; a later checkpoint with it in `removed` carries it out.
+    /// Hides the jobs of a removal immediately. A later checkpoint that has the removal in `removed` applies it on
+    /// disk.
     pub fn note_removal(&self, removal: Arc<Removal>) {
         self.shared.overlay.lock().removals.add(removal);
     }
 
-    /// About how many bytes the history takes on the disk.
+    /// Returns the approximate size of the history on disk, in bytes.
     pub fn history_bytes(&self) -> u64 {
         history::Sizes::of(&self.state()).map_or(0, |sizes| sizes.total())
     }
 
-    /// Until when jobs must leave for the history to take at most `limit` bytes; `None` if it does not take more, or has none that ever leave.
+    /// Returns the expiry time up to which jobs must be removed for the history to fit in `limit` bytes. Returns `None`
+    /// if it already fits, or if none of its jobs ever expires.
     pub fn history_excess(&self, limit: u64) -> Result<Option<Timestamp>> {
         Ok(history::Sizes::of(&self.state())?.until(limit))
     }
 
-    /// Whether something may have left the history by this time that has not left yet.
+    /// Returns whether any job that has not expired yet may expire by `time`.
     pub fn history_leaves_by(&self, time: Timestamp) -> bool {
         let leaves = |bucket: &history::Bucket| {
             !bucket.is_over(self.time()) && bucket.begin().is_some_and(|begin| begin <= time)
@@ -420,7 +425,7 @@ impl StateStore {
         self.state().buckets().iter().any(leaves)
     }
 
-    /// Frees the disk of what has left the history. Call it now and then. Blocks on the disk.
+    /// Reclaims the disk space of expired and removed jobs. Call this periodically. Blocks on disk I/O.
     pub fn sweep(&self) -> Result<usize> {
         let durable = self.durable_applied().map_or(0, |applied| applied.index);
         let state = self.state();
@@ -429,12 +434,13 @@ impl StateStore {
         self.shared.alarm.write(history::sweep(&state, durable))
     }
 
-    /// Goes on with the oldest purge, if there is one.
+    /// Performs one step of the oldest pending purge. Returns `false` if there is none.
     fn purge(&self, state: &Generation, durable: LogIndex) -> Result<bool> {
         let Some(removal) = history::next_purge(&self.shared.overlay.lock().removals, durable) else {
             return Ok(false);
         };
-        // No checkpoint, so that a job that ends once more is not taken for the one that is removed.
+        // Block checkpoints, so that a job that finishes again with the same id is not mistaken for the job being
+        // removed.
         let _writing = self.shared.writing.lock();
         let mut purging = self.shared.purging.lock();
         let from = purging
@@ -450,8 +456,8 @@ impl StateStore {
         Ok(true)
     }
 
-    /// Reads the whole state in force: each record decodes, lies under its own key, and is found by the indexes. Damage that is
-    /// found ends the node, as any that is met.
+    /// Verifies the whole current state: each record must decode, be stored under its own key and be found through the
+    /// indexes. As with any read, corruption stops the node.
     pub fn verify(&self) -> Result<StateCounts> {
         let mut fault = None;
         let mut first = |error| {

@@ -18,15 +18,15 @@ fn key_of(row: &JobRow) -> Key {
 
 #[derive(Debug, Default)]
 pub(super) struct Overlay {
-    /// The newest ones, in the order of their ends. Most are written before anybody asks for one, so they come into the indexes when
-    /// somebody does.
+    /// The most recently finished jobs, in the order in which they finished. Most are written to disk before any read
+    /// occurs, so they are indexed lazily.
     fresh: VecDeque<Arc<JobRow>>,
     jobs: BTreeMap<Key, Arc<JobRow>>,
     ids: HashMap<JobId, Key>,
     keys: HashMap<(TenantId, Name), KeyHolder>,
-    /// Removals that are not carried out yet: readers hide what they take.
+    /// The removals that have not been applied on disk yet. Readers hide the affected jobs.
     pub removals: Removals,
-    /// Records of calls, in order.
+    /// The audit records, in order.
     pub audited: VecDeque<Arc<AuditRecord>>,
 }
 
@@ -57,7 +57,8 @@ impl Overlay {
         self.jobs.insert(key, row);
     }
 
-    /// Forgets a job that was written: the oldest first. One that ended anew meanwhile stays.
+    /// Drops a job that has been written to disk. Jobs must be removed oldest first. A later job with the same id
+    /// stays.
     pub fn remove(&mut self, row: &Arc<JobRow>) {
         if self.fresh.front().is_some_and(|first| Arc::ptr_eq(first, row)) {
             self.fresh.pop_front();
@@ -88,7 +89,7 @@ impl Overlay {
         self.keys.get(&(tenant, Name::from(key))).copied()
     }
 
-    /// Jobs of a tenant from a place on, at most `limit`.
+    /// Returns up to `limit` jobs of a tenant, starting at `place`.
     pub fn from(
         &mut self,
         tenant: TenantId,
@@ -103,7 +104,7 @@ impl Overlay {
             .collect()
     }
 
-    /// What a state begins with: purges that are not through.
+    /// Creates the overlay for a newly opened state, which contains only the unfinished purges.
     pub fn begin(state: &Generation) -> Result<Self> {
         Ok(Self {
             removals: Removals::load(state)?,

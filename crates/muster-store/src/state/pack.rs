@@ -21,10 +21,10 @@ const MAGIC: &[u8; 8] = b"MUSTSNAP";
 const PART_MAX: usize = 1 << 20;
 const WHAT: &str = "snapshot";
 
-/// Bytes of a part before its body, the tag included.
+/// The size of a part's header: length, CRC and tag.
 const PART_HEAD: u64 = 9;
 
-/// Packs the files of a directory, which must not change.
+/// Packs the files of a directory. The directory must not change meanwhile.
 pub(crate) fn pack(dir: &Path, meta: &Meta, to: &mut dyn Write) -> Result<()> {
     let io = || Error::io(format!("packing snapshot {}", dir.display()));
     let mut parts = PartWriter {
@@ -53,7 +53,7 @@ pub(crate) fn pack(dir: &Path, meta: &Meta, to: &mut dyn Write) -> Result<()> {
     parts.out.flush().map_err(io())
 }
 
-/// Names and sizes of the files of a directory, by name.
+/// Returns the names and sizes of the files in a directory, sorted by name.
 pub(super) fn list(dir: &Path) -> Result<Vec<(OsString, u64)>> {
     let io = || Error::io(format!("listing snapshot {}", dir.display()));
     let mut found = Vec::new();
@@ -65,7 +65,7 @@ pub(super) fn list(dir: &Path) -> Result<Vec<(OsString, u64)>> {
     Ok(found)
 }
 
-/// How much [`pack`] will write.
+/// Returns the number of bytes that [`pack`] will write.
 pub(super) fn packed_bytes(dir: &Path, meta: &Meta) -> Result<u64> {
     let head = MAGIC.len() as u64 + PART_HEAD + encode_meta(meta)?.len() as u64;
     let end = PART_HEAD + 4;
@@ -95,7 +95,7 @@ impl PartWriter<'_> {
     }
 }
 
-/// Verifies a snapshot file and unpacks it into a new directory, synced on return.
+/// Verifies a snapshot file and unpacks it into a new directory, which is synced on return.
 pub(crate) fn unpack(from: &Path, dir: &Path) -> Result<Meta> {
     let io = || Error::io(format!("unpacking into {}", dir.display()));
     let mut parts = PartReader::open(from)?;
@@ -139,7 +139,7 @@ pub(crate) fn unpack(from: &Path, dir: &Path) -> Result<Meta> {
     Ok(meta)
 }
 
-/// Size and name of a packed file. Names come from another node: only plain ones are taken.
+/// Parses the size and name of a packed file. The name comes from another node, so only simple file names are accepted.
 fn file_head(body: &[u8]) -> Result<(u64, &str)> {
     let (size, name) = body
         .split_first_chunk::<8>()

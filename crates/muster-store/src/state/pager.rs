@@ -13,26 +13,28 @@ use parking_lot::Mutex;
 
 use crate::space::{SpaceGuard, SpaceLevel};
 
-/// Payloads that share a file. Less would make many files, each of which takes an entry in the process's table of mappings.
+/// The payload bytes that share one file. Smaller files would be more numerous, and each uses one of the process's
+/// memory mappings.
 const FILE: u64 = 4 << 20;
 /// Maximum number of rows that a restore holds back for one file. A row takes about 1 KiB, however small its payload is.
 const HELD_ROWS_MAX: usize = 16_384;
-/// Smaller payloads stay in memory: little would be won.
+/// Smaller payloads stay in memory, because paging them out would save little.
 const PAYLOAD_MIN: usize = 64;
-/// A file stays as long as one of its jobs lives. Files may be so many times as large as what is in use of them, and this much.
+/// The bound on wasted space, which arises because a file remains while any of its jobs is live. Paging stops once the
+/// files exceed the live payload bytes times the first value, plus the second.
 const WASTE: (u64, u64) = (4, 1 << 30);
 
-/// Decides what goes into files, and puts it there.
+/// Decides which payloads to page out, and writes them to files.
 pub struct Pager {
     pages: Pages,
-    /// Bytes of payloads that stay in memory; 0: all.
+    /// The bytes of payloads that stay in memory. 0 disables paging.
     limit: u64,
     space: Arc<SpaceGuard>,
-    /// Too few for a file as yet.
+    /// Candidates whose payloads do not fill a file yet.
     gathered: Mutex<Vec<Arc<JobRow>>>,
 }
 
-/// A description and the same payload at its new place.
+/// A job's spec and the paged-out copy of its payload.
 pub type Moved = (Arc<JobSpec>, Bytes);
 
 impl Pager {
@@ -45,12 +47,13 @@ impl Pager {
         }
     }
 
-    /// Whether further payloads should go into files, `in_memory` being the bytes that live jobs have there.
+    /// Returns whether payloads should be paged out, given that live jobs use `in_memory` bytes.
     pub fn is_due(&self, in_memory: u64) -> bool {
         self.limit > 0 && in_memory > self.limit
     }
 
-    /// The jobs of a checkpoint whose payloads may go. Keep them until it is written.
+    /// Returns the jobs in a checkpoint whose payloads may be paged out. The caller must hold them until the checkpoint
+    /// is written.
     pub fn candidates<'a>(&self, rows: impl Iterator<Item = &'a Row>) -> Vec<Arc<JobRow>> {
         let jobs = rows.filter_map(|row| match row {
             Row::Job(job) if may_go(job) => Some(Arc::clone(job)),
@@ -59,8 +62,8 @@ impl Pager {
         jobs.collect()
     }
 
-    /// Writes the payloads of these jobs, and of those offered before, as soon as there are enough for a file. `paged`: bytes of payloads of
-    /// live jobs that lie in files. What cannot be written stays in memory.
+    /// Adds `jobs` to the earlier candidates, and pages out their payloads once they fill a file. `paged` is the size
+    /// of the live payloads that are already in files. Payloads that cannot be written stay in memory.
     pub fn take(&self, jobs: Vec<Arc<JobRow>>, paged: u64) -> Vec<Moved> {
         let mut gathered = self.gathered.lock();
         gathered.extend(jobs);
@@ -83,12 +86,12 @@ impl Pager {
         }
     }
 
-    /// Whether anything lies in files.
+    /// Returns whether any payload is paged out.
     pub fn is_in_use(&self) -> bool {
         self.pages.bytes() > 0
     }
 
-    /// Whether a payload lies in a file.
+    /// Returns whether this payload is stored in a file.
     pub fn holds(&self, payload: &Bytes) -> bool {
         self.pages.holds(payload)
     }
@@ -120,7 +123,7 @@ fn may_go(job: &JobRow) -> bool {
 /// Holds job rows back until their payloads fill a file.
 struct Loader<'a> {
     pager: &'a Pager,
-    /// Payload bytes of all rows so far.
+    /// The payload bytes of all rows read so far.
     seen: u64,
     held: Vec<Arc<JobRow>>,
     held_bytes: u64,

@@ -10,7 +10,8 @@ use super::{DeadGroup, HistoryCursor, KeyHolder, KnownJob, StateStore, audit, hi
 use crate::Result;
 
 impl StateStore {
-    /// Records of calls with these numbers, at most `limit`: in their order, or the last first. Blocks on the disk.
+    /// Returns up to `limit` audit records with these numbers, in ascending order or, if `last_first` is set, in
+    /// descending order. Blocks on disk I/O.
     pub fn audit(&self, numbers: Range<u64>, last_first: bool, limit: usize) -> Result<Vec<Arc<AuditRecord>>> {
         let (written, mut unwritten) = {
             let overlay = self.shared.overlay.lock();
@@ -32,7 +33,7 @@ impl StateStore {
         Ok(records)
     }
 
-    /// An ended job, until it leaves the history.
+    /// Returns a finished job, unless it has expired or been removed.
     pub fn history_job(&self, id: JobId) -> Result<Option<Arc<JobRow>>> {
         let (unwritten, gone) = {
             let mut overlay = self.shared.overlay.lock();
@@ -48,7 +49,8 @@ impl StateStore {
         Ok(row.and_then(|row| gone.show(row)))
     }
 
-    /// What is known of an ended job as long as its id is not free, also when it has left the history.
+    /// Returns the id record of a finished job. The record exists for as long as the id is reserved, even after the job
+    /// has left the history.
     pub fn known_job(&self, id: JobId) -> Result<Option<KnownJob>> {
         if let Some(row) = self.shared.overlay.lock().job(id) {
             return Ok(Some(KnownJob::from(&*row)));
@@ -56,12 +58,12 @@ impl StateStore {
         self.shared.read(history::known(&self.state(), id, self.time()))
     }
 
-    /// The ended job that held an idempotency key last.
+    /// Returns the finished job that most recently held an idempotency key.
     pub fn history_key(&self, tenant: TenantId, key: &str) -> Result<Option<JobId>> {
         Ok(self.history_key_holder(tenant, key)?.map(|holder| holder.job))
     }
 
-    /// The same, with the time from which the key binds.
+    /// Returns the finished job that most recently held an idempotency key, and the time at which it acquired the key.
     pub fn history_key_holder(&self, tenant: TenantId, key: &str) -> Result<Option<KeyHolder>> {
         let in_overlay = self.shared.overlay.lock().holder(tenant, key);
         let on_disk = self.shared.read(history::holder(&self.state(), tenant, key))?;
@@ -71,8 +73,9 @@ impl StateStore {
             .max_by_key(|holder| holder.enqueued_at))
     }
 
-    /// Ended jobs of a tenant that match, newest first, from after `page`: at most `limit`, looking at no more than
-    /// `budget`. Returns the jobs and, if there is more to look at, where to go on.
+    /// Lists a tenant's finished jobs that match `filter`, newest first and starting after `page`. Returns at most
+    /// `limit` jobs and examines at most `budget`. Also returns the cursor of the next page, if jobs remain to be
+    /// examined.
     pub fn history_list(
         &self,
         tenant: TenantId,
@@ -83,7 +86,7 @@ impl StateStore {
     ) -> Result<(Vec<Arc<JobRow>>, Option<HistoryCursor>)> {
         let (limit, budget) = (limit.max(1), budget.max(1));
         let from = page.map_or(history::HistoryPosition::FIRST, HistoryCursor::after);
-        // One more than can be looked at, to know whether there is more.
+        // Take one more than the budget, to detect whether more jobs follow.
         let (unwritten, gone) = {
             let mut overlay = self.shared.overlay.lock();
             let unwritten = overlay.from(tenant, from, budget.saturating_add(1));
@@ -101,9 +104,10 @@ impl StateStore {
         Ok((page.rows, next))
     }
 
-    /// The groups of a tenant's dead jobs. False: there are too many, and some are missing. Blocks on the disk.
+    /// Returns the groups of a tenant's dead jobs, and whether the result is complete. It is incomplete if there are
+    /// too many groups. Blocks on disk I/O.
     pub fn dead_groups(&self, tenant: TenantId) -> Result<(BTreeMap<GroupId, DeadGroup>, bool)> {
-        // No checkpoint and no purge: each job is either written or not.
+        // Block checkpoints and purges, so that each job is counted either on disk or in the overlay.
         let _writing = self.shared.writing.lock();
         let (unwritten, gone) = {
             let mut overlay = self.shared.overlay.lock();

@@ -1,4 +1,4 @@
-//! Manages snapshots: pinned ones that this node sends, and files received from peers.
+//! Manages the pinned snapshots that this node sends, and the snapshot files that it receives from peers.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -11,29 +11,29 @@ use super::types::SnapshotInfo;
 use crate::codec::Meta;
 use crate::{Error, Result, files};
 
-/// What nobody has used for so long is let go. Until then a transfer that broke can go on where it stopped.
+/// The time for which an unused snapshot is retained, so that an interrupted transfer can resume.
 pub(super) const KEPT: Duration = Duration::from_mins(10);
 
 /// One file of a pinned snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotFile {
-    /// Name within the snapshot.
+    /// The file's name within the snapshot.
     pub name: String,
-    /// Where it can be read, for as long as the snapshot is there.
+    /// The path of the file, which is valid for as long as the snapshot exists.
     pub path: PathBuf,
-    /// Its length.
+    /// The file's size in bytes.
     pub bytes: u64,
 }
 
-/// The whole state and history as of one position: hard links to the files of the database, so it costs no copy. The
-/// links go with the last owner.
+/// The whole state and history as of one position. It consists of hard links to the database's files, so nothing is
+/// copied. The links are deleted when the snapshot is dropped.
 #[derive(Debug)]
 pub struct PinnedSnapshot {
-    /// Names its bytes: two snapshots of one node never have the same.
+    /// An id that is unique among the snapshots of this node.
     pub id: u64,
-    /// What it contains.
+    /// The snapshot's position and membership.
     pub info: SnapshotInfo,
-    /// Length of its packed form in bytes.
+    /// The size of the packed snapshot in bytes.
     pub bytes: u64,
     meta: Meta,
     dir: PathBuf,
@@ -51,7 +51,8 @@ impl PinnedSnapshot {
         })
     }
 
-    /// Its files, by name. They never change; most are shared with other snapshots of this node.
+    /// Returns the snapshot's files, sorted by name. They are immutable, and most are shared with other snapshots of
+    /// this node.
     pub fn files(&self) -> Result<Vec<SnapshotFile>> {
         let file = |(name, bytes): (OsString, u64)| {
             let path = self.dir.join(&name);
@@ -63,7 +64,7 @@ impl PinnedSnapshot {
         pack::list(&self.dir)?.into_iter().map(file).collect()
     }
 
-    /// Writes the packed form, always the same bytes. Blocks on the disk.
+    /// Writes the packed snapshot. The output is always the same. Blocks on disk I/O.
     pub fn pack(&self, to: &mut dyn Write) -> Result<()> {
         pack::pack(&self.dir, &self.meta, to)
     }
@@ -83,14 +84,14 @@ pub(super) struct Snapshots {
     kept: Option<RetainedSnapshot>,
 }
 
-/// A snapshot for transfers.
+/// A snapshot that is retained for transfers.
 #[derive(Debug)]
 struct RetainedSnapshot {
     snapshot: Arc<PinnedSnapshot>,
     used: Instant,
 }
 
-/// Name of files that are being received, after the dot.
+/// The file extension of snapshots that are being received.
 const RECEIVED: &str = "received";
 
 fn is_received(path: &Path) -> bool {
@@ -98,7 +99,8 @@ fn is_received(path: &Path) -> bool {
 }
 
 impl Snapshots {
-    /// Removes the links that an earlier process left. What it had received stays: the sender may go on with it.
+    /// Opens the directory and removes the pinned snapshots of an earlier process. Partly received files stay, because
+    /// the sender may resume them.
     pub fn open(dir: PathBuf) -> Result<Self> {
         files::make_dir(&dir)?;
         let io = || Error::io(format!("listing {}", dir.display()));
@@ -115,13 +117,13 @@ impl Snapshots {
         })
     }
 
-    /// A new path for links.
+    /// Returns a new path for a pinned snapshot.
     pub fn next_pin(&mut self) -> PathBuf {
         self.number += 1;
         self.dir.join(format!("{}-pinned", self.number))
     }
 
-    /// Keeps a snapshot for later transfers.
+    /// Retains a snapshot for later transfers.
     pub fn keep(&mut self, snapshot: &Arc<PinnedSnapshot>) {
         self.kept = Some(RetainedSnapshot {
             snapshot: snapshot.clone(),
@@ -129,7 +131,7 @@ impl Snapshots {
         });
     }
 
-    /// The snapshot kept, if it contains the entry at `least`.
+    /// Returns the retained snapshot, if it includes the entry at `least`.
     pub fn kept(&mut self, least: u64) -> Option<Arc<PinnedSnapshot>> {
         let kept = self.kept.as_mut()?;
         let applied = kept.snapshot.info.applied?;
@@ -137,18 +139,18 @@ impl Snapshots {
         (applied.index >= least).then(|| kept.snapshot.clone())
     }
 
-    /// Lets go of what no transfer is likely to need: links keep files from being removed, and what was received takes room.
-    /// `installing`: a received file that is still needed.
+    /// Releases the snapshots that no transfer is likely to need, because hard links and received files both occupy
+    /// disk space. `installing` is a received file that is still needed.
     pub fn expire(&mut self, now: Instant, installing: Option<&Path>) {
         if let Some(kept) = &mut self.kept {
-            // Whoever sends it holds it, and a slow link takes hours.
+            // A sender holds a reference, and a transfer over a slow link can take hours.
             if Arc::strong_count(&kept.snapshot) > 1 {
                 kept.used = now;
             } else if now.duration_since(kept.used) >= KEPT {
                 self.kept = None;
             }
         }
-        // One that cannot be looked at is looked at again in a second.
+        // Errors are ignored, because this runs again a second later.
         for path in std::fs::read_dir(&self.dir)
             .into_iter()
             .flatten()
@@ -163,7 +165,8 @@ impl Snapshots {
         }
     }
 
-    /// Where the snapshot `id` of a node is received. Files of other snapshots are removed: only one is under way.
+    /// Returns the path at which to receive the snapshot `id` from node `from`. Deletes the files of other snapshots,
+    /// because only one transfer is in flight at a time.
     pub fn receiving(&self, from: u64, id: u64) -> Result<PathBuf> {
         let place = self.dir.join(format!("{from}-{id:016x}.{RECEIVED}"));
         let io = || Error::io(format!("listing {}", self.dir.display()));
@@ -185,7 +188,7 @@ pub(super) fn info(meta: Meta) -> SnapshotInfo {
     }
 }
 
-/// Removes a file or directory; one that stays is removed by the next open.
+/// Removes a file or directory. If that fails, the next open removes it.
 pub(super) fn remove(path: &Path) {
     let result = if path.is_dir() {
         std::fs::remove_dir_all(path)

@@ -16,7 +16,7 @@ use crate::codec::{decode_stats, encode_stats};
 use crate::{Error, Result};
 
 const PREFIX: &[u8] = b"stats";
-/// Holds the number and the start of the last minute that was added.
+/// The key that stores the number and the start time of the last minute that was added.
 const LAST_MINUTE: &[u8] = b"last-minute";
 const READING: &str = "reading statistics";
 
@@ -50,7 +50,8 @@ pub(super) fn put(state: &Generation, batch: &mut WriteBatch, minutes: &[Arc<Min
     let Some(last) = minutes.last() else { return Ok(()) };
     let disk = state.db.snapshot();
     let mut intervals: BTreeMap<Vec<u8>, StatsRow> = BTreeMap::new();
-    // Each minute is added separately. The series that keep their names would otherwise depend on this node's checkpoint boundaries.
+    // Each minute is added separately. Otherwise, which series keep their names would depend on this node's checkpoint
+    // boundaries.
     for minute in minutes {
         let summary = minute.rows(StatsScope::Summary);
         for row in minute.tenants.iter().chain(&summary) {
@@ -209,7 +210,7 @@ mod tests {
             .unwrap();
     }
 
-    /// The enqueued jobs in each row of the first two days.
+    /// Returns the number of enqueued jobs in each row of the first two days.
     fn enqueued(store: &StateStore, scope: StatsScope, resolution: Resolution) -> Vec<u64> {
         let mut rows = Vec::new();
         let mut add = |row: StatsRow| rows.push(row.series.iter().map(|series| series.counts.enqueued).sum());

@@ -20,7 +20,7 @@ pub(super) fn open(dir: &Path) -> StateStore {
     open_with(&options(dir)).unwrap()
 }
 
-/// A directory without a pointer is taken for a new one.
+/// Opens the state, and treats a directory without a pointer file as new.
 fn open_with(options: &StoreOptions) -> Result<StateStore> {
     let new = !options.dir.join(generation::POINTER).exists();
     let space = Arc::new(SpaceGuard::new(&options.dir, options.disk_reserve));
@@ -37,7 +37,7 @@ fn position(index: u64) -> LogPosition {
 
 fn rows() -> Vec<Row> {
     let rows = samples::rows().into_iter().map(|(_, row)| row);
-    // The records that it tells of are not there.
+    // Omit the audit row, because the records that it describes do not exist.
     rows.filter(|row| !matches!(row, Row::Audit(_))).collect()
 }
 
@@ -94,7 +94,7 @@ fn a_flushed_checkpoint_is_loaded_and_an_unflushed_one_is_not_half_there() {
     store.write(second).unwrap();
     assert_eq!(store.load().unwrap().rows.len(), rows().len() - 1);
 
-    // What a power cut leaves: a copy of the files beside the running database.
+    // Simulate a power failure by copying the files of the running database.
     let cut = tempfile::tempdir().unwrap();
     let number = generation::name(1);
     std::fs::create_dir(cut.path().join(&number)).unwrap();
@@ -112,7 +112,8 @@ fn a_flushed_checkpoint_is_loaded_and_an_unflushed_one_is_not_half_there() {
     assert_eq!(found.history_job(samples::spec(1).id).unwrap(), None);
 }
 
-/// What changed while others were taken, or is gone, is not written as it was.
+/// A row that was changed or deleted after it was collected ahead of the checkpoint must not be written in its old
+/// form.
 #[test]
 fn rows_that_were_taken_ahead_are_overridden() {
     let dir = tempfile::tempdir().unwrap();
@@ -175,7 +176,7 @@ fn ended_jobs_are_readable_from_the_overlay_and_then_from_disk() {
     assert_eq!(store.shared.overlay.lock().job(row.spec.id), None);
     seen(&store);
     store.flush().unwrap();
-    // Replay after a restart notes it again.
+    // Replaying the log after a restart adds the job again.
     store.note_ended(row.clone());
     seen(&store);
     drop(store);
@@ -319,7 +320,7 @@ fn a_snapshot_is_kept_for_transfers_as_long_as_it_covers_what_they_need() {
     assert_eq!(links(), 1);
 }
 
-/// RocksDB keeps every file open unless it is told otherwise.
+/// By default, RocksDB keeps every file open.
 #[test]
 fn a_long_history_does_not_keep_all_its_files_open() {
     let dir = tempfile::tempdir().unwrap();
@@ -414,7 +415,7 @@ fn a_crash_before_the_pointer_moved_leaves_the_old_state() {
     store.write(with_rows(60)).unwrap();
     store.flush().unwrap();
     drop(store);
-    // An install that had unpacked, but not yet pointed; and a file half received.
+    // An installation that unpacked its snapshot but did not update the pointer, and a partly received file.
     std::fs::create_dir(dir.path().join("state-2")).unwrap();
     std::fs::write(dir.path().join("state-2").join("CURRENT"), "half").unwrap();
     std::fs::write(dir.path().join("snapshots").join("3-received"), "half").unwrap();

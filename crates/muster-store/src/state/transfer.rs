@@ -14,7 +14,7 @@ use super::{PinnedSnapshot, Prepared, Restored, SnapshotInfo, StateStore, check,
 use crate::{Error, Result};
 
 impl StateStore {
-    /// Pins what the last checkpoint wrote, flushed.
+    /// Flushes the last written checkpoint and pins it as a snapshot.
     pub fn pin_snapshot(&self) -> Result<Arc<PinnedSnapshot>> {
         let dir = self.shared.snapshots.lock().next_pin();
         let mut writing = self.shared.writing.lock();
@@ -36,8 +36,8 @@ impl StateStore {
         Ok(Arc::new(pinned?))
     }
 
-    /// A snapshot that contains the entry at `least`: the one kept for transfers, or a new one that is kept from now
-    /// on. `None` when nothing was ever written.
+    /// Returns a snapshot that includes the entry at `least`. Reuses the snapshot retained for transfers if possible,
+    /// and otherwise pins and retains a new one. Returns `None` if no checkpoint was ever written.
     pub fn snapshot_with(&self, least: LogIndex) -> Result<Option<Arc<PinnedSnapshot>>> {
         if let Some(kept) = self.shared.snapshots.lock().kept(least) {
             return Ok(Some(kept));
@@ -50,10 +50,11 @@ impl StateStore {
         Ok(Some(pinned))
     }
 
-    /// Lets go of what was kept for a transfer or an install that nobody has gone on with for ten minutes. Call it now and then. Blocks on
-    /// the disk.
+    /// Releases the retained snapshot and deletes partly received snapshots once they have been unused for ten minutes.
+    /// Call this periodically. Blocks on disk I/O.
     pub fn expire_snapshot(&self) {
-        // Held for seconds while a snapshot is read: then what is there is not old.
+        // The lock is held for seconds while a snapshot is being verified, and in that case the received file is not
+        // stale.
         let Some(prepared) = self.shared.prepared.try_lock() else {
             return;
         };
@@ -61,23 +62,25 @@ impl StateStore {
         self.shared.snapshots.lock().expire(Instant::now(), installing);
     }
 
-    /// Where the packed form of the snapshot `id` of node `from` is received before [`StateStore::install_snapshot`]. A
-    /// transfer that broke goes on at the end of that file, also after a restart. It is removed when another snapshot is received, and
-    /// when nothing has come for ten minutes.
+    /// Returns the file in which to receive the packed snapshot `id` from node `from`, before
+    /// [`StateStore::install_snapshot`].
+    ///
+    /// An interrupted transfer resumes at the end of this file, even after a restart. The file is deleted when another
+    /// snapshot is received, or when no data has arrived for ten minutes.
     pub fn receiving_path(&self, from: u64, id: u64) -> Result<PathBuf> {
         self.shared.snapshots.lock().receiving(from, id)
     }
 
-    /// Unpacks a received snapshot beside the state in force and reads all of it: every checksum, every record. One
-    /// that is damaged is removed, and nothing has changed. Blocks on the disk for as long as that takes; one that was
-    /// prepared before is not read again.
+    /// Unpacks a received snapshot alongside the current state, and verifies every checksum and record. A corrupt
+    /// snapshot is deleted and leaves the state unchanged. Blocks until verification is complete, unless the snapshot
+    /// has already been prepared.
     pub fn prepare_snapshot(&self, path: &Path) -> Result<SnapshotInfo> {
         let options = &self.shared.options;
         let mut prepared = self.shared.prepared.lock();
         if let Some(ready) = prepared.as_ref().filter(|prepared| prepared.from == path) {
             return Ok(ready.info());
         }
-        // Dropped first: one that was never installed has the same directory.
+        // Drop an uninstalled snapshot first, because it uses the same directory.
         if let Some(unused) = prepared.take() {
             unused.state.retire();
         }
@@ -134,8 +137,8 @@ impl StateStore {
         load::restore(&ready.state, Some(&self.shared.pager))
     }
 
-    /// Swaps the whole state, history and overlay for a received snapshot, which is prepared first if it was not. A crash
-    /// in the middle leaves either the old state or the new. The file is removed.
+    /// Replaces the state, the history and the overlay with a received snapshot, preparing it first if necessary, and
+    /// deletes the file. A crash leaves either the old state or the new one.
     pub fn install_snapshot(&self, path: &Path) -> Result<SnapshotInfo> {
         let options = &self.shared.options;
         let ready = |prepared: &mut Option<Prepared>| prepared.take_if(|prepared| prepared.from == path);

@@ -8,89 +8,90 @@ use muster_core::{AuditRecord, Changes, Core, JobId, JobRow, LogIndex, Removal, 
 
 use crate::log::LogPosition;
 
-/// The state as it was saved.
+/// The saved rows of the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Loaded {
     /// All rows, in key order.
     pub rows: Vec<Row>,
-    /// Position of the last log entry contained; `None` = nothing was ever saved.
+    /// The position of the last applied entry, or `None` if nothing was ever saved.
     pub applied: Option<LogPosition>,
-    /// Membership as given with the last checkpoint; empty when nothing was ever saved.
+    /// The membership of the last checkpoint, which is empty if nothing was ever saved.
     pub membership: Bytes,
 }
 
-/// The core as it was saved.
+/// A core that was restored from the saved rows.
 #[derive(Debug)]
 pub struct Restored {
-    /// The core, or how its rows contradict each other.
+    /// The core, or the inconsistency that was found in its rows.
     pub core: Result<Core, RestoreError>,
-    /// Position of the last log entry that it contains; `None` if nothing was ever saved.
+    /// The position of the last applied entry, or `None` if nothing was ever saved.
     pub applied: Option<LogPosition>,
-    /// Membership as of the last checkpoint; empty if nothing was ever saved.
+    /// The membership of the last checkpoint, which is empty if nothing was ever saved.
     pub membership: Bytes,
 }
 
-/// What changed since the last checkpoint, as of one applied position. Written whole or not at all.
+/// The changes since the last checkpoint, as of one applied position. They are written atomically.
 #[derive(Clone, Debug, Default)]
 pub struct Checkpoint {
-    /// Rows that were taken ahead; what `changes` says of the same keys overrides them.
+    /// Changed rows that were collected ahead of the checkpoint's position. `changes` overrides rows with the same
+    /// keys.
     pub ahead: Vec<Row>,
-    /// Rows of the state.
+    /// The changed and deleted rows of the state.
     pub changes: Changes,
-    /// Jobs that ended; they move to history.
+    /// The jobs that finished, which move to the history.
     pub ended: Vec<Arc<JobRow>>,
-    /// What is taken out of the history, after these have come.
+    /// The removals from the history, which apply after the jobs in `ended` are added.
     pub removed: Vec<Arc<Removal>>,
-    /// Records of calls.
+    /// The new audit records.
     pub audited: Vec<Arc<AuditRecord>>,
-    /// Position of the last log entry contained.
+    /// The position of the last applied entry.
     pub applied: Option<LogPosition>,
-    /// Membership in force there; opaque here.
+    /// The membership at that position, which is opaque to the store.
     pub membership: Bytes,
 }
 
-/// What writing a checkpoint came to.
+/// Statistics about a written checkpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CheckpointSize {
-    /// Rows written.
+    /// The number of rows written.
     pub put: usize,
-    /// Rows removed.
+    /// The number of rows deleted.
     pub deleted: usize,
-    /// Jobs moved to history.
+    /// The number of jobs moved to the history.
     pub ended: usize,
-    /// Size of the write batch.
+    /// The size of the write batch in bytes.
     pub bytes: usize,
-    /// Whether the state was flushed, so that [`crate::StateStore::durable_applied`] moved.
+    /// Whether the state was flushed, which advances [`crate::StateStore::durable_applied`].
     pub flushed: bool,
-    /// Time it took.
+    /// The time that the write took.
     pub took: Duration,
 }
 
-/// Place in a listing of ended jobs, newest first: the next page begins after the job that ended at this place.
+/// A cursor into a listing of finished jobs, newest first. The next page starts after the job at this position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryCursor {
-    /// Log index at which the job ended.
+    /// The log index at which the job finished.
     pub ended_index: LogIndex,
-    /// The job's sequence.
+    /// The job's sequence number.
     pub sequence: u64,
 }
 
-/// The ended job that held an idempotency key last.
+/// The finished job that most recently held an idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyHolder {
-    /// The job.
+    /// The job's id.
     pub job: JobId,
-    /// When it was accepted; the key binds for 24 hours from there.
+    /// When the job was accepted. The key is reserved for 24 hours from then.
     pub enqueued_at: Timestamp,
 }
 
-/// What a snapshot contains.
+/// The metadata of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotInfo {
-    /// Position of the last log entry contained.
+    /// The position of the last applied entry.
     pub applied: Option<LogPosition>,
-    /// Membership in force there.
+    /// The membership at that position.
     pub membership: Bytes,
-    /// Feature level of its data; 0 when it was not read in full.
+    /// The feature level of the data, or 0 if the snapshot was not fully read.
     pub level: u32,
 }

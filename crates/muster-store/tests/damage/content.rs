@@ -9,7 +9,7 @@ use muster_core::*;
 use muster_store::codec::encode_batch;
 use muster_store::{Checkpoint, EntryKind, Identity, LogEntry, LogPosition, Store, StoreOptions};
 
-/// Small buffers, so that reads come from files and not from memory.
+/// Returns options with a small log cache, so that reads come from files and not from memory.
 pub fn options(dir: &Path) -> StoreOptions {
     StoreOptions {
         tail_bytes_max: 16 << 10,
@@ -26,16 +26,16 @@ pub fn identity() -> Identity {
     }
 }
 
-/// What a directory holds, to compare with what is read back.
+/// The expected contents of a directory.
 #[derive(Default)]
 pub struct Content {
-    /// All entries ever appended, by index; those up to `purged` are gone.
+    /// All entries ever appended, by index, including those up to `purged`.
     pub entries: Vec<LogEntry>,
     pub purged: u64,
     pub vote: Bytes,
-    /// Rows of the state at each position at which it was flushed.
+    /// The rows of the state at each position at which it was flushed.
     pub states: BTreeMap<u64, Vec<Row>>,
-    /// Ended jobs, in the order of their end.
+    /// The finished jobs, in the order in which they finished.
     pub ended: Vec<Arc<JobRow>>,
 }
 
@@ -51,9 +51,10 @@ struct Builder<'a> {
     term: u64,
 }
 
-/// Fills a new directory: a log of several files, part of it purged, votes, a state flushed several times, a history, and
-/// a tail that only the write-ahead file holds. `scale` entries in each of five stages. A copy from before the purge goes
-/// to `older`.
+/// Fills a new directory with a partly purged log of several files, votes, a state that was flushed several times, a
+/// history, and a log tail that exists only in the write-ahead file.
+///
+/// Each of five stages appends `scale` entries. A copy of the directory from before the purge is saved in `older`.
 pub fn build(dir: &Path, older: &Path, scale: u64) -> Content {
     let store = Store::open(options(dir)).unwrap();
     store.set_identity(identity()).unwrap();
@@ -80,7 +81,7 @@ pub fn build(dir: &Path, older: &Path, scale: u64) -> Content {
             }
         }
         match stage {
-            // The database is closed: its memory becomes a file with the next open.
+            // Reopening the database flushes its memtable to a table file.
             0 | 3 => builder.reopen(None),
             1 => builder.reopen(Some(older)),
             2 => builder.purge(),
@@ -138,7 +139,7 @@ impl Builder<'_> {
         ]);
     }
 
-    /// One entry: jobs come, some start, those that run end, one way or another.
+    /// Applies one entry that enqueues jobs, starts some, and reports a success or failure for those that are running.
     fn work(&mut self) {
         let mut commands: Vec<_> = (0..12).map(|_| self.enqueue()).collect();
         let running = std::mem::take(&mut self.running);
@@ -173,7 +174,7 @@ impl Builder<'_> {
     fn enqueue(&mut self) -> Command {
         self.jobs += 0x9_e377_9b97_f4a7_c15f;
         let (number, odd) = (self.jobs, self.jobs.is_multiple_of(3));
-        // Not compressible, so that files have the size of their content.
+        // Use incompressible payloads, so that files are as large as their contents.
         let noise = (0..24).flat_map(|at| (number.wrapping_mul(0x2545_f491_4f6c_dd1d + at)).to_le_bytes());
         Command::Enqueue(Box::new(JobSpec {
             id: JobId(number),
@@ -269,7 +270,7 @@ impl Builder<'_> {
         let own = Store::open(options(self.dir)).unwrap();
         std::mem::replace(&mut self.store, own).close().unwrap();
         std::fs::remove_dir_all(self.dir.join("elsewhere")).unwrap();
-        // What a close flushes is in force from then on.
+        // Closing the store flushes the state, so record that state as valid too.
         let loaded = self.store.state().load().unwrap();
         if let Some(applied) = loaded.applied {
             self.content.states.insert(applied.index, loaded.rows);

@@ -7,32 +7,32 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 
-/// Between two places that are damaged in turn.
+/// The block size. One bit is flipped in each block of a file.
 const BLOCK: u64 = 4096;
-/// How much of a long file's end is cut.
+/// The maximum number of bytes truncated from a long file.
 const TAIL: u64 = 64 << 10;
 
-/// One damage.
+/// One corruption of a data directory.
 #[derive(Clone, Debug)]
 pub enum Damage {
-    /// A bit of a file is another.
+    /// One bit of a file is flipped.
     Flip { file: PathBuf, at: u64, bit: u8 },
     /// A block reads as zeros.
     Zero { file: PathBuf, at: u64 },
-    /// A file ends early.
+    /// A file is truncated.
     Cut { file: PathBuf, length: u64 },
-    /// Bytes follow a file's end.
+    /// Bytes are appended to a file.
     Grow { file: PathBuf },
-    /// A file is gone.
+    /// A file is deleted.
     Delete { file: PathBuf },
-    /// Two files have each other's content.
+    /// The contents of two files are swapped.
     Swap { file: PathBuf, other: PathBuf },
-    /// These are as they were in an older copy.
+    /// These files or directories are restored from an older copy.
     RollBack { what: Vec<&'static str> },
 }
 
 impl Damage {
-    /// For the table of totals.
+    /// Returns the name of this kind of corruption for the table of totals.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Flip { .. } => "bit flipped",
@@ -45,7 +45,7 @@ impl Damage {
         }
     }
 
-    /// Kind of the file that is damaged.
+    /// Returns the kind of the corrupted file.
     pub fn file_kind(&self) -> String {
         match self {
             Self::Flip { file, .. }
@@ -58,7 +58,7 @@ impl Damage {
         }
     }
 
-    /// Does it to a copy of the directory. `older` is an earlier copy.
+    /// Applies the corruption to `dir`. `older` is an earlier copy of the directory, for rollbacks.
     pub fn apply(&self, dir: &Path, older: &Path) {
         match self {
             Self::Flip { file, at, bit } => {
@@ -102,7 +102,7 @@ impl Damage {
     }
 }
 
-/// What a file is, whatever its number.
+/// Returns the kind of a file, ignoring the number in its name.
 pub fn file_kind(file: &Path) -> String {
     let text = file.to_string_lossy();
     let name = file.file_name().unwrap_or_default().to_string_lossy();
@@ -120,7 +120,7 @@ pub fn file_kind(file: &Path) -> String {
     format!("{part}: {kind}")
 }
 
-/// Files of a directory, relative, with their lengths.
+/// Returns the relative paths and sizes of all files in a directory.
 pub fn files(dir: &Path) -> Vec<(PathBuf, u64)> {
     let mut found = Vec::new();
     walk(dir, Path::new(""), &mut found);
@@ -140,7 +140,7 @@ fn walk(dir: &Path, below: &Path, found: &mut Vec<(PathBuf, u64)>) {
     }
 }
 
-/// Names and contents of all files but the lock, which whoever looks makes if it is not there.
+/// Returns the names and contents of all files except the lock file, which any reader creates if it is missing.
 pub fn contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let read = |(file, _): (PathBuf, u64)| {
         let bytes = fs::read(dir.join(&file)).unwrap();
@@ -159,14 +159,14 @@ pub fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// All damages of one round: a bit in each 4 KiB block of each file, every bit of the smallest, blocks of zeros, cuts,
-/// deletions, swaps. Another seed flips other bits.
+/// Returns all corruptions of one round: a bit flip in each 4 KiB block of each file and in each byte of the smallest
+/// files, zeroed blocks, truncations, appends, deletions and swaps. The seed selects the bits.
 pub fn all(dir: &Path, seed: u64) -> Vec<Damage> {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut found = Vec::new();
     let files = files(dir);
     for (file, length) in &files {
-        // RocksDB's diary, which nobody reads back: one of each damage is enough.
+        // RocksDB's info log is never read back, so one corruption of each kind is enough.
         let length = if file_kind(file).contains(": LOG") {
             &(*length).min(1)
         } else {

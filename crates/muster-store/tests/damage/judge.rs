@@ -9,22 +9,22 @@ use muster_store::{Error, LogEntry, Store};
 
 use crate::content::{Content, identity, options};
 
-/// What became of a damaged directory.
+/// The result of opening and reading a corrupted directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
-    /// All that is read back is as it was written.
+    /// All data was read back correctly.
     Harmless,
-    /// Found on opening: the node is refilled.
+    /// The corruption was detected on open, so the node would be refilled.
     FoundOnOpen,
-    /// Found when it was read: the node ends and is refilled.
+    /// The corruption was detected on a read, so the node would exit and be refilled.
     FoundOnRead,
-    /// The votes are lost: the node must be replaced.
+    /// The votes are lost, so the node would have to be replaced.
     Replaced,
-    /// Wrong data was taken for good, or the program failed.
+    /// Wrong data was accepted as valid, or the store failed unexpectedly.
     Wrong(String),
 }
 
-/// Opens and reads everything.
+/// Opens the directory, reads all its data and compares it with `content`.
 pub fn judge(dir: &Path, content: &Content) -> Verdict {
     let judged = catch_unwind(AssertUnwindSafe(|| match Store::open(options(dir)) {
         Ok(store) => {
@@ -33,7 +33,7 @@ pub fn judge(dir: &Path, content: &Content) -> Verdict {
                 Err(Fault::Found) => Verdict::FoundOnRead,
                 Err(Fault::Wrong(text)) => Verdict::Wrong(text),
             };
-            // Its errors are those that reading has met already.
+            // Any error on close has already been encountered by the reads.
             let _closed = store.close();
             verdict
         }
@@ -99,7 +99,7 @@ fn read_log(store: &Store, entries: &[LogEntry]) -> Result<(), Fault> {
     Ok(())
 }
 
-/// The state may be an older one, as long as the log goes on from there.
+/// Checks the state and returns its applied index. An older state is acceptable if the log continues from it.
 fn read_state(store: &Store, content: &Content) -> Result<u64, Fault> {
     let loaded = store.state().load()?;
     let applied = loaded.applied.map_or(0, |applied| applied.index);
@@ -149,7 +149,7 @@ fn read_history(store: &Store, content: &Content, applied: u64) -> Result<(), Fa
             return Err(Fault::Wrong(format!("history of tenant {} differs", tenant.0)));
         }
     }
-    // Nothing that was never there.
+    // A job that never existed must not be found.
     let unknown = store.state().history_job(muster_core::JobId(3))?;
     same("unknown job", &unknown.is_none(), &true)?;
     Ok(())

@@ -24,7 +24,8 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 
-/// Directories to damage, in memory if the system has a place for that: nothing here tests a disk.
+/// Returns a directory for the images. It is on a memory file system if one is available, because these tests do not
+/// depend on a disk.
 fn scratch() -> TempDir {
     let memory = Path::new("/dev/shm");
     let place = if memory.is_dir() {
@@ -107,7 +108,8 @@ impl Totals {
     }
 }
 
-/// Both marks are needed to lose the votes, so the damage of one file never does.
+/// Records an unacceptable verdict. Losing the votes requires both copies of the high-water mark to be lost, so
+/// corrupting one file must never cause it.
 fn check(damage: &Damage, verdict: &Verdict, wrong: &mut Vec<String>) {
     match verdict {
         Verdict::Wrong(text) => wrong.push(format!("{damage:?}: {text}")),
@@ -116,7 +118,7 @@ fn check(damage: &Damage, verdict: &Verdict, wrong: &mut Vec<String>) {
     }
 }
 
-/// A generator that makes the same choices in every run with the same `MUSTER_SEED`.
+/// Returns a generator that makes the same choices in every run with the same `MUSTER_SEED`.
 fn seeded() -> StdRng {
     StdRng::seed_from_u64(std::env::var("MUSTER_SEED").map_or(1, |seed| seed.parse().unwrap()))
 }
@@ -125,7 +127,7 @@ fn seeded() -> StdRng {
 fn an_undamaged_directory_is_read_back_as_it_was_written() {
     let bench = Bench::new(8);
     assert_eq!(judge(&bench.whole, &bench.content), Verdict::Harmless);
-    // Opening and closing it changes nothing.
+    // Opening and closing the directory does not change its contents.
     assert_eq!(judge(&bench.whole, &bench.content), Verdict::Harmless);
     assert!(bench.content.purged > 0 && bench.content.states.len() > 3 && bench.content.ended.len() > 100);
 }
@@ -153,11 +155,11 @@ fn damage_of_any_file_is_found_or_harmless() {
     totals.print();
     println!("{done} of {} damages, {found} found", damages.len());
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    // Much is harmless: one of two marks, files that nobody reads.
+    // Many corruptions are harmless, such as those of one copy of the mark or of files that are never read.
     assert!(found * 8 > done, "much damage must be found: {found} of {done}");
 }
 
-/// `muster fsck` on a stopped node.
+/// Tests the inspection that `muster fsck` runs on a stopped node.
 #[test]
 fn an_inspection_finds_what_a_node_would_find_and_changes_nothing() {
     let bench = Bench::new(8);
@@ -212,7 +214,7 @@ fn parts_of_an_older_copy_are_found_or_harmless() {
         (&["mark-a"], Verdict::Harmless),
         (&["mark-b"], Verdict::Harmless),
         (&["identity.json"], Verdict::Harmless),
-        // It ends below the log's beginning.
+        // The older state ends before the log starts.
         (&[state], Verdict::FoundOnOpen),
         (&["state.current"], Verdict::Harmless),
     ];
@@ -222,7 +224,7 @@ fn parts_of_an_older_copy_are_found_or_harmless() {
     }
 }
 
-/// The sender does not know of the damage: its parts have the right checksums.
+/// The sender is unaware of the corruption, so the snapshot's parts have valid checksums.
 #[test]
 fn a_snapshot_of_damaged_data_is_not_taken() {
     let bench = Bench::new(24);
@@ -262,7 +264,7 @@ fn a_snapshot_of_damaged_data_is_not_taken() {
         let image = bench.dir.path().join("damaged");
         images::copy(&whole, &image);
         damage.apply(&image, &bench.older);
-        // What is found before it is sent is another matter.
+        // Skip the cases in which the sender detects the corruption itself.
         if let Ok(store) = Store::open(content::options(&image)) {
             let mut bytes = Vec::new();
             if let Ok(pinned) = store.state().pin_snapshot() {

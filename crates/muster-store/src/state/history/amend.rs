@@ -1,5 +1,5 @@
-//! Rows that change after their jobs ended: nobody waits for a dead job any more, another job revives it, or its workflow finishes
-//! or is retried.
+//! Updates the rows of finished jobs when a dead job's ordering key is released, when the job is redriven, or when its
+//! workflow finishes or is retried.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,23 +16,23 @@ use super::removals::Removals;
 use crate::Result;
 use crate::codec::{encode_job, encode_known};
 
-/// Changes of rows that one batch makes.
+/// The row updates of one write batch.
 #[derive(Default)]
 pub(in crate::state) struct Amendments<'a> {
     jobs: BTreeMap<JobId, Amendment<'a>>,
-    /// What is noted, purges above all.
+    /// The pending removals, mainly purges.
     removals: Removals,
 }
 
 #[derive(Default)]
 struct Amendment<'a> {
     index: LogIndex,
-    /// Changes of the row's retention, in log order.
+    /// The changes to the row's retention, in log order.
     retention: Vec<&'a Removal>,
     revived_by: Option<JobId>,
 }
 
-/// The row of a job that another one revives.
+/// Returns a copy of a row that is marked as redriven by the job `by`.
 pub(super) fn revived(row: &JobRow, by: JobId) -> JobRow {
     JobRow {
         group: 0,
@@ -83,19 +83,19 @@ impl<'a> Amendments<'a> {
         Self { jobs, removals }
     }
 
-    /// The amendment of this row, unless a purge took the job before.
+    /// Returns the amendment for this row, unless an earlier purge removed the job.
     fn of_row(&self, row: &JobRow) -> Option<&Amendment<'a>> {
         let amendment = self.jobs.get(&row.spec.id)?;
         let there = row.changed_index <= amendment.index && !self.removals.purge_before(row, amendment.index);
         there.then_some(amendment)
     }
 
-    /// The row of a job that ended since the last checkpoint, if it has changed since.
+    /// Returns the updated row of a job that finished since the last checkpoint, or `None` if it has no amendment.
     pub(super) fn fresh(&self, row: &JobRow) -> Option<JobRow> {
         Some(self.of_row(row)?.on(row))
     }
 
-    /// Changes the rows that are written. One in the same batch is not there yet.
+    /// Updates the rows that are already on disk. Rows that are added in the same batch are not visible here.
     pub fn write(&self, state: &Generation, batch: &mut WriteBatch, counts: &mut Counts) -> Result<()> {
         let history = state.history()?;
         let mut postings = Postings::default();

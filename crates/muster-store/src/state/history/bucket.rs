@@ -8,27 +8,30 @@ use rocksdb::ReadOptions;
 use super::super::generation::Generation;
 use crate::{Error, Result};
 
-/// First byte of all keys in buckets. Those of the first release begin with the id of a tenant, which is small.
+/// The first byte of all keys in buckets. Keys of release 0.1 start with a tenant id, which is small, so they sort
+/// earlier.
 const MARK: u64 = 0xff << 56;
-/// In the byte of the width.
+/// The flag in the width byte that marks a late bucket.
 const LATE: u64 = 0x80;
-/// The least time that a bucket spans: 4 s.
+/// The base-2 logarithm of a bucket's minimum span in milliseconds, which is about 4 s.
 const WIDTH_MIN: u32 = 12;
-/// A bucket spans a fourth to an eighth of the time that its jobs are kept, so there are few of them and little stays too long.
+/// A bucket spans between an eighth and a quarter of its jobs' retention period, so there are few buckets and little
+/// data stays long past its expiry.
 const PARTS: u32 = 2;
 
-/// Begins the keys of a bucket, in the order in which they end. Its end in milliseconds, and the power of two that it spans.
+/// The key prefix of a bucket. It encodes the bucket's end time in milliseconds and the base-2 logarithm of its span,
+/// so buckets sort by end time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(in crate::state) struct Bucket(u64);
 
-/// Before all others.
+/// A lower bound for all buckets.
 pub(super) const FIRST: Bucket = Bucket(MARK);
 
 impl Bucket {
-    /// Of what stays for ever.
+    /// The bucket for jobs that never expire.
     pub const NEVER: Self = Self(u64::MAX);
 
-    /// Where something lies that leaves at this time and came at that one.
+    /// Returns the bucket for a record that is retained from `since` until `leaves_at`.
     pub fn of(leaves_at: Timestamp, since: Timestamp) -> Self {
         if leaves_at == 0 || leaves_at >> 47 != 0 {
             return Self::NEVER;
@@ -39,7 +42,8 @@ impl Bucket {
         Self(MARK | end << 8 | u64::from(width))
     }
 
-    /// For jobs that come here later than others that ended when they did.
+    /// Returns the late variant of this bucket. It holds jobs that are added later than other jobs with the same finish
+    /// time.
     pub fn late(self) -> Self {
         Self(self.0 | LATE)
     }
@@ -48,17 +52,17 @@ impl Bucket {
         self != Self::NEVER && self.0 & LATE != 0
     }
 
-    /// By then all of it has left. `None`: never.
+    /// Returns the time by which all of the bucket's jobs have expired, or `None` if they never expire.
     pub fn end(self) -> Option<Timestamp> {
         (self != Self::NEVER).then_some((self.0 & !MARK) >> 8)
     }
 
-    /// Nothing of it leaves before. `None`: never.
+    /// Returns the earliest time at which a job in the bucket can expire, or `None` if they never expire.
     pub fn begin(self) -> Option<Timestamp> {
         Some(self.end()?.saturating_sub(1 << (self.0 & (LATE - 1))))
     }
 
-    /// Whether all of it has left at this time.
+    /// Returns whether all of the bucket's jobs have expired at `time`.
     pub fn is_over(self, time: Timestamp) -> bool {
         self.end().is_some_and(|end| end <= time)
     }
@@ -67,7 +71,7 @@ impl Bucket {
         self.0.to_be_bytes()
     }
 
-    /// The key after all of its keys.
+    /// Returns the exclusive upper bound of the bucket's keys.
     pub fn after(self) -> Vec<u8> {
         match self.0.checked_add(1) {
             Some(next) => next.to_be_bytes().to_vec(),
@@ -80,7 +84,7 @@ impl Bucket {
     }
 }
 
-/// All buckets that a state has: a look at the first key of each.
+/// Returns all buckets of a state, by seeking to the first key of each.
 pub(in crate::state) fn all(state: &Generation) -> Result<BTreeSet<Bucket>> {
     let mut found = BTreeSet::new();
     let mut options = ReadOptions::default();

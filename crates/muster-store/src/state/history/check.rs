@@ -17,7 +17,7 @@ const BY_ID: &str = "history id index";
 const BY_TERM: &str = "history index";
 const BY_KEY: &str = "history idempotency key index";
 
-/// Looks at a record of the column family `history`.
+/// Checks one record of the `history` column family.
 pub(in crate::state) fn record(key: &[u8], value: &[u8], counts: &mut StateCounts) -> Result<()> {
     let misplaced = |what| Err(Error::damaged(what, "it is stored under the key of another job"));
     match parts(key)? {
@@ -62,7 +62,7 @@ pub(in crate::state) fn record(key: &[u8], value: &[u8], counts: &mut StateCount
     Ok(())
 }
 
-/// The bucket of a key, the part of it, and the rest. `None`: it is one of the first release.
+/// Splits a key into its bucket, its record type and the rest. Returns `None` for a key of release 0.1.
 fn parts(key: &[u8]) -> Result<Option<(Bucket, u8, &[u8])>> {
     if key.len() == legacy::KEY {
         return Ok(None);
@@ -75,7 +75,8 @@ fn parts(key: &[u8]) -> Result<Option<(Bucket, u8, &[u8])>> {
     Ok(Some((bucket, *part, rest)))
 }
 
-/// Dead jobs by group, counted anew: their rows lie before the counts of their bucket.
+/// A recount of the dead jobs in each group. Within a bucket, the rows sort before the stored counts that they are
+/// compared with.
 #[derive(Default)]
 pub(in crate::state) struct Recount(BTreeMap<(Bucket, Cohort), u64>);
 
@@ -101,7 +102,7 @@ impl Recount {
         }
     }
 
-    /// All rows were read.
+    /// Checks, after all records have been read, that every group had a stored count.
     pub fn end(&self) -> Result<()> {
         match self.0.first_key_value() {
             None => Ok(()),
@@ -113,7 +114,8 @@ impl Recount {
     }
 }
 
-/// Follows what a record of the column family `history` leads to, and back. `time`: what has left by then may be half gone.
+/// Checks the references between one record of the `history` column family and its index entries or row. Records that
+/// have expired by `time` may be partly deleted.
 pub(in crate::state) fn links(
     state: &Generation,
     key: &[u8],
@@ -125,7 +127,7 @@ pub(in crate::state) fn links(
         None => {
             let row = decode_job(value)?;
             let found = legacy::job(state, row.spec.id)?;
-            // The same job may have ended once more, later.
+            // A later job may have finished with the same id.
             if found.is_none_or(|found| HistoryPosition::of(&found) > HistoryPosition::of(&row)) {
                 return Err(missing(BY_ID, row.spec.id));
             }

@@ -19,29 +19,30 @@ use super::removals::Gone;
 use crate::codec::{decode_group, encode_group};
 use crate::{Error, Result};
 
-/// A sample keeps so much of its message.
+/// The maximum length of a sample's error message, in bytes.
 const MESSAGE_MAX: usize = 500;
-/// Counts that are looked at for one answer.
+/// The maximum number of counters that one query reads.
 const LOOK_MAX: usize = 200_000;
-/// Jobs looked at for one answer, since counts do not tell of them yet. A checkpoint comes before there are more.
+/// The maximum number of jobs that one query looks up individually, because the counters do not reflect their changes
+/// yet. A checkpoint occurs before more accumulate.
 const REVIVED_MAX: usize = 10_000;
 
-/// Dead jobs that died of the same and that none has revived.
+/// A group of dead jobs that failed with the same error and have not been redriven.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadGroup {
-    /// How many.
+    /// The number of jobs.
     pub jobs: u64,
-    /// When the first of them died, in the cluster's time of day.
+    /// When the first job died, in the cluster's time of day.
     pub first_at: Timestamp,
-    /// When the last of them died.
+    /// When the last job died.
     pub last_at: Timestamp,
-    /// That one.
+    /// The job that died last.
     pub last: JobId,
-    /// Its kind.
+    /// The kind of that job.
     pub kind: Name,
-    /// The class of its error.
+    /// The class of that job's error.
     pub class: Name,
-    /// The error's message, or its beginning.
+    /// The error's message, which may be truncated.
     pub message: Name,
 }
 
@@ -74,7 +75,7 @@ impl DeadGroup {
     }
 }
 
-/// Adds to what is counted already.
+/// Merges `more` into the group at `key`.
 fn merge<K: Ord>(groups: &mut BTreeMap<K, DeadGroup>, key: K, more: DeadGroup) {
     match groups.get_mut(&key) {
         Some(group) => group.add(more),
@@ -82,7 +83,7 @@ fn merge<K: Ord>(groups: &mut BTreeMap<K, DeadGroup>, key: K, more: DeadGroup) {
     }
 }
 
-/// What is counted together.
+/// The jobs that share a counter: those with the same tenant, group and expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Cohort {
     pub tenant: TenantId,
@@ -104,7 +105,7 @@ impl Cohort {
         key(bucket, GROUPS, &[&parts[0], &parts[1], &parts[2]])
     }
 
-    /// From the part of a key behind the bucket.
+    /// Decodes a cohort from the part of a key after the bucket and the record type.
     pub fn read(bytes: &[u8]) -> Result<Self> {
         let part = |at: usize| Some(u64::from_be_bytes(bytes.get(8 * at..8 * at + 8)?.try_into().ok()?));
         let cohort = || {
@@ -120,12 +121,12 @@ impl Cohort {
     }
 }
 
-/// Changes of counts that one batch makes.
+/// The counter updates of one write batch.
 #[derive(Default)]
 pub(in crate::state) struct Counts {
-    /// Jobs that are gone, and those that came.
+    /// For each counter: the number of jobs removed, and the jobs added.
     changes: BTreeMap<(Bucket, Cohort), (u64, Option<DeadGroup>)>,
-    /// Removals in the same batch, by which whole buckets lose what ended before: log index and time.
+    /// The log index and time of each removal in this batch that drops all earlier jobs of whole buckets.
     cuts: Vec<(LogIndex, Timestamp)>,
 }
 
@@ -146,7 +147,7 @@ impl Counts {
         self.cuts.iter().any(cut)
     }
 
-    /// A row comes into a bucket.
+    /// Counts a row that is added to a bucket.
     pub(super) fn add(&mut self, bucket: Bucket, row: &JobRow) {
         if let Some(cohort) = Cohort::of(row)
             && !self.is_cut(bucket, row.changed_index)
@@ -160,7 +161,7 @@ impl Counts {
         }
     }
 
-    /// A row that was written before goes from its bucket, or out of its group.
+    /// Subtracts a stored row that leaves its bucket or its group.
     pub(super) fn take(&mut self, bucket: Bucket, row: &JobRow) {
         if let Some(cohort) = Cohort::of(row) {
             self.changes.entry((bucket, cohort)).or_default().0 += 1;
@@ -171,7 +172,8 @@ impl Counts {
         let history = state.history()?;
         for ((bucket, cohort), (gone, more)) in &self.changes {
             let key = cohort.key(*bucket);
-            // All that is written ended before what is removed with this batch.
+            // All stored jobs finished before the removals in this batch, so the counters of an affected bucket restart
+            // from zero.
             let before = if self.is_cut(*bucket, 0) {
                 None
             } else {
@@ -200,12 +202,13 @@ impl Counts {
     }
 }
 
-/// Where the counts of a bucket lie.
+/// Returns the key range of a bucket's counters.
 pub(super) fn range(bucket: Bucket) -> (Vec<u8>, Vec<u8>) {
     (key(bucket, GROUPS, &[]), bucket.after())
 }
 
-/// The groups of a tenant as they are written, without what has left. False: there are too many to look at.
+/// Returns a tenant's groups according to the stored counters, without expired jobs. The flag is `false` if there were
+/// too many counters to read.
 fn written(
     state: &Generation,
     tenant: TenantId,
@@ -235,8 +238,8 @@ fn written(
     Ok((groups, true))
 }
 
-/// The groups of a tenant's dead jobs. `unwritten`: its jobs that ended since the last checkpoint. False: some groups are missing, since there are
-/// too many.
+/// Returns the groups of a tenant's dead jobs. `unwritten` contains the tenant's jobs that finished since the last
+/// checkpoint. The flag is `false` if some groups are missing because there are too many.
 pub(in crate::state) fn all(
     state: &Generation,
     tenant: TenantId,
@@ -256,7 +259,8 @@ pub(in crate::state) fn all(
     Ok((groups, complete))
 }
 
-/// Takes off what was revived since the last checkpoint, and what was deleted by its id and is still written.
+/// Subtracts the jobs that were redriven since the last checkpoint, and the jobs that were deleted by id but are still
+/// on disk.
 fn take_revived(
     state: &Generation,
     tenant: TenantId,
@@ -289,7 +293,8 @@ fn take_revived(
     Ok(())
 }
 
-/// While a purge of whole groups is carried out, job by job, only what it leaves counts.
+/// Adjusts the groups for a purge of whole groups that is still in progress, so that only the jobs that it spares are
+/// counted.
 fn take_purged(
     state: &Generation,
     tenant: TenantId,
@@ -336,7 +341,7 @@ fn take_purged(
     Ok(())
 }
 
-/// Written jobs of a group that died at a log index or later.
+/// Returns the stored jobs of a group that died at or after a log index.
 fn since(state: &Generation, tenant: TenantId, group: GroupId, index: LogIndex) -> Result<Vec<JobRow>> {
     let mut list = Found::open(state, By::Group(group).term(tenant))?;
     let (mut rows, mut from) = (Vec::new(), HistoryPosition::FIRST);

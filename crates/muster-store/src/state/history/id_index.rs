@@ -13,34 +13,34 @@ use super::position::{HistoryPosition, known_key};
 use crate::codec::decode_known;
 use crate::{Error, Result};
 
-/// An ended job by its id.
+/// The id record of a finished job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownJob {
-    /// Owner.
+    /// The job's tenant.
     pub tenant: TenantId,
-    /// How it ended.
+    /// The job's final state.
     pub state: JobState,
-    /// Tells a repeat of its enqueue from another job.
+    /// The fingerprint that distinguishes a retried enqueue from a different job with the same id.
     pub fingerprint: u64,
-    /// Seed of its description, by which a caller knows its own job.
+    /// The seed of the job's spec, by which a caller recognises its own job.
     pub seed: u64,
-    /// Log index of its end.
+    /// The log index at which the job finished.
     pub ended_index: LogIndex,
-    /// Its sequence.
+    /// The job's sequence number.
     pub sequence: u64,
-    /// When it ended.
+    /// When the job finished.
     pub ended_at: Timestamp,
-    /// When its row leaves the history; 0: never.
+    /// When the job's row expires from the history, or 0 for never.
     pub leaves_at: Timestamp,
-    /// Its id is free from then on; 0: never.
+    /// When the id becomes available for reuse, or 0 for never.
     pub known_until: Timestamp,
-    /// Its row was removed before its time.
+    /// Whether the row was removed before it expired.
     pub removed: bool,
-    /// The dead job that it revives.
+    /// The dead job from which this job was redriven.
     pub redriven_from: Option<JobId>,
-    /// The row is stored in a late bucket, because its retention has changed or will change.
+    /// Whether the row is stored in a late bucket, because its retention has changed or will change.
     pub released: bool,
-    /// It never was a job: this one stands for the call that brought it.
+    /// If the enqueue was merged into an existing job and created no job of its own, the id of that job.
     pub merged_into: Option<JobId>,
 }
 
@@ -51,7 +51,8 @@ impl From<&JobRow> for KnownJob {
 }
 
 impl KnownJob {
-    /// `revived`: the dead job that it revives, if that is still there. As long as that one is, it is known that it was revived.
+    /// Creates the id record of a row. `revived` is the record of the dead job that the row redrives, if it still
+    /// exists. The new record lasts at least as long as that job, because it proves that the job was redriven.
     pub(super) fn of(row: &JobRow, revived: Option<&Self>) -> Self {
         let until = |leaves_at: Timestamp| match leaves_at {
             0 => Timestamp::MAX,
@@ -80,29 +81,30 @@ impl KnownJob {
         HistoryPosition::at(self.ended_index, self.sequence)
     }
 
-    /// Where its row lies.
+    /// Returns the bucket of the job's row.
     pub(super) fn bucket(&self) -> Bucket {
         let bucket = Bucket::of(self.leaves_at, self.ended_at);
         if self.released { bucket.late() } else { bucket }
     }
 
-    /// Where this lies.
+    /// Returns the bucket of this record.
     pub(super) fn own_bucket(&self) -> Bucket {
         Bucket::of(self.known_until, self.ended_at)
     }
 
-    /// Whether its row is there at this time.
+    /// Returns whether the job's row exists at `time`.
     pub(super) fn has_row(&self, time: Timestamp) -> bool {
         !self.removed && !has_left(self.leaves_at, time)
     }
 }
 
-/// Whether what leaves then has left at this time.
+/// Returns whether the expiry time `leaves_at` has passed at `time`. 0 never passes.
 pub(super) fn has_left(leaves_at: Timestamp, time: Timestamp) -> bool {
     leaves_at != 0 && leaves_at <= time
 }
 
-/// Looks for an id in all buckets. One that became free and was used again may still have an earlier job: the last one counts.
+/// Looks up an id in all buckets. If the id was reused, the record of an earlier job may still exist, and the latest
+/// record is returned.
 pub(super) fn find(state: &Generation, id: JobId, time: Timestamp) -> Result<Option<KnownJob>> {
     find_starting_with(state, state.buckets(), id, time)
 }

@@ -33,7 +33,7 @@ pub(in crate::state) fn decode_holder(bytes: &[u8]) -> Result<KeyHolder> {
     })
 }
 
-/// Whether a key that was taken then is free at this time.
+/// Returns whether a key that was acquired at `enqueued_at` has expired at `time`.
 pub(in crate::state) fn is_free(enqueued_at: Timestamp, time: Timestamp) -> bool {
     enqueued_at.saturating_add(KEPT_KEYS) <= time
 }
@@ -44,12 +44,12 @@ pub(in crate::state) fn holder(state: &Generation, tenant: TenantId, key: &str) 
     bytes.map(|bytes| decode_holder(&bytes)).transpose()
 }
 
-/// Notes the key of an ended job.
+/// Stores the idempotency key of a finished job.
 pub(super) fn put(state: &Generation, batch: &mut WriteBatch, row: &JobRow) -> Result<()> {
     let Some(key) = &row.spec.idempotency_key else {
         return Ok(());
     };
-    // A key may be taken anew after its time by a job that ends before the first one does.
+    // After a key expires, a second job can acquire it and finish before the first job does.
     if holder(state, row.tenant, key)?.is_none_or(|held| held.enqueued_at <= row.enqueued_at) {
         let holder = KeyHolder {
             job: row.spec.id,

@@ -10,14 +10,14 @@ use crate::codec::decode_job;
 use crate::{Error, Result};
 
 const BY_ID: &str = "history id index";
-/// Length of a key.
+/// The length of a key.
 pub(super) const KEY: usize = 24;
 
 pub(super) fn key(tenant: TenantId, place: HistoryPosition) -> Vec<u8> {
     [&tenant.0.to_be_bytes()[..], place.bytes()].concat()
 }
 
-/// Decodes an entry of the index by job id: the job, and the key of its row.
+/// Decodes an entry of the index by job id into the id and the key of the job's row.
 pub(in crate::state) fn decode_id(key: &[u8], value: &[u8]) -> Result<(JobId, [u8; KEY])> {
     let parts = || Some((u128::from_be_bytes(key.try_into().ok()?), value.try_into().ok()?));
     parts().map(|(id, place)| (JobId(id), place)).ok_or_else(|| {
@@ -44,7 +44,7 @@ pub(super) fn job(state: &Generation, id: JobId) -> Result<Option<JobRow>> {
     Ok(Some(row))
 }
 
-/// The jobs of a tenant from a place on, those that ended last first.
+/// Iterates over a tenant's jobs from the given position, most recently finished first.
 pub(super) fn from(
     state: &Generation,
     tenant: TenantId,

@@ -44,7 +44,8 @@ use super::generation::Generation;
 use crate::codec::{decode_job, encode_job, encode_known};
 use crate::{Error, Result};
 
-/// Adds the jobs that ended since the last checkpoint to a batch, as they are by now. `find`: another job, if it has ended.
+/// Adds the jobs that finished since the last checkpoint to a batch, with their amendments applied. `find` looks up the
+/// id record of another finished job.
 pub(super) fn put(
     state: &Generation,
     batch: &mut WriteBatch,
@@ -72,7 +73,7 @@ pub(super) fn put(
         }
         ids.push((id_bucket, row.spec.id, known));
     }
-    // In key order, RocksDB finds the position of each record next to the previous one.
+    // Inserting in key order lets RocksDB place each record next to the previous one without a search.
     let history = state.history()?;
     rows.sort_by_cached_key(|(bucket, row)| (*bucket, HistoryPosition::of(row)));
     for (bucket, row) in &rows {
@@ -90,7 +91,7 @@ pub(super) fn put(
     postings.write(state, batch)
 }
 
-/// What is known of an ended job by its id, as long as that is not free.
+/// Returns the id record of a finished job, for as long as the id is reserved.
 pub(super) fn known(state: &Generation, id: JobId, time: Timestamp) -> Result<Option<KnownJob>> {
     if let Some(known) = id_index::find(state, id, time)? {
         return Ok(Some(known));
@@ -99,7 +100,7 @@ pub(super) fn known(state: &Generation, id: JobId, time: Timestamp) -> Result<Op
     Ok(row.as_ref().map(KnownJob::from))
 }
 
-/// An ended job, until it leaves.
+/// Returns a finished job, unless it has expired or been removed.
 pub(super) fn job(state: &Generation, id: JobId, time: Timestamp) -> Result<Option<JobRow>> {
     const BY_ID: &str = "history id index";
     let Some(known) = id_index::find(state, id, time)? else {
@@ -112,7 +113,8 @@ pub(super) fn job(state: &Generation, id: JobId, time: Timestamp) -> Result<Opti
         Some(row) if row.spec.id == id => Ok(Some(row)),
         Some(_) => Err(Error::damaged(BY_ID, "it refers to the wrong job")),
         None if known.bucket().is_over(state.flushed_time()) || removals::was_cut(state, &known)? => Ok(None),
-        // A purge or a release came between the two reads. Each does so once for a job.
+        // A purge or a release occurred between the two reads. Each happens at most once per job, so the recursion
+        // ends.
         None if id_index::find(state, id, time)?.as_ref() != Some(&known) => job(state, id, time),
         None => Err(Error::damaged(BY_ID, "it refers to a job that does not exist")),
     }

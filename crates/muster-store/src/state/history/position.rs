@@ -22,11 +22,12 @@ pub(super) const ROWS: u8 = 2;
 pub(super) const POSTINGS: u8 = 3;
 pub(super) const GROUPS: u8 = 4;
 
-/// When a job ended, among all: inverted log index of its end, inverted sequence; big endian. So those that ended last come first.
+/// The position of a job in the history: the inverted log index at which it finished and its inverted sequence number,
+/// both big-endian. The most recently finished jobs therefore sort first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::state) struct HistoryPosition([u8; 16]);
 
-// The order of the bytes, without a call to compare them.
+// Comparing as integers gives the byte order without a call to `memcmp`.
 impl Ord for HistoryPosition {
     fn cmp(&self, other: &Self) -> Ordering {
         u128::from_be_bytes(self.0).cmp(&u128::from_be_bytes(other.0))
@@ -40,7 +41,7 @@ impl PartialOrd for HistoryPosition {
 }
 
 impl HistoryPosition {
-    /// Before all.
+    /// The position before all jobs.
     pub const FIRST: Self = Self([0; 16]);
 
     pub fn of(row: &JobRow) -> Self {
@@ -64,7 +65,7 @@ impl HistoryPosition {
         Self(u128::from_be_bytes(self.0).saturating_add(1).to_be_bytes())
     }
 
-    /// A listing that stopped before this place goes on from here.
+    /// Returns the cursor with which a listing resumes at this position.
     pub fn cursor(self) -> HistoryCursor {
         let before = Self(u128::from_be_bytes(self.0).saturating_sub(1).to_be_bytes());
         HistoryCursor {
@@ -84,7 +85,7 @@ impl HistoryPosition {
 }
 
 impl HistoryCursor {
-    /// The first place after it.
+    /// Returns the first position after the cursor.
     pub(in crate::state) fn after(self) -> HistoryPosition {
         HistoryPosition::at(self.ended_index, self.sequence).next()
     }

@@ -16,10 +16,10 @@ use super::position::{HistoryPosition, posting_key, row_key};
 use crate::codec::{decode_job, decode_posting, encode_posting};
 use crate::{Error, Result};
 
-/// Jobs in one list.
+/// The maximum number of jobs in one list.
 const LIST_MAX: usize = 1_000;
 
-/// What jobs can be found by.
+/// A property by which jobs can be searched.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum By<'a> {
     Tenant,
@@ -35,12 +35,13 @@ pub(super) enum By<'a> {
 }
 
 impl By<'_> {
-    /// Most jobs come from calls: a list of those would cost each of them something and find next to all.
+    /// Returns the term for an origin, or `None` for the API. Most jobs come from the API, so that list would add a
+    /// cost to each of them and filter out almost nothing.
     pub fn origin(origin: Origin) -> Option<Self> {
         (origin != Origin::Api).then_some(Self::Origin(origin))
     }
 
-    /// The hash that stands for it. Rows are looked at, so two with one hash cost time alone.
+    /// Returns the hash that represents this term. Searches check the rows themselves, so a collision only costs time.
     pub fn term(self, tenant: TenantId) -> u64 {
         let (state, group, job);
         let (what, value) = match self {
@@ -74,7 +75,7 @@ impl By<'_> {
     }
 }
 
-/// All that a job can be found by.
+/// Returns all search terms of a job.
 pub(super) fn terms(row: &JobRow) -> impl Iterator<Item = u64> {
     let spec = &row.spec;
     let all = [
@@ -96,7 +97,7 @@ pub(super) fn terms(row: &JobRow) -> impl Iterator<Item = u64> {
         .map(|by| by.term(row.tenant))
 }
 
-/// Whether [`terms`] is certain to be the same for both jobs. It must compare every field that `terms` reads.
+/// Returns whether [`terms`] is certain to be the same for both jobs. It must compare every field that `terms` reads.
 fn has_same_terms(a: &JobRow, b: &JobRow) -> bool {
     let (x, y) = (&a.spec, &b.spec);
     (a.tenant, a.state, a.group, x.origin) == (b.tenant, b.state, b.group, y.origin)
@@ -104,12 +105,13 @@ fn has_same_terms(a: &JobRow, b: &JobRow) -> bool {
         && (x.extras.is_none() && y.extras.is_none())
 }
 
-/// A list as it is stored.
+/// The stored form of a posting list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Posting {
-    /// None of its jobs ended before.
+    /// The earliest finish time of the jobs in the list.
     pub ended_from: Timestamp,
-    /// Log index of each end, as the distance to the one before it in the list, and the job's sequence. The last end comes first.
+    /// For each job, most recently finished first: the log index of its finish, as a delta from the previous element,
+    /// and its sequence number.
     jobs: Vec<(u64, u64)>,
 }
 
@@ -126,7 +128,7 @@ impl Posting {
         }
     }
 
-    /// Two jobs.
+    /// Returns a list of two jobs.
     #[cfg(test)]
     pub fn sample() -> Self {
         Self::new(
@@ -143,7 +145,7 @@ impl Posting {
     }
 }
 
-/// What a checkpoint adds.
+/// The postings that one checkpoint adds.
 #[derive(Default)]
 pub(super) struct Postings(BTreeMap<(Bucket, u64), Vec<(HistoryPosition, Timestamp)>>);
 
@@ -162,7 +164,8 @@ impl Postings {
     pub fn write(self, state: &Generation, batch: &mut WriteBatch) -> Result<()> {
         for ((bucket, term), mut jobs) in self.0 {
             jobs.sort_unstable();
-            // What comes late would stand between the lists of others.
+            // A job that is added late can fall within the range of an existing list, so late buckets use one list per
+            // job.
             let most = if bucket.is_late() { 1 } else { LIST_MAX };
             for jobs in jobs.chunks(most) {
                 let ended_from = jobs.iter().map(|(_, ended_at)| *ended_at).min().unwrap_or_default();
@@ -187,23 +190,23 @@ pub(super) fn remove(state: &Generation, batch: &mut WriteBatch, bucket: Bucket,
     Ok(())
 }
 
-/// The jobs with a term, those that ended last first, over all buckets.
+/// A cursor over the jobs that have a term, across all buckets and most recently finished first.
 pub(super) struct Found<'a> {
     buckets: Vec<InBucket<'a>>,
     /// Lists and rows are read from one snapshot, because a checkpoint can move a job to another bucket during a search.
     snapshot: Snapshot<'a>,
 }
 
-/// Those in one bucket.
+/// A cursor over the jobs that have a term in one bucket.
 struct InBucket<'a> {
     bucket: Bucket,
     term: u64,
     lists: DBRawIterator<'a>,
-    /// The list in which it stands.
+    /// The positions in the current list.
     places: Vec<HistoryPosition>,
     at: usize,
     ended_from: Timestamp,
-    /// There are no more.
+    /// Whether the cursor has passed the last list.
     over: bool,
 }
 
@@ -232,7 +235,7 @@ impl<'a> Found<'a> {
         Ok(Self { buckets, snapshot })
     }
 
-    /// Advances to this place or to the first job after it, and returns that job's place.
+    /// Advances to the first job at or after `to`, and returns that job's position.
     pub fn go_to(&mut self, to: HistoryPosition) -> Result<Option<HistoryPosition>> {
         for part in &mut self.buckets {
             part.go_to(to)?;
@@ -240,7 +243,8 @@ impl<'a> Found<'a> {
         Ok(self.buckets.iter().filter_map(InBucket::place).min())
     }
 
-    /// The row at the current place. A job whose retention changed may also be listed in the bucket that it was moved from.
+    /// Returns the row at the current position. A job whose retention changed may also be listed in the bucket that it
+    /// was moved from.
     pub fn row(&self, state: &Generation, place: HistoryPosition) -> Result<Option<JobRow>> {
         for part in self.buckets.iter().filter(|part| part.place() == Some(place)) {
             let bytes = self.snapshot.get_cf(state.history()?, row_key(part.bucket, place));
@@ -251,12 +255,12 @@ impl<'a> Found<'a> {
         Ok(None)
     }
 
-    /// The first place at which a job that ended before `time` may stand.
+    /// Returns the first position that can have a job that finished before `time`.
     pub fn ended_before(&mut self, time: Timestamp) -> Result<HistoryPosition> {
         let Some(first) = self.go_to(HistoryPosition::FIRST)? else {
             return Ok(HistoryPosition::FIRST);
         };
-        // All that ended at the log index `late` or after it are too late.
+        // Binary search. All jobs that finished at or after the log index `late` are too recent.
         let (mut early, mut late) = (0, first.ended_index().saturating_add(1));
         while early + 1 < late {
             let middle = early + (late - early) / 2;
@@ -290,7 +294,7 @@ impl InBucket<'_> {
             return Ok(());
         }
         if self.places.last().is_none_or(|last| *last < to) {
-            // The list in which it would stand begins at or before it.
+            // The list that would contain `to` starts at or before it.
             self.lists.seek_for_prev(posting_key(self.bucket, self.term, to));
             if !self.lists.valid() {
                 self.lists.seek_to_first();

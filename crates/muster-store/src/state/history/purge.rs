@@ -13,11 +13,11 @@ use super::{Page, legacy, postings};
 use crate::codec::encode_known;
 use crate::{Error, Result};
 
-/// Jobs of one step.
+/// The maximum number of jobs purged in one step.
 const STEP: usize = 1_000;
 
-/// Purges the next jobs, from a place on. Returns where to go on; `None`: it is through, and will not be looked for again. `time`: ids that are
-/// free by then are forgotten.
+/// Purges the next jobs, starting at `from`. Returns the cursor for the next step, or `None` if the purge is complete,
+/// in which case its record is deleted. Ids that are available for reuse at `time` are forgotten.
 pub(in crate::state) fn step(
     state: &Generation,
     removal: &Removal,
@@ -60,7 +60,7 @@ pub(in crate::state) fn step(
     Ok(next)
 }
 
-/// Removes a row. Its id stays known for as long as it would if the row had been kept for no longer.
+/// Removes a row. Its id stays reserved for the minimum period after the job finished.
 fn remove(
     state: &Generation,
     batch: &mut WriteBatch,
@@ -85,7 +85,8 @@ fn remove(
             KnownJob::from(row)
         }
     };
-    // By this id it is known that the job which it revives was revived.
+    // If the job redrove a dead job that stays, its id record must stay too, because it proves that the dead job was
+    // redriven.
     let revived = known.redriven_from.map(|dead| super::job(state, dead, time));
     let stays = revived.transpose()?.flatten().is_some_and(|dead| !purge.takes(&dead));
     let known = KnownJob {

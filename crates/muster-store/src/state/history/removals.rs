@@ -13,28 +13,30 @@ use super::position::{CUT, HistoryPosition, POSTINGS, ROWS, key, row_key};
 use crate::codec::{decode_removal, encode_removal};
 use crate::{Error, Result};
 
-/// Begins the keys of purges under way, beside the position of the state.
+/// The key prefix of purges in progress, which share a column family with the applied position.
 const PURGE: &[u8] = b"purge";
 
-/// The log index, and a digest: one entry may carry the purges of several callers.
+/// Returns the key of a purge. It contains a digest as well as the log index, because one entry can contain several
+/// purges.
 pub(super) fn purge_key(removal: &Removal) -> Result<Vec<u8>> {
     let digest = xxhash_rust::xxh3::xxh3_128(&encode_removal(removal)?);
     Ok([PURGE, &removal.index.to_be_bytes(), &digest.to_be_bytes()].concat())
 }
 
-/// Removals that were noted and are not carried out.
+/// The removals that have been registered but not yet applied on disk.
 #[derive(Clone, Debug, Default)]
 pub(in crate::state) struct Removals(Vec<Arc<Removal>>);
 
 impl Removals {
     pub fn add(&mut self, removal: Arc<Removal>) {
-        // There is one of these for every finished workflow, and every read walks the list. They take effect with the next checkpoint.
+        // Every finished workflow produces a `Retained` removal, and every read scans this list, so they are omitted.
+        // They take effect with the next checkpoint.
         if !matches!(removal.jobs, Removed::Retained(_)) {
             self.0.push(removal);
         }
     }
 
-    /// A checkpoint has carried these out, but for purges, or written them down.
+    /// Drops the removals that a checkpoint has applied. Purges stay, because a checkpoint only records them.
     pub fn written(&mut self, removals: &[Arc<Removal>]) {
         let done =
             |held: &Removal| !matches!(held.jobs, Removed::Matching(_)) && removals.iter().any(|it| **it == *held);
@@ -45,18 +47,18 @@ impl Removals {
         self.0.iter()
     }
 
-    /// Whether a purge before this log index takes a job that is still there.
+    /// Returns whether a pending purge before `index` removes this job.
     pub(super) fn purge_before(&self, row: &JobRow, index: LogIndex) -> bool {
         let purges = self.0.iter().filter(|held| matches!(held.jobs, Removed::Matching(_)));
         purges.filter(|held| held.index < index).any(|held| takes(held, row))
     }
 
-    /// Forgets a purge that is through.
+    /// Drops a completed purge.
     pub fn purged(&mut self, purge: &Removal) {
         self.0.retain(|held| **held != *purge);
     }
 
-    /// Those that a state was left with.
+    /// Loads the unfinished purges of a state.
     pub fn load(state: &Generation) -> Result<Self> {
         let mode = IteratorMode::From(PURGE, Direction::Forward);
         let mut found = Vec::new();
@@ -71,21 +73,22 @@ impl Removals {
     }
 }
 
-/// What of the history is not shown any more, whether it is on the disk or not.
+/// Determines which jobs of the history are hidden, whether or not they are still on disk.
 #[derive(Clone, Debug, Default)]
 pub(in crate::state) struct Gone {
-    /// Jobs that were to leave by then have left.
+    /// Jobs that expire at or before this time are hidden.
     pub time: Timestamp,
     pub removals: Removals,
 }
 
 impl Gone {
-    /// A row as it is to be seen; `None`: not any more.
+    /// Returns a row as readers should see it, or `None` if it is hidden.
     pub fn show(&self, mut row: Arc<JobRow>) -> Option<Arc<JobRow>> {
         if row.merged_into.is_some() || has_left(row.leaves_at, self.time) {
             return None;
         }
-        // As they came: what was revived before a purge of its group was none of it.
+        // Apply removals in log order, because a job that was redriven before its group was purged no longer belongs to
+        // that group.
         for removal in &self.removals.0 {
             if takes(removal, &row) {
                 return None;
@@ -100,7 +103,7 @@ impl Gone {
         Some(row)
     }
 
-    /// Whether all that a bucket had on the disk was removed.
+    /// Returns whether a pending removal covers everything that the bucket has on disk.
     pub(super) fn has_all_of(&self, bucket: Bucket) -> bool {
         let over = |removal: &Arc<Removal>| matches!(removal.jobs, Removed::Next { until } if bucket.is_over(until));
         self.removals.0.iter().any(over)
@@ -116,7 +119,7 @@ fn takes(removal: &Removal, row: &JobRow) -> bool {
         }
 }
 
-/// A purge that is written down and not through.
+/// Returns the oldest unfinished purge whose record is durable.
 pub(in crate::state) fn next_purge(removals: &Removals, durable: LogIndex) -> Option<Arc<Removal>> {
     let purges = removals
         .0
@@ -128,12 +131,12 @@ pub(in crate::state) fn next_purge(removals: &Removals, durable: LogIndex) -> Op
         .cloned()
 }
 
-/// Carries out a removal with the checkpoint that it comes with.
+/// Adds a removal to the write batch of its checkpoint.
 pub(in crate::state) fn remove(state: &Generation, batch: &mut WriteBatch, removal: &Removal) -> Result<()> {
     match &removal.jobs {
-        // Their rows stay, changed.
+        // These only update rows, which `Amendments` does.
         Removed::Released(_) | Removed::Revived(_) | Removed::Retained(_) => {}
-        // Job by job, while others wait for nothing.
+        // A purge is only recorded here and runs incrementally later, so that it does not delay other writes.
         Removed::Matching(_) => batch.put(purge_key(removal)?, encode_removal(removal)?),
         Removed::Next { until } => {
             for bucket in state.buckets().iter().filter(|bucket| bucket.is_over(*until)) {
@@ -148,13 +151,13 @@ pub(in crate::state) fn remove(state: &Generation, batch: &mut WriteBatch, remov
     Ok(())
 }
 
-/// Where the rows of a bucket lie that ended before a log index.
+/// Returns the key range of a bucket's rows that finished before a log index.
 pub(super) fn cut_range(bucket: Bucket, index: LogIndex) -> (Vec<u8>, Vec<u8>) {
     let last = HistoryPosition::at(index.saturating_sub(1), u64::MAX);
     (row_key(bucket, last), key(bucket, POSTINGS, &[]))
 }
 
-/// The log index before which the rows of a bucket were removed; 0: none were.
+/// Returns the log index before which the rows of a bucket were removed, or 0 if none were.
 pub(super) fn cut(state: &Generation, bucket: Bucket) -> Result<LogIndex> {
     let bytes = state.db.get_cf(state.history()?, key(bucket, CUT, &[]));
     let bytes = bytes.map_err(Error::database("reading history"))?;
@@ -166,12 +169,12 @@ pub(super) fn read_cut(bytes: &[u8]) -> Result<LogIndex> {
     index.map_err(|_| Error::damaged("history removal record", format!("it has {} bytes", bytes.len())))
 }
 
-/// Whether the row of this job was removed.
+/// Returns whether this job's row was removed together with the earlier rows of its bucket.
 pub(super) fn was_cut(state: &Generation, known: &KnownJob) -> Result<bool> {
     Ok(known.ended_index < cut(state, known.bucket())?)
 }
 
-/// The first key of the rows of a bucket.
+/// Returns the first key of a bucket's rows.
 pub(super) fn rows_begin(bucket: Bucket) -> Vec<u8> {
     key(bucket, ROWS, &[])
 }

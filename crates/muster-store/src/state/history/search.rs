@@ -15,29 +15,30 @@ use super::postings::{By, Found};
 use super::removals::Gone;
 use crate::Result;
 
-/// What is looked for, and what was found.
+/// The parameters and results of a search.
 pub(in crate::state) struct Page<'a> {
     pub tenant: TenantId,
     pub filter: &'a JobFilter,
-    /// It is not shown.
+    /// The jobs to hide.
     pub gone: Gone,
-    /// At most so many jobs.
+    /// The maximum number of jobs to return.
     pub limit: usize,
-    /// At most so many are looked at.
+    /// The maximum number of jobs to examine.
     pub budget: usize,
     pub rows: Vec<Arc<JobRow>>,
 }
 
-/// What comes next.
+/// The result of advancing a search.
 enum SearchItem {
     Job(HistoryPosition),
-    /// The budget is used up before this place.
+    /// The budget ran out before this position.
     Paused(HistoryPosition),
     Over,
 }
 
 impl Page<'_> {
-    /// Looks at the jobs from a place on, first at those that are not on disk yet. Returns where to go on if there are more.
+    /// Examines the jobs from position `from` onwards, starting with those that are not on disk yet. Returns the cursor
+    /// of the next page if more jobs remain.
     pub fn fill(
         &mut self,
         state: &Generation,
@@ -65,7 +66,7 @@ impl Page<'_> {
                     match lists[0].row(state, place)? {
                         Some(row) if row.ended_at < self.filter.ended_from => return Ok(None),
                         Some(row) => self.look_at(Arc::new(row)),
-                        // It was removed before its time, which the lists do not tell.
+                        // The row was removed before it expired, and the posting lists do not record that.
                         None => self.budget = self.budget.saturating_sub(1),
                     }
                 }
@@ -92,7 +93,7 @@ impl Page<'_> {
         }
     }
 
-    /// A list for each part of the filter; of states only if there is one.
+    /// Opens a posting list for each condition of the filter. The state is used only if the filter has exactly one.
     fn lists<'s>(&self, state: &'s Generation) -> Result<Vec<Found<'s>>> {
         let filter = self.filter;
         let mut parts = Vec::new();
@@ -104,7 +105,7 @@ impl Page<'_> {
         parts.extend(filter.parent.map(By::Parent));
         parts.extend(filter.origin.and_then(By::origin));
         if filter.group != 0 {
-            // All of them are dead.
+            // All jobs in a group are dead, so the state adds nothing.
             parts.push(By::Group(filter.group));
         } else if let [of_all] = filter.states[..] {
             parts.push(By::State(of_all));
@@ -116,7 +117,7 @@ impl Page<'_> {
         terms.map(|term| Found::open(state, term)).collect()
     }
 
-    /// The next job that is in all lists.
+    /// Advances to the next job that is in all lists.
     fn next(&mut self, lists: &mut [Found<'_>], mut to: HistoryPosition) -> Result<SearchItem> {
         let (all, mut agreed) = (lists.len(), 0);
         loop {

@@ -8,19 +8,19 @@ use super::bucket::{Bucket, FIRST};
 use super::removals::{cut, cut_range, rows_begin};
 use crate::Result;
 
-/// Rows may always take one in so many bytes of the limit.
+/// In addition to the data that cannot be removed, expiring rows may always use the limit divided by this.
 const LEAST_PART: u64 = 16;
 
-/// Bytes on the disk, about.
+/// The approximate disk usage of the history, in bytes.
 pub(in crate::state) struct Sizes {
-    /// What no removal frees: ids, indexes, what the first release stored.
+    /// The data that no removal frees: id records, indexes and the jobs of release 0.1.
     other: u64,
-    /// Rows of each bucket, in the order in which they leave.
+    /// The size of each bucket's rows, in order of expiry.
     rows: Vec<(Bucket, u64)>,
 }
 
 impl Sizes {
-    /// Rows that were removed do not count, though their files may not be merged yet.
+    /// Measures the history. Removed rows do not count, even if their files have not been compacted yet.
     pub fn of(state: &Generation) -> Result<Self> {
         let history = state.history()?;
         let size = |from: &[u8], to: &[u8]| {
@@ -44,8 +44,10 @@ impl Sizes {
         self.other + self.rows.iter().map(|(_, bytes)| bytes).sum::<u64>()
     }
 
-    /// Until when rows must go for the rest to take at most `limit` bytes. If what cannot go takes that by itself, the rows that leave last
-    /// keep a little room: to remove dead jobs as they come would free next to nothing.
+    /// Returns the expiry time up to which rows must be removed for the history to fit in `limit` bytes.
+    ///
+    /// If the data that cannot be removed already reaches the limit, the rows that expire last still get a small
+    /// allowance, because removing dead jobs as soon as they arrive would free almost nothing.
     pub fn until(&self, limit: u64) -> Option<Timestamp> {
         let mut left = self.total();
         let leaving = self.rows.iter().filter(|(bucket, _)| bucket.end().is_some());

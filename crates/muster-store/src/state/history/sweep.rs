@@ -8,10 +8,11 @@ use super::bucket::Bucket;
 use super::removals::{cut, cut_range};
 use crate::{Error, Result};
 
-/// Drops the buckets of which all has left by the time up to which this node's state is flushed: no start of it looks further back. Returns how
-/// many there were. Also frees the files of rows that were removed, if that is flushed: up to the log index `durable`.
+/// Drops the buckets that have fully expired as of the last flushed checkpoint, which is the oldest state that a
+/// restart can see. Returns the number of buckets dropped. Also deletes the files of rows that were removed at or
+/// before the log index `durable`.
 ///
-/// Readers hide what has left, so it does not matter when this is done, or if a crash comes in between.
+/// Readers hide expired jobs, so neither the timing of a sweep nor a crash during it affects what they see.
 pub(in crate::state) fn sweep(state: &Generation, durable: LogIndex) -> Result<usize> {
     let time = state.flushed_time();
     let (over, others): (Vec<Bucket>, Vec<Bucket>) = state.buckets().iter().partition(|bucket| bucket.is_over(time));
@@ -25,7 +26,7 @@ pub(in crate::state) fn sweep(state: &Generation, durable: LogIndex) -> Result<u
     let (Some(first), Some(last)) = (over.first(), over.last()) else {
         return Ok(0);
     };
-    // They end in the order in which they lie.
+    // Buckets sort by end time, so the expired ones form a single key range.
     let (from, to) = (first.prefix().to_vec(), last.after());
     let mut batch = WriteBatch::default();
     batch.delete_range_cf(state.history()?, &from, &to);
@@ -36,7 +37,8 @@ pub(in crate::state) fn sweep(state: &Generation, durable: LogIndex) -> Result<u
     Ok(over.len())
 }
 
-/// Removes whole files at once. What shares a file with others goes when that is merged.
+/// Deletes the files that are entirely within a key range. Compaction later removes the records that share a file with
+/// other data.
 fn free_files(state: &Generation, from: &[u8], to: &[u8]) -> Result<()> {
     let freed = state.db.delete_file_in_range_cf(state.history()?, from, to);
     freed.map_err(Error::database("removing history"))

@@ -18,7 +18,8 @@ const BEGIN: Timestamp = 1_700_000_000_000;
 const HOUR: Millis = 3_600_000;
 const TENANT: TenantId = TenantId(3);
 
-/// The `number`th job, which ended at that log index and second.
+/// Returns a job that finished at log index `number`, `number` seconds after `BEGIN`. It is retained for `kept`, or
+/// permanently if that is 0.
 fn ended(number: u64, kept: Millis) -> JobRow {
     let mut row = samples::job(number, number);
     (row.redriven_from, row.redriven_as) = (None, None);
@@ -28,7 +29,7 @@ fn ended(number: u64, kept: Millis) -> JobRow {
     row
 }
 
-/// A flushed checkpoint of this time.
+/// Writes and flushes a checkpoint with the time `now`.
 fn go_to(store: &StateStore, index: u64, now: Timestamp) {
     let mut checkpoint = checkpoint(index);
     checkpoint.changes.put.push(Row::Meta(MetaRow {
@@ -72,7 +73,7 @@ fn jobs_leave_at_their_time_and_their_ids_after_a_day() {
     store.note_time(rows[0].leaves_at);
     assert_eq!(seen(), ([false, true, true], [true; 3], vec![3, 2]));
 
-    // Freeing the disk changes nothing of that.
+    // A sweep does not change what readers see.
     let buckets = |store: &StateStore| store.state().buckets().len();
     assert_eq!(buckets(&store), 4, "that of its id, and one for each row");
     go_to(&store, 4, BEGIN + HOUR);
@@ -166,7 +167,7 @@ fn what_the_first_release_stored_is_found_after_the_rest() {
     }
 }
 
-/// A removal at a log index, noted and written as a node does it.
+/// Registers a removal at a log index and writes its checkpoint, as a node does.
 fn remove(store: &StateStore, index: u64, jobs: Removed) {
     let removal = Arc::new(Removal { index, jobs });
     store.note_removal(removal.clone());
@@ -205,7 +206,7 @@ fn a_purge_takes_what_matches_at_once_and_for_good() {
     assert_eq!(listed(&store), there);
     store.flush().unwrap();
     drop(store);
-    // It goes on after a restart.
+    // The purge continues after a restart.
     let store = open(dir.path());
     assert_eq!(listed(&store), there);
     store.sweep().unwrap();
@@ -313,7 +314,7 @@ fn a_dead_job_leaves_once_nobody_waits_for_it() {
     }
     store.verify().unwrap();
     assert_eq!(listed(&store), [5, 4, 3, 2, 1]);
-    // Dead jobs leave together, up to a 64th of their time later.
+    // Dead jobs expire in groups, up to 1/64 of their retention period late.
     store.note_time(BEGIN + 401 * HOUR + HOUR / 64);
     assert_eq!(listed(&store), [5, 1]);
 }
@@ -382,7 +383,7 @@ fn what_leaves_next_goes_when_there_is_no_room() {
     store.verify().unwrap();
 }
 
-/// How many jobs each group has.
+/// Returns the number of jobs in each group.
 fn groups(store: &StateStore) -> Vec<(GroupId, u64)> {
     let (groups, complete) = store.dead_groups(TENANT).unwrap();
     assert!(complete);
@@ -413,7 +414,7 @@ fn groups_have_the_dead_jobs_that_are_there() {
         (rows[1].ended_at, rows[9].ended_at, rows[9].spec.id)
     );
 
-    // One that is written is revived, and one that is not.
+    // Redrive one job that is on disk and one that is still in the overlay.
     let revived = [3, 10].map(|at: usize| Revived {
         job: rows[at].spec.id,
         by: JobId(at as u128),
@@ -433,7 +434,7 @@ fn groups_have_the_dead_jobs_that_are_there() {
     assert_eq!(seen(), expected);
     store.verify().unwrap();
 
-    // Some leave, and some have no room.
+    // Some jobs expire, and others are removed to free space.
     store.note_time(rows[8].leaves_at);
     assert_eq!(groups(&store), [(2, 4), (3, 4)]);
     remove(
@@ -446,7 +447,7 @@ fn groups_have_the_dead_jobs_that_are_there() {
     assert_eq!(groups(&store), [(2, 3), (3, 4)]);
     store.verify().unwrap();
 
-    // A group is purged: at once, and then job by job.
+    // A purged group is hidden immediately, and then deleted job by job.
     let filter = JobFilter {
         group: 3,
         ..JobFilter::default()
@@ -474,7 +475,7 @@ fn groups_have_the_dead_jobs_that_are_there() {
     assert_eq!(groups(&open(dir.path())), [(2, 3), (3, 2)]);
 }
 
-/// Whatever is asked for, and however small the pages are, a search finds what a look at all jobs finds.
+/// For any filter and page size, a search returns the same jobs as a full scan.
 #[test]
 fn a_search_finds_what_a_look_at_all_finds() {
     let dir = tempfile::tempdir().unwrap();
@@ -482,7 +483,7 @@ fn a_search_finds_what_a_look_at_all_finds() {
     let states = [JobState::Succeeded, JobState::Dead, JobState::Cancelled];
     let make = |number: u64| {
         let mut row = ended(number, [0, HOUR, 24 * HOUR, 400 * HOUR][number as usize % 4]);
-        // Several end in one log entry.
+        // Several jobs finish in one log entry.
         row.changed_index = 1 + number / 3;
         row.state = states[number as usize % 7 % 3];
         row.tenant = TenantId(3 + number / 5 % 2);

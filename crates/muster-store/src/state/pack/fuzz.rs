@@ -6,8 +6,8 @@ use std::io::{BufWriter, Write};
 
 use super::{MAGIC, PartWriter};
 
-/// A stream of these parts: each a tag, the length of its body and the body. The end part gets the right total whatever
-/// its body.
+/// Builds a stream from `parts`, each of which has a tag, a length and a body. The end part always gets the correct
+/// overall checksum as its body.
 pub(in crate::state) fn stream(mut parts: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     let mut writer = PartWriter {
