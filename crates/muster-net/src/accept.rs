@@ -25,34 +25,37 @@ use crate::files;
 use crate::greeting::{ServerTls, greet};
 use crate::refusal::refuse;
 
-/// Calls of one connection that may have been cancelled before the server looked at them. One more ends the connection, with all that
-/// is on it, so the bound is out of reach for a client that gives up all its calls at once. It is there for floods.
+/// Maximum number of calls on one connection that the client has cancelled before the server accepted them. Exceeding
+/// it closes the connection with all its calls, so the limit is well above the number of calls that a legitimate client
+/// can cancel at once. It protects against floods.
 pub const CANCELLED_MAX: usize = 10_000;
 
-/// Wait after a connection could not be accepted for want of something that comes back.
+/// The delay after `accept` fails because a resource is temporarily exhausted.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Between two log lines about the same trouble.
+/// Minimum interval between two log messages about the same problem.
 const REMIND: Duration = Duration::from_secs(10);
-/// Connections that are told at the same time that there is no place; more are only closed.
+/// Maximum number of rejected connections that are being sent the reason concurrently. Any others are closed without a
+/// response.
 const REFUSALS_MAX: usize = 32;
 
-/// How a listener accepts.
+/// The settings of a listener.
 #[derive(Clone)]
 pub struct Port {
-    /// Its key in the configuration.
+    /// The listener's key in the configuration.
     pub key: &'static str,
-    /// Connections at the same time; more are refused.
+    /// Maximum number of concurrent connections. Further connections are rejected.
     pub connections_max: usize,
-    /// Silence after which one is given up, also when it never said a word.
+    /// A connection is closed after this long without progress, even if it has never sent anything.
     pub silence: Duration,
-    /// How it speaks TLS; `None`: not at all.
+    /// The TLS configuration, or `None` for plaintext.
     pub tls: Option<ServerTls>,
-    /// Age at which a connection breaks, for callers that repeat by themselves what was on it: so nobody goes on with an old certificate.
+    /// The age at which a connection is closed, so that no connection keeps using an old certificate. Suitable only for
+    /// callers that retry their in-flight requests.
     pub age_max: Option<Duration>,
 }
 
-/// Connections that come in, for as long as the stream is polled. It yields no errors and does not end: what cannot be accepted now
-/// is accepted later.
+/// Returns a stream of accepted connections. The stream never yields an error and never ends: a failed `accept` is
+/// retried.
 pub fn incoming(listener: TcpListener, port: Port) -> impl Stream<Item = io::Result<Connection>> + Send + 'static {
     let door = Acceptor::new(listener, port);
     futures::stream::unfold(door, |mut door| async move {
@@ -68,7 +71,7 @@ struct Acceptor {
     open: Gauge,
     refused: Counter,
     refusals: Arc<Semaphore>,
-    /// Connections on which TLS is being agreed on. Each has its place, which bounds them.
+    /// TLS handshakes in progress. Each holds a connection permit, which bounds their number.
     greeted: JoinSet<io::Result<Option<Connection>>>,
     told_full: Option<Instant>,
     told_failed: Option<Instant>,
@@ -105,7 +108,8 @@ impl Acceptor {
                         self.strange(&error);
                         continue;
                     }
-                    // Told that this port speaks TLS; or a crash, which has told itself.
+                    // The caller did not attempt TLS and has been dealt with, or the task panicked and the panic is
+                    // already logged.
                     Ok(Ok(None)) | Err(_) => continue,
                 },
             };
@@ -120,7 +124,8 @@ impl Acceptor {
                 self.refuse(stream);
                 continue;
             };
-            // Without it small frames wait 40 ms. It fails for a connection that is closed already.
+            // Nagle's algorithm would delay small frames by 40 ms. This call fails only if the connection is already
+            // closed.
             let _closed = stream.set_nodelay(true);
             self.open.increment(1.0);
             let accepted = Incoming {
@@ -137,7 +142,7 @@ impl Acceptor {
         }
     }
 
-    /// Somebody with whom TLS could not be agreed on: often a wrong certificate, on this side or the other.
+    /// Logs a failed TLS handshake. The usual cause is a wrong certificate on either side.
     fn strange(&mut self, error: &io::Error) {
         if is_due(&mut self.told_strange) {
             tracing::warn!(port = self.port.key, %error, "TLS handshake failed");
@@ -166,7 +171,7 @@ impl Acceptor {
 
     async fn failed(&mut self, error: &io::Error) {
         use io::ErrorKind::{ConnectionAborted, ConnectionReset, Interrupted};
-        // The one that came is gone again; the next may be there already.
+        // The peer has already gone away, and the next connection may be waiting, so retry immediately.
         if matches!(error.kind(), ConnectionAborted | ConnectionReset | Interrupted) {
             return;
         }
@@ -178,7 +183,7 @@ impl Acceptor {
     }
 }
 
-/// Whether something was not said lately, in which case it is about to be.
+/// Returns whether a rate-limited message should be logged now, and if so records the time.
 pub(crate) fn is_due(told: &mut Option<Instant>) -> bool {
     let due = told.is_none_or(|at| at.elapsed() >= REMIND);
     if due {
@@ -187,7 +192,7 @@ pub(crate) fn is_due(told: &mut Option<Instant>) -> bool {
     due
 }
 
-/// A connection that has its place.
+/// An accepted socket that holds a connection permit.
 #[derive(Debug)]
 pub(crate) struct Incoming {
     pub(crate) stream: TcpStream,

@@ -14,19 +14,19 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use crate::accept::Incoming;
 
-/// How HTTP/2 begins.
+/// The first bytes of the HTTP/2 connection preface.
 const HTTP_2: &[u8] = b"PRI";
-/// Silence that callers with HTTP/1.1 are allowed: one may wait for the end of a job for ten minutes, and unlike HTTP/2 it has no way to ask
-/// or to tell whether it is still there.
+/// The stall timeout for HTTP/1.1 callers. A request can wait ten minutes for a job to finish, and unlike HTTP/2,
+/// HTTP/1.1 has no keep-alive pings.
 const QUIET_MAX: Duration = Duration::from_mins(11);
 
-/// Plain or encrypted. Every call that comes over it has `info` in its extensions.
+/// A plaintext or TLS connection. Every request on it carries `info` in its extensions.
 #[derive(Debug)]
 pub struct Connection<I = TcpConnectInfo> {
     stream: Stream,
-    /// When it is too old.
+    /// Fires when the connection reaches its maximum age.
     end: Option<Pin<Box<Sleep>>>,
-    /// Something was read.
+    /// True once the first bytes have been read.
     begun: bool,
     info: I,
 }
@@ -56,7 +56,7 @@ impl Connection {
         }
     }
 
-    /// The certificate that the caller showed, if any.
+    /// Returns the certificate that the caller presented, if any.
     pub fn certificate(&self) -> Option<CertificateDer<'static>> {
         match &self.stream {
             Stream::Plain(_) => None,
@@ -67,7 +67,7 @@ impl Connection {
         }
     }
 
-    /// The same connection, whose calls carry this instead.
+    /// Replaces the `info` that the connection's requests carry.
     pub fn with_info<I>(self, info: I) -> Connection<I> {
         Connection {
             stream: self.stream,
@@ -98,7 +98,7 @@ impl Stream {
         }
     }
 
-    /// Whatever it is, as what can be read and written.
+    /// Returns either kind of stream as a trait object.
     fn any(&mut self) -> Pin<&mut dyn ReadWrite> {
         match self {
             Self::Plain(stream) => Pin::new(stream),

@@ -17,20 +17,20 @@ use tonic::transport::{Channel, Endpoint, Uri};
 
 use crate::accept::is_due;
 
-/// A quiet connection is asked whether it lives.
+/// The interval between keep-alive pings on an idle connection.
 const ASK: Duration = Duration::from_secs(1);
-/// Silence after which it is given up, unless the link has shown to be slow.
+/// The stall timeout, unless the link has proved to be slow.
 const SILENCE: Duration = Duration::from_secs(4);
 
-/// What is shown and asked for, by the settings of the moment, and the name that the other side's certificate must have.
+/// Returns the current TLS client configuration, and the name that the server's certificate must contain.
 pub type ClientTls = Arc<dyn Fn() -> io::Result<(Arc<ClientConfig>, ServerName<'static>)> + Send + Sync>;
 
-/// A connection that is made with its first use and made anew when it breaks, which it does when nothing moves.
+/// Returns a channel that connects on first use, and reconnects when its connection fails or stalls.
 pub fn connect_lazy(endpoint: &Endpoint) -> Channel {
     connect_lazy_with(endpoint, dial)
 }
 
-/// The same over streams of the caller's making.
+/// Like `connect_lazy`, but opens streams with the caller's `dial` function.
 pub fn connect_lazy_with<D, F, S>(endpoint: &Endpoint, dial: D) -> Channel
 where
     D: Fn(Uri) -> F + Send + 'static,
@@ -40,7 +40,7 @@ where
     lazy(endpoint, move |to, link| link.connect(dial(to)))
 }
 
-/// The same with TLS. The endpoint is `http://` all the same: for the library above, nothing is encrypted.
+/// Like `connect_lazy`, but with TLS. The endpoint must still use `http://`, because encryption happens below tonic.
 pub fn connect_tls_lazy(endpoint: &Endpoint, tls: ClientTls) -> Channel {
     let told = Arc::new(Mutex::new(None));
     lazy(endpoint, move |to, link| {
@@ -50,7 +50,7 @@ pub fn connect_tls_lazy(endpoint: &Endpoint, tls: ClientTls) -> Channel {
             let (config, name) = tls()?;
             let stream = link.connect(dial(to)).await?;
             let encrypted = TlsConnector::from(config).connect(name, stream).await;
-            // Callers repeat it, and say only that nobody answers.
+            // Log the cause here, because callers retry and report only that the node is unreachable.
             encrypted.inspect_err(|error| {
                 if is_due(&mut told.lock()) {
                     tracing::warn!(%place, %error, "could not establish a TLS connection to another node");

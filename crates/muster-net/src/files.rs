@@ -5,11 +5,11 @@ use std::io;
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// What is said with errors that come of it.
+/// Advice that accompanies errors caused by the open file limit.
 pub const ADVICE: &str = "raise the open file limit with LimitNOFILE= in a systemd unit or ulimit -n in a shell";
 
-/// Takes as many as the system allows, and returns that; `u64::MAX`: it sets no limit. Programs are started with the least that any of them
-/// needs, and may have far more if they ask.
+/// Raises the soft limit to the hard limit and returns the resulting limit, or `u64::MAX` if there is none. Processes
+/// start with a low soft limit, and the hard limit is usually much higher.
 pub fn raise_limit() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let highest = Rlimit {
@@ -22,14 +22,14 @@ pub fn raise_limit() -> u64 {
     maximum.unwrap_or(u64::MAX)
 }
 
-/// Files and connections that are open now; `None`: the system does not tell.
+/// Returns the number of open file descriptors, or `None` if the system does not report it.
 pub fn in_use() -> Option<usize> {
     Some(std::fs::read_dir("/proc/self/fd").ok()?.count())
 }
 
-/// Whether an error says that no more can be opened.
+/// Returns whether an error means that file descriptors are exhausted.
 pub fn is_used_up(error: &io::Error) -> bool {
-    // Of this process, or of all together.
+    // The per-process limit and the system-wide limit.
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 

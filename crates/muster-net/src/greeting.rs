@@ -13,15 +13,15 @@ use crate::accept::Incoming;
 use crate::connection::Connection;
 use crate::refusal::refuse_plain;
 
-/// What is shown and asked for, by the settings of the moment: they may change between two connections.
+/// Returns the current TLS server configuration, which can change between connections.
 pub type ServerTls = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
 
-/// Time to agree.
+/// The time limit for the TLS handshake.
 const GREETING: Duration = Duration::from_secs(10);
-/// How every TLS connection begins: the type of a record with a handshake.
+/// The first byte of every TLS connection: the content type of a handshake record.
 const HANDSHAKE: u8 = 0x16;
 
-/// Agrees on TLS. `None`: the caller speaks plain text and was told.
+/// Performs the TLS handshake. Returns `None` if the caller sent nothing, or sent plaintext and was rejected.
 pub(crate) async fn greet(
     accepted: Incoming,
     silence: Duration,
@@ -31,7 +31,7 @@ pub(crate) async fn greet(
     let caller = accepted.caller;
     let greeting = async {
         let mut first = [0];
-        // Somebody who only looks whether the port is open.
+        // The caller only checked whether the port is open.
         if accepted.stream.peek(&mut first).await? == 0 {
             return Ok(None);
         }
@@ -51,7 +51,7 @@ pub(crate) async fn greet(
 }
 
 async fn tell(mut accepted: Incoming) -> io::Result<()> {
-    // As much as tells HTTP/2 from others.
+    // Three bytes are enough to distinguish HTTP/2 from other protocols.
     let mut begun = [0; 3];
     accepted.stream.read_exact(&mut begun).await?;
     refuse_plain(&mut accepted.stream, &begun).await;

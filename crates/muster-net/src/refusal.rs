@@ -5,24 +5,26 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Time to hear it.
+/// How long the caller is given to send its request, and again to read the response.
 const HEAR: Duration = Duration::from_secs(1);
 
-/// HTTP/2's word for "too much": its error `ENHANCE_YOUR_CALM`.
+/// The HTTP/2 error code for excessive load.
 const TOO_MUCH: u32 = 0xb;
-/// HTTP/2's word for a connection that is not encrypted as it should be: its error `INADEQUATE_SECURITY`.
+/// The HTTP/2 error code for a connection that does not meet the security requirements.
 const NOT_SECURE: u32 = 0xc;
 
-/// Says why, and closes the connection. A client of HTTP/2 knows then that none of its calls was begun; some show the text.
+/// Sends the reason and closes the connection. An HTTP/2 client then knows that none of its calls was started, and some
+/// clients display the reason.
 pub(crate) async fn refuse(stream: TcpStream, why: &str) {
     say(stream, &farewell(TOO_MUCH, why)).await;
 }
 
-/// For somebody who speaks plain text where TLS is spoken. `begun`: what he said first.
+/// Rejects a caller that sent plaintext to a TLS port. `prefix` holds the bytes that were already read.
 pub(crate) async fn refuse_plain(stream: &mut TcpStream, begun: &[u8]) {
     const WHY: &str = "This port requires TLS: use https://";
     if begun.starts_with(b"PRI") {
-        // Who hears it before he has begun a call knows only that the connection is closed.
+        // Wait for the first call: a client that receives GOAWAY before it starts a call reports only a closed
+        // connection.
         let _silent = tokio::time::timeout(HEAR, first_call(stream, begun.len())).await;
         return say(stream, &farewell(NOT_SECURE, WHY)).await;
     }
@@ -33,7 +35,8 @@ pub(crate) async fn refuse_plain(stream: &mut TcpStream, begun: &[u8]) {
     say(stream, answer.as_bytes()).await;
 }
 
-/// Reads HTTP/2 up to the frame with which a call begins. `read`: bytes of it that were read before.
+/// Consumes HTTP/2 frames until the first HEADERS frame, which starts a call. `read` is the number of bytes already
+/// consumed.
 async fn first_call(stream: &mut TcpStream, read: usize) -> std::io::Result<()> {
     const PREFACE: usize = 24;
     const HEADERS: u8 = 1;
@@ -53,16 +56,16 @@ async fn say(mut stream: impl AsyncRead + AsyncWrite + Unpin, text: &[u8]) {
     let said = async {
         stream.write_all(text).await?;
         stream.shutdown().await?;
-        // To close with something unread would take the word back.
+        // Drain the input: closing with unread data would reset the connection and discard the response.
         let mut ignored = [0; 1_024];
         while stream.read(&mut ignored).await? > 0 {}
         std::io::Result::Ok(())
     };
-    // Whoever does not listen is refused all the same.
+    // The connection is closed even if the caller does not read the response.
     let _unheard = tokio::time::timeout(HEAR, said).await;
 }
 
-/// The frames with which a server begins, and ends at once.
+/// Builds the server's initial SETTINGS frame, followed by a GOAWAY frame with the error code and reason.
 fn farewell(error: u32, why: &str) -> Vec<u8> {
     let mut bytes = frame(4, &[]);
     let mut body = 0_u32.to_be_bytes().to_vec();
@@ -72,7 +75,7 @@ fn farewell(error: u32, why: &str) -> Vec<u8> {
     bytes
 }
 
-/// A frame of the connection itself: length, kind, no flags, stream 0.
+/// Builds a connection-level frame: length, type, no flags, stream 0 and the body.
 fn frame(kind: u8, body: &[u8]) -> Vec<u8> {
     let length = (body.len() as u32).to_be_bytes();
     let mut frame = length[1..].to_vec();

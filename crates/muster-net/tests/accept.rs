@@ -32,7 +32,7 @@ async fn listen_with(connections_max: usize, silence: Duration) -> (Connections,
     (Box::pin(incoming(listener, port)), address)
 }
 
-/// Polls the listener, which takes nobody, until somebody has heard all that is said to him.
+/// Reads from `caller` until EOF while polling the listener, which must not accept any connection.
 async fn hear(connections: &mut Connections, caller: &mut TcpStream) -> Vec<u8> {
     let mut heard = Vec::new();
     tokio::select! {
@@ -99,6 +99,6 @@ async fn callers_with_http_1_may_wait_in_silence() {
     }
     let cut = tokio::time::timeout(LONG, opened[1].read_u8()).await.unwrap();
     assert_eq!(cut.unwrap_err().kind(), std::io::ErrorKind::TimedOut);
-    // It has been silent for longer.
+    // The HTTP/1.1 connection has been idle for even longer, but is still open.
     assert!(opened[0].read_u8().now_or_never().is_none(), "it still waits");
 }

@@ -13,18 +13,18 @@ use crate::context::Context;
 use crate::options::CheckpointOptions;
 use crate::task::OwnedTask;
 
-/// Memory of new jobs that ends a pause early. A checkpoint takes several times what it writes, and a burst of large jobs
-/// would make it as large as all of them.
+/// Memory growth from new jobs that cuts a pause short. A checkpoint needs several times as much memory as it writes,
+/// and would otherwise cover an entire burst of large jobs.
 const GROWN_MAX: u64 = 16 << 20;
-/// Shortest time between two looks at it.
+/// Minimum interval between two checks of the memory growth.
 const LOOK_MIN: Duration = Duration::from_millis(10);
 
-/// What the checkpointer hears.
+/// Messages to the checkpointer.
 #[derive(Debug)]
 pub(crate) enum CheckpointerMsg {
     /// The pause is over.
     Due,
-    /// A checkpoint is through.
+    /// A checkpoint has completed or failed.
     Written(Result<Checkpointed, String>),
     #[cfg(test)]
     Panic,
@@ -35,7 +35,7 @@ pub(crate) struct Checkpointer;
 pub(crate) struct CheckpointerState {
     context: Arc<Context>,
     pause: Duration,
-    /// The pause or the checkpoint that is under way: never two.
+    /// The current pause or checkpoint. Only one of them runs at a time.
     task: Option<OwnedTask>,
 }
 
@@ -77,7 +77,7 @@ impl Actor for Checkpointer {
                 state.pause = next_pause(&state.context.options.checkpoint, state.pause, checkpointed);
                 state.rest(myself);
             }
-            // What is on disk is not known any more: no restart helps.
+            // The state on disk is now unknown, so restarting the actor would not help.
             CheckpointerMsg::Written(Err(reason)) => state.context.fail(format!("writing a checkpoint: {reason}")),
             #[cfg(test)]
             CheckpointerMsg::Panic => panic!("asked to panic"),
@@ -96,7 +96,8 @@ impl CheckpointerState {
     }
 }
 
-/// Waits for something to write, and then until the pause is over, or so many new jobs have come that it should be.
+/// Waits until there are changes to write, and then until the pause is over or new jobs have increased memory use too
+/// much.
 async fn rest(context: &Context, pause: Duration) {
     let taken = || read(context.consensus.as_ref(), Core::memory).unwrap_or(0);
     let mut applied = context.consensus.applied();
@@ -115,7 +116,7 @@ async fn rest(context: &Context, pause: Duration) {
     }
 }
 
-/// Whether there is nothing to write.
+/// Returns whether there are no changes to write.
 fn is_idle(context: &Context) -> bool {
     read(context.consensus.as_ref(), |core| core.changes_len() == 0).unwrap_or(true)
 }
@@ -128,7 +129,8 @@ async fn checkpoint(context: &Context) -> Result<Checkpointed, String> {
     context.consensus.checkpoint().await
 }
 
-/// The lock time grows with the rows gathered in a pause, so the pause follows it.
+/// Adapts the pause to the last checkpoint's lock time, which grows with the number of rows that changed during the
+/// pause.
 fn next_pause(options: &CheckpointOptions, pause: Duration, last: Checkpointed) -> Duration {
     let next = if last.lock > options.lock_target {
         pause.mul_f64(options.lock_target.as_secs_f64() / last.lock.as_secs_f64())

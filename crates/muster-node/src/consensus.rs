@@ -22,25 +22,25 @@ pub(crate) trait Consensus: Send + Sync + 'static {
     fn vouch(&self, sessions: Vec<SessionId>) -> BoxFuture<'_, Result<(), ProposeError>>;
     fn checkpoint(&self) -> BoxFuture<'_, Result<Checkpointed, String>>;
     fn role(&self) -> watch::Receiver<Role>;
-    /// The last applied index, as it changes.
+    /// Returns a receiver for the last applied log index.
     fn applied(&self) -> watch::Receiver<LogIndex>;
-    /// The time with which an entry would be stamped now, about.
+    /// Returns approximately the timestamp that a new entry would get now.
     fn clock(&self) -> Timestamp;
-    /// Whether there is room for more jobs.
+    /// Returns whether there is capacity for more jobs.
     fn takes_jobs(&self) -> bool;
     /// See [`Raft::available_since`].
     fn available_since(&self) -> Option<Instant>;
-    /// Whether this node is in contact with a leader that has a quorum.
+    /// Returns whether this node is in contact with a leader that has a quorum.
     fn has_leader(&self) -> bool;
     /// See [`Raft::received_by`].
     fn received_by(&self, node: NodeId) -> LogIndex;
     /// See [`Raft::received_before_start`].
     fn received_before_start(&self) -> LogIndex;
-    /// Calls `look` once with this node's applied state.
+    /// Calls `visit` once with this node's applied state.
     fn look(&self, look: &mut dyn FnMut(&Core));
 }
 
-/// This node's applied state.
+/// Calls `f` with this node's applied state and returns its result.
 pub(crate) fn read<R>(consensus: &dyn Consensus, f: impl FnOnce(&Core) -> R) -> Option<R> {
     let mut f = Some(f);
     let mut result = None;
@@ -101,7 +101,7 @@ impl Consensus for Raft {
     }
 }
 
-/// The term in which this node leads, if it does.
+/// Returns the current term if this node is the leader.
 pub(crate) fn leading(role: &Role) -> Option<u64> {
     match role {
         Role::Leader { term } => Some(*term),
@@ -109,5 +109,4 @@ pub(crate) fn leading(role: &Role) -> Option<u64> {
     }
 }
 
-/// Shared handle.
 pub(crate) type SharedConsensus = Arc<dyn Consensus>;

@@ -18,13 +18,13 @@ pub(crate) struct Context {
     pub consensus: SharedConsensus,
     pub hub: Arc<NodeHub>,
     pub handlers: HandlerRegistry,
-    /// What running jobs say, on its way to the log.
+    /// Notes from running jobs that are waiting to be proposed.
     pub notes: Notes,
     /// `FetchJobs` calls that wait for jobs.
     pub polls: Polls,
-    /// Why the node cannot go on.
+    /// The reason for a fatal error, once one has occurred.
     pub fatal: watch::Sender<Option<String>>,
-    /// True once the node was told to stop.
+    /// True once shutdown has been requested.
     pub stopping: watch::Sender<bool>,
 }
 
@@ -37,7 +37,7 @@ impl fmt::Debug for Context {
 }
 
 impl Context {
-    /// The first reason stays.
+    /// Reports a fatal error. Only the first reason is retained.
     pub(crate) fn fail(&self, reason: String) {
         tracing::error!(reason, "fatal error; the node is stopping");
         self.fatal.send_if_modified(|current| {
@@ -49,7 +49,7 @@ impl Context {
         });
     }
 
-    /// Looks whether this node is drained: at the start, and after the state was replaced.
+    /// Copies this node's drained flag from the state to the hub. Called at startup and after the state is replaced.
     pub(crate) fn look_for_drain(&self) {
         let own = self.options.node;
         let drained = read(self.consensus.as_ref(), |core| {
@@ -63,7 +63,7 @@ impl Context {
         read(self.consensus.as_ref(), |core| core.has(feature)).unwrap_or_default()
     }
 
-    /// The command that ends a session whose node failed after it had received the log up to `received`.
+    /// Returns the command that ends a session whose node failed after it had received the log up to `received`.
     pub(crate) fn lose_with_node(&self, session: SessionId, received: LogIndex) -> Command {
         if self.has(Feature::LeaseCommands) {
             LeaseCommand::LoseWithNode { session, received }.into()

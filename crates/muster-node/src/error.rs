@@ -6,29 +6,29 @@ use muster_raft::ProposeError;
 /// Errors of the node.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// An option does not make sense.
+    /// An option is invalid.
     #[error("node option {field} is {value}: {reason}")]
     Option {
         /// Name of the option.
         field: &'static str,
-        /// What was given.
+        /// The value that was given.
         value: String,
-        /// What is wrong with it.
+        /// Why the value is invalid.
         reason: String,
     },
-    /// The node stops or has stopped.
+    /// The node is stopping or has stopped.
     #[error("the node is stopping")]
     Stopping,
-    /// The node is drained: it takes no new sessions.
+    /// The node is drained and accepts no new sessions.
     #[error("the node is drained")]
     Drained,
-    /// The node holds as many worker sessions as it may.
+    /// The node has reached its limit of worker sessions.
     #[error("the node has reached its limit of {limit} worker sessions")]
     TooManySessions {
-        /// The bound.
+        /// The maximum number of sessions.
         limit: usize,
     },
-    /// A rule of the core refused the session.
+    /// The state machine rejected the session.
     #[error("the worker session was rejected: {0}")]
     Refused(Refusal),
     /// The session could not be proposed.
@@ -37,9 +37,9 @@ pub enum Error {
     /// An actor could not be started.
     #[error("starting {actor}: {reason}")]
     Spawn {
-        /// Which one.
+        /// The name of the actor.
         actor: &'static str,
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
 }

@@ -1,7 +1,7 @@
 //! Change feeds for a tenant's jobs.
 //!
-//! A subscriber is told which jobs changed and then reads them. The apply path never waits: if a feed is full, changes
-//! are dropped and the subscriber is notified of the gap.
+//! A subscriber receives the ids of changed jobs and then reads those jobs. The apply path never waits: if a feed is
+//! full, changes are dropped and the subscriber is notified of the gap.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,33 +12,33 @@ use muster_raft::AppliedEntry;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Changes that wait to be taken, and bytes of the ended jobs among them.
+/// Limits on a feed's queue: the number of changes, and the total size of the finished jobs among them.
 const CHANGES_MAX: usize = 20_000;
 const BYTES_MAX: usize = 8 << 20;
-/// An ended job without its payload and result, about.
+/// The approximate size of a finished job, excluding its payload and result.
 const ROW_BYTES: usize = 1 << 10;
-/// Changes that are taken at once.
+/// Maximum number of changes returned at once.
 const TAKEN_MAX: usize = 500;
 
-/// A job that is not as it was.
+/// A change to one job.
 #[derive(Clone, Debug)]
 pub enum FollowedJob {
-    /// It may be live, of any tenant, and in any state: read it.
+    /// The job may have changed. It can belong to any tenant and be in any state, so the subscriber must read it.
     Changed(JobId),
-    /// It ended, and the filter fits it.
+    /// The job finished and matches the filter.
     Ended(Arc<JobRow>),
 }
 
-/// What happened since the last look.
+/// The changes since the previous read.
 #[derive(Clone, Debug, Default)]
 pub struct JobChanges {
-    /// In order.
+    /// The changes, in the order in which they were applied.
     pub jobs: Vec<FollowedJob>,
-    /// Something before these was left out.
+    /// True if some changes before these were dropped.
     pub missed: bool,
 }
 
-/// Who follows jobs. Costs one atomic read per entry when nobody does.
+/// The open job feeds. Costs one atomic read per log entry when there are none.
 #[derive(Debug, Default)]
 pub(crate) struct JobFeeds {
     open: AtomicUsize,
@@ -88,7 +88,7 @@ impl JobFeeds {
         }
     }
 
-    /// The whole state was replaced: nobody knows what happened to which job.
+    /// Reports a gap to every feed. Called when the state is replaced, because the individual changes are then unknown.
     pub(crate) fn look_again(&self) {
         for feed in self.feeds.lock().iter() {
             feed.queue.lock().missed = true;
@@ -96,7 +96,7 @@ impl JobFeeds {
         }
     }
 
-    /// Ends all feeds.
+    /// Closes all feeds.
     pub(crate) fn close(&self) {
         for feed in self.feeds.lock().iter() {
             feed.queue.lock().closed = true;
@@ -145,7 +145,7 @@ impl Queue {
     fn add(&mut self, change: FollowedJob, bytes: usize) {
         let full = self.changes.len() >= CHANGES_MAX || (bytes > 0 && self.bytes > 0 && self.bytes + bytes > BYTES_MAX);
         if full {
-            // What is left is the newest: who reads it is up to date sooner.
+            // Keep the newest changes, so that the subscriber catches up sooner.
             self.changes.clear();
             (self.bytes, self.missed) = (0, true);
         }
@@ -154,7 +154,7 @@ impl Queue {
     }
 }
 
-/// Changes of the jobs of a tenant from the moment of the call on.
+/// A subscription to changes of a tenant's jobs, starting from the time at which it was created.
 #[derive(Debug)]
 pub struct JobFeed {
     feed: Arc<Feed>,
@@ -162,7 +162,7 @@ pub struct JobFeed {
 }
 
 impl JobFeed {
-    /// Waits for the next changes, and gives at most 500. `None` when the node stops. Safe to cancel.
+    /// Waits for the next changes and returns up to 500 of them, or `None` when the node stops. Cancel safe.
     pub async fn next(&mut self) -> Option<JobChanges> {
         loop {
             let ready = self.feed.ready.notified();

@@ -22,10 +22,10 @@ use crate::watch::{JobChange, JobWatch, JobWatches};
 
 /// Receives every applied entry and forwards the events that concern this node, in one delivery per session and entry.
 ///
-/// Made before Raft starts, as replay already speaks to it; see [`crate::Node::start`].
+/// The hub is created before Raft starts, because log replay already sends it entries; see [`crate::Node::start`].
 #[derive(Debug, Default)]
 pub struct NodeHub {
-    /// This node, once it is known.
+    /// This node's id, once it is known.
     own: OnceLock<NodeId>,
     /// Whether this node is drained.
     drained: watch::Sender<bool>,
@@ -42,12 +42,12 @@ pub struct NodeHub {
 }
 
 impl NodeHub {
-    /// A hub with nobody to talk to yet.
+    /// Creates a hub with no sessions, watches or actors.
     pub fn new() -> Arc<Self> {
         Arc::new(Self::default())
     }
 
-    /// Payloads that are too large for the log come from there. Call it before the node starts.
+    /// Sets the source of payloads that are too large for the log. Must be called before the node starts.
     pub fn fetch_payloads_from(&self, source: PayloadSource) {
         let _already = self.payloads.set(source);
     }
@@ -60,7 +60,8 @@ impl NodeHub {
         self.payloads.get().cloned()
     }
 
-    /// From here on it is heard whether this node is drained; the caller looks once at what was before.
+    /// Sets this node's id, so that the hub tracks its drain events from now on. The caller must read the initial value
+    /// from the state.
     pub(crate) fn listen_as(&self, node: NodeId) {
         let _already = self.own.set(node);
     }
@@ -74,7 +75,7 @@ impl NodeHub {
         *self.drained.borrow()
     }
 
-    /// Whether this node is drained, as it changes.
+    /// Returns a receiver that tracks whether this node is drained.
     pub(crate) fn drained(&self) -> watch::Receiver<bool> {
         self.drained.subscribe()
     }
@@ -103,7 +104,7 @@ impl NodeHub {
         self.stopping.cancel();
     }
 
-    /// False when the node holds `max` sessions already.
+    /// Registers a session. Returns false if the node already has `max` sessions.
     pub(crate) fn register(&self, link: Arc<SharedSession>, max: usize) -> bool {
         let mut links = self.links.write();
         if links.len() >= max {
@@ -124,7 +125,7 @@ impl NodeHub {
         self.links.read().get(&session).cloned()
     }
 
-    /// All sessions of this node by id, also such as are being opened.
+    /// Returns all sessions of this node in id order, including those that are still being opened.
     pub(crate) fn links(&self) -> Vec<Arc<SharedSession>> {
         let mut links: Vec<_> = self.links.read().values().cloned().collect();
         links.sort_unstable_by_key(|link| link.id);
@@ -220,7 +221,7 @@ impl NodeHub {
     }
 }
 
-/// Counts what the leader counts.
+/// Updates the metrics that only the leader counts.
 fn count(events: &[Event]) {
     let mut counts = EntryCounts::default();
     let mut lost: HashSet<JobId> = HashSet::new();

@@ -3,7 +3,7 @@
 use parking_lot::RwLock;
 use ractor::{ActorRef, Message};
 
-/// Where to send what an actor should hear, whoever plays it at the moment.
+/// The address of an actor's current instance.
 pub(crate) struct Mailbox<M> {
     actor: RwLock<Option<ActorRef<M>>>,
 }
@@ -23,12 +23,13 @@ impl<M> std::fmt::Debug for Mailbox<M> {
 }
 
 impl<M: Message> Mailbox<M> {
-    /// Called by each new actor of this part when it starts.
+    /// Registers the new instance of the actor. Each instance calls this when it starts.
     pub(crate) fn occupy(&self, actor: ActorRef<M>) {
         *self.actor.write() = Some(actor);
     }
 
-    /// False when nobody is there; the next actor then looks at the state of things itself when it starts.
+    /// Sends a message. Returns false if no instance is running; the next instance reads the current state when it
+    /// starts.
     pub(crate) fn cast(&self, message: M) -> bool {
         match &*self.actor.read() {
             Some(actor) => actor.cast(message).is_ok(),
@@ -36,7 +37,7 @@ impl<M: Message> Mailbox<M> {
         }
     }
 
-    /// The present actor.
+    /// Returns the current instance.
     #[cfg(test)]
     pub(crate) fn actor(&self) -> Option<ActorRef<M>> {
         self.actor.read().clone()

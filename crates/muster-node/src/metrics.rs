@@ -16,7 +16,7 @@ use muster_core::{JobState, LimitLevel, LiveCounts, Millis, ReportReply, TickOut
 
 use crate::session::ReportAck;
 
-/// What the leader counts of one log entry.
+/// The leader's metric increments for one log entry.
 #[derive(Debug, Default)]
 pub(crate) struct EntryCounts {
     pub succeeded: u64,
@@ -26,15 +26,15 @@ pub(crate) struct EntryCounts {
     pub retried_failed: u64,
     pub retried_lost: u64,
     pub leases_lost: u64,
-    /// By level.
+    /// The number of rate limits that were reached, by limit level.
     pub limits_shut: [u64; 5],
     pub keys_throttled: u64,
     pub orders_held: u64,
-    /// By outcome, as [`TICKS`] has them.
+    /// The number of schedule ticks by outcome, in the order of [`TICKS`].
     pub ticks: [u64; 6],
 }
 
-/// What ticks of schedules come to.
+/// The metric labels for the outcomes of schedule ticks.
 const TICKS: [&str; 6] = ["fired", "missed", "overlapped", "replaced", "paused", "refused"];
 
 impl EntryCounts {
@@ -48,7 +48,7 @@ impl EntryCounts {
         }
     }
 
-    /// Of ticks that nobody counted there was one at least.
+    /// Counts the ticks of a record. A record without a count represents at least one tick.
     pub(crate) fn ticked(&mut self, tick: &TickRecord) {
         let outcome = match tick.outcome {
             TickOutcome::Fired(_) => 0,
@@ -109,7 +109,7 @@ impl EntryCounts {
     }
 }
 
-/// Jobs got a worker after these waits.
+/// Records how long jobs waited to be assigned to a worker.
 pub(crate) fn waited(waits: impl ExactSizeIterator<Item = Millis>) {
     if waits.len() == 0 {
         return;

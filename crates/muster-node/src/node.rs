@@ -31,9 +31,9 @@ use crate::supervisor::{NodeSupervisor, SupervisorMsg};
 use crate::traces::TraceQueue;
 use crate::watch::JobWatch;
 
-/// Time for a session to be opened; a caller that gave up earlier finds it closed again by its drop.
+/// The timeout for opening a session. If the caller gives up earlier, dropping its future unregisters the session.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time for the orderly end of all sessions when the node stops.
+/// The timeout for closing all sessions gracefully when the node stops.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const TTL_MIN: u64 = 1_000;
 const TTL_MAX: u64 = 600_000;
@@ -52,7 +52,7 @@ struct Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        // Without a shutdown the actors would live on with nobody to speak to.
+        // If the node is dropped without a shutdown, the actors would otherwise keep running.
         self.context.stopping.send_replace(true);
         self.supervisor.stop(None);
     }
@@ -62,7 +62,7 @@ impl Node {
     /// Starts the actors. `hub` is the sink that `raft` was started with. `handlers` run in this process for the local
     /// workers they name; pass [`HandlerRegistry::default`] for none.
     ///
-    /// Call on the runtime on which actors and local workers are to run.
+    /// Call this on the runtime that should run the actors and local workers.
     pub fn start(
         options: NodeOptions,
         raft: Raft,
@@ -105,7 +105,7 @@ impl Node {
                 actor: "the node supervisor",
                 reason: error.to_string(),
             })?;
-        // Nobody supervises the supervisor: its end, unless asked for, is the end of the node.
+        // Nothing supervises the supervisor, so its unexpected exit is fatal to the node.
         let watched = Arc::clone(&context);
         tokio::spawn(async move {
             let _ = ended.await;
@@ -119,20 +119,20 @@ impl Node {
         })
     }
 
-    /// Opens a worker session on this node: replicated when this returns.
+    /// Opens a worker session on this node. The session is replicated by the time this returns.
     pub async fn open_session(&self, hello: SessionHello) -> Result<SessionHandle, Error> {
         open_session(&self.inner.context, hello, false).await
     }
 
-    /// Takes what a job says that runs under a lease, wherever that was given. `None`: Raft has stopped.
+    /// Submits a note from a running attempt, whichever node delivered its lease. Returns `None` if Raft has stopped.
     pub async fn hear(&self, note: Note) -> Option<NoteReply> {
         let (answer, answered) = oneshot::channel();
         say(&self.inner.context, note, NoteRecipient::Caller(answer)).await;
         answered.await.ok()
     }
 
-    /// Jobs for a worker without a stream: what comes first until then, if anything does. `lease_for`: how long their leases hold without a sign of
-    /// life; 0: until the attempts time out. A caller that gives up gets no jobs.
+    /// Fetches jobs for a worker that has no stream, waiting up to `until` for the first ones. `lease_for` is how long
+    /// their leases last without a heartbeat; 0 means until the attempts time out. A caller that gives up gets no jobs.
     pub async fn fetch(
         &self,
         worker: SessionHello,
@@ -142,7 +142,7 @@ impl Node {
         fetch(&self.inner.context, worker, lease_for, until).await
     }
 
-    /// Takes the end of an attempt, wherever its lease was given.
+    /// Reports the outcome of an attempt, whichever node delivered its lease.
     pub async fn report(&self, report: AttemptReport, deadline: Instant) -> Result<ReportReply, ProposeError> {
         report_attempt(&self.inner.context, report, deadline).await
     }
@@ -152,30 +152,30 @@ impl Node {
         self.inner.context.hub.scheduler.cast(SchedulerMsg::Wake);
     }
 
-    /// Whether this node is drained: it takes no new worker sessions.
+    /// Returns whether this node is drained and therefore accepts no new worker sessions.
     pub fn is_drained(&self) -> bool {
         self.inner.context.hub.is_drained()
     }
 
-    /// Watches a job. Watch first, read it then, so that nothing is missed between the two.
+    /// Watches a job. Start the watch before reading the job, so that no change is missed in between.
     pub fn watch_job(&self, job: JobId) -> JobWatch {
         self.inner.context.hub.watch_job(job)
     }
 
-    /// A token that is cancelled when the node starts to shut down.
+    /// Returns a token that is cancelled when the node starts to shut down.
     pub fn stopping(&self) -> CancellationToken {
         self.inner.context.hub.stopping.child_token()
     }
 
-    /// Follows the jobs of a tenant that a filter fits.
+    /// Subscribes to changes of a tenant's jobs that match `filter`.
     pub fn follow_jobs(&self, tenant: TenantId, filter: JobFilter) -> JobFeed {
         self.inner.context.hub.follow_jobs(tenant, filter)
     }
 
-    /// The Raft member below.
+    /// Returns the underlying Raft member.
     ///
     /// # Panics
-    /// Never outside this crate's tests, which run nodes over a stand-in.
+    /// Panics only in this crate's tests, which run nodes on a fake consensus layer.
     pub fn raft(&self) -> &Raft {
         match &self.raft {
             Some(raft) => raft,
@@ -183,13 +183,13 @@ impl Node {
         }
     }
 
-    /// Options this node was started with.
+    /// Returns the options that this node was started with.
     pub fn options(&self) -> &NodeOptions {
         &self.inner.context.options
     }
 
-    /// Waits until the node cannot go on, and says why: an actor crashed again and again, or a checkpoint could not be
-    /// written. The process should end then.
+    /// Waits for a fatal error and returns its reason: an actor crashed repeatedly, or a checkpoint could not be
+    /// written. The process should then exit.
     pub async fn failed(&self) -> String {
         let mut fatal = self.inner.context.fatal.subscribe();
         match fatal.wait_for(Option::is_some).await.map(|reason| reason.clone()) {
@@ -198,22 +198,23 @@ impl Node {
         }
     }
 
-    /// Stops the node: no new sessions, local workers hand back what they run, sessions are closed (their workers
-    /// connect elsewhere), then the actors stop. Takes at most about `local_drain` and one second. Raft goes on; shut it
-    /// down afterwards.
+    /// Stops the node. New sessions are rejected, local workers release their running jobs, sessions are closed so that
+    /// their workers connect elsewhere, and then the actors stop.
+    ///
+    /// Takes at most about `local_drain` plus one second. Raft keeps running and must be shut down afterwards.
     pub async fn shutdown(&self) {
         let context = &self.inner.context;
         if context.stopping.send_replace(true) {
             return;
         }
-        // Local workers hear of the stop by themselves and close their sessions when they are done.
+        // Local workers notice the shutdown themselves and close their sessions when they are done.
         let (local, remote): (Vec<_>, Vec<_>) = context.hub.links().into_iter().partition(|link| link.local);
         for link in &remote {
             link.ask_close(SessionEnd::Shutdown);
         }
         let timeout = CLOSE_TIMEOUT + context.options.local_drain;
         tokio::join!(all_ended(&remote, CLOSE_TIMEOUT), all_ended(&local, timeout));
-        // Also such as were opened in the last moment.
+        // List the sessions again to include any that were opened in the meantime.
         let links = context.hub.links();
         for link in links {
             link.finish(SessionEnd::Shutdown);
@@ -242,7 +243,7 @@ async fn all_ended(links: &[Arc<SharedSession>], timeout: Duration) {
     let _ = tokio::time::timeout(timeout, futures::future::join_all(ends)).await;
 }
 
-/// A session of a worker inside this node.
+/// Opens a session for a worker that runs inside this node.
 pub(crate) async fn open_local_session(context: &Arc<Context>, hello: SessionHello) -> Result<SessionHandle, Error> {
     open_session(context, hello, true).await
 }
@@ -271,7 +272,7 @@ pub(crate) async fn open_session(
     let link = SharedSession::new(session, ttl, hello.message_bytes_max, reports_max, local);
     let link = Arc::new(link.fetching_from(context.hub.payloads()));
     let limit = context.options.sessions_max;
-    // Before the proposal: its effects may be applied before its answer is here.
+    // Register before proposing, because the entry may be applied before the reply arrives.
     if !context.hub.register(Arc::clone(&link), limit) {
         return Err(Error::TooManySessions { limit });
     }
@@ -290,7 +291,7 @@ pub(crate) async fn open_session(
         proposed_after,
         confirms_starts: hello.confirms_starts && context.has(Feature::Suspects),
     }));
-    // Should the outcome stay unknown, nobody vouches for the session and the leader ends it after its TTL.
+    // If the outcome remains unknown, the session is never renewed and the leader ends it after its TTL.
     failpoint!("session.open.before");
     let reply = context
         .consensus
@@ -306,7 +307,7 @@ pub(crate) async fn open_session(
     Ok(SessionHandle::new(link, Arc::clone(context)))
 }
 
-/// Takes the session off the list again unless it was opened, also when the caller is cancelled.
+/// A guard that unregisters the session unless it was opened, even if the caller is cancelled.
 struct Registration<'a> {
     context: &'a Context,
     session: SessionId,

@@ -16,29 +16,29 @@ use crate::consensus::read;
 use crate::context::Context;
 use crate::propose::{Answer, insist};
 
-/// Time between two rounds.
+/// The interval between two rounds.
 const EVERY: Duration = Duration::from_secs(1);
 /// How often the pause between two rounds checks for heartbeats that cannot wait.
 const URGENT_EVERY: Duration = Duration::from_millis(100);
-/// Bytes of one command; what is left of the round follows at once.
+/// Maximum size of one command. The rest of a larger round is proposed immediately afterwards.
 const COMMAND_BYTES_MAX: usize = 4 << 20;
-/// Bytes that may wait. Streams are not read further until there is room again.
+/// Maximum size of all pending notes. Above it, streams are not read until there is capacity again.
 const WAITING_BYTES_MAX: usize = 64 << 20;
-/// Notes looked at under one lock of the state.
+/// Maximum number of notes checked per acquisition of the state lock.
 const LOOK_MAX: usize = 2_000;
 
-/// Who is told whether the lease is in force.
+/// The recipient of a note's reply, which reports whether the lease is still active.
 #[derive(Debug)]
 pub(crate) enum NoteRecipient {
-    /// Only if it is not.
+    /// A session, which is notified only if the lease is lost.
     Session(SessionId),
     Caller(oneshot::Sender<NoteReply>),
 }
 
-/// An attempt: a lease alone could be claimed for another job.
+/// Identifies an attempt. The lease alone is not enough, because a caller could pair it with another job.
 type Attempt = (LeaseId, JobId);
 
-/// What an attempt said since the last command.
+/// An attempt's merged notes since the last command.
 #[derive(Debug)]
 struct PendingNote {
     note: Note,
@@ -48,9 +48,9 @@ struct PendingNote {
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     state: Mutex<State>,
-    /// An attempt has ended whose last words are to be heard before its report.
+    /// Starts the next round early, because a finished attempt's notes must be committed before its report.
     hurry: Notify,
-    /// Something was answered: there is room, and last words are heard.
+    /// Notified when a command completes, which frees capacity and may unblock reports.
     landed: Notify,
 }
 
@@ -60,16 +60,17 @@ struct State {
     bytes: usize,
     /// Jobs with waiting notes whose leases have not been checked for urgency.
     unchecked: Vec<JobId>,
-    /// Where a round goes on that one command could not carry. Else those in front might say so much that the last ones are never heard.
+    /// Where the next command continues a round that did not fit into one command. Without this cursor, attempts that
+    /// sort first could starve the others.
     rest: Option<Attempt>,
-    /// On their way.
+    /// The attempts whose notes are in flight.
     flying: BTreeSet<Attempt>,
-    /// There is a task that carries them.
+    /// True while the flush task is running.
     carried: bool,
     said_at: Timestamp,
 }
 
-/// Takes in what an attempt says. Waits while too much is on its way.
+/// Queues a note for the next round. Waits while too many bytes are pending.
 pub(crate) async fn say(context: &Arc<Context>, note: Note, hearer: NoteRecipient) {
     let mut next = Some((note, hearer));
     while let Some((note, hearer)) = next.take() {
@@ -93,7 +94,7 @@ pub(crate) async fn say(context: &Arc<Context>, note: Note, hearer: NoteRecipien
     }
 }
 
-/// Waits until the log has heard all that these attempts said.
+/// Waits until all pending notes of the reported attempts have been committed.
 pub(crate) async fn settle(context: &Context, reports: &[AttemptReport]) {
     let notes = &context.notes;
     loop {
@@ -126,7 +127,7 @@ impl State {
                 note: Note::heartbeat(note.job, note.lease),
                 hearers: Vec::new(),
             });
-        // The session of one that says much is told once.
+        // Notify a session only once, however many notes it sends.
         if !matches!((&hearer, said.hearers.last()), (NoteRecipient::Session(a), Some(NoteRecipient::Session(b))) if a == b)
         {
             said.hearers.push(hearer);
@@ -136,7 +137,7 @@ impl State {
         self.bytes = self.bytes + said.note.bytes() - before;
     }
 
-    /// What goes with the next command. `None`: there is nothing, and the task may end.
+    /// Takes the notes for the next command. Returns `None` if there are none, in which case the flush task must exit.
     fn take(&mut self) -> Option<Vec<PendingNote>> {
         let (mut taken, mut bytes) = (Vec::new(), 0);
         self.unchecked.clear();
@@ -163,7 +164,8 @@ impl State {
     }
 }
 
-/// When Raft stops or the task crashes, those who wait are told by the end of their channels, and the next word starts another task.
+/// Resets the state if Raft stops or the flush task panics. Waiting callers then see their channels close, and the next
+/// note starts a new task.
 struct Carrier {
     context: Arc<Context>,
     done: bool,
@@ -228,7 +230,7 @@ async fn carry(context: Arc<Context>) {
     }
 }
 
-/// Completes when a note waits whose lease could expire before the next regular round commits.
+/// Completes when a pending note's lease could expire before the next regular round commits.
 async fn urgent_note(context: &Context) {
     loop {
         tokio::time::sleep(URGENT_EVERY).await;
@@ -250,7 +252,7 @@ fn land(context: &Context) {
     context.notes.landed.notify_waiters();
 }
 
-/// Answers signs of life that change nothing; returns the others.
+/// Replies directly to heartbeats that would not change the state, and returns the other notes.
 fn tell_idle(context: &Context, taken: Vec<PendingNote>) -> Vec<PendingNote> {
     let mut news = Vec::new();
     let mut taken = taken.into_iter();
@@ -277,7 +279,7 @@ fn tell(context: &Context, said: PendingNote, reply: NoteReply) {
     for hearer in said.hearers {
         match hearer {
             NoteRecipient::Caller(answer) => {
-                // It may have given up.
+                // The caller may have given up.
                 let _gone = answer.send(reply);
             }
             NoteRecipient::Session(session) => {

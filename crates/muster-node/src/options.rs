@@ -15,25 +15,26 @@ pub struct NodeOptions {
     /// This node's id. Not read from the table: the server sets it.
     #[serde(skip)]
     pub node: muster_core::NodeId,
-    /// Worker sessions this node holds at most. Default 10,000.
+    /// Maximum number of worker sessions on this node. Default 10,000.
     pub sessions_max: usize,
-    /// Reports of one session that wait for their acknowledgement to be taken; more make the stream wait. Default 20,000.
+    /// Maximum number of reports per session whose acknowledgement has not yet been taken by the stream. Further
+    /// reports block the stream. Default 20,000.
     pub session_reports_max: usize,
-    /// Reports in one proposal of a session. Default 2,000.
+    /// Maximum number of reports in one proposal of a session. Default 2,000.
     pub report_batch_max: usize,
-    /// Time one proposal gets before it is tried again. Default `"5s"`, not 0.
+    /// The timeout after which a proposal is retried. Default `"5s"`; must not be 0.
     #[serde(with = "duration")]
     pub propose_timeout: Duration,
-    /// On stop: how long local workers may finish what they run. Default `"500ms"`.
+    /// How long local workers have to finish their running jobs at shutdown. Default `"500ms"`.
     #[serde(with = "duration")]
     pub local_drain: Duration,
-    /// When the node is drained: how long workers may take to go elsewhere, their running jobs included. Afterwards their
-    /// sessions are closed and the jobs handed back, uncounted. Default `"30s"`.
+    /// How long workers have to finish their running jobs and move to another node when this node is drained. After
+    /// that, their sessions are closed and their jobs are released without counting the attempt. Default `"30s"`.
     #[serde(with = "duration")]
     pub session_drain: Duration,
-    /// Restart of crashed actors.
+    /// The restart policy for crashed actors.
     pub restart: RestartOptions,
-    /// Checkpoints of the memory state.
+    /// The timing of checkpoints of the in-memory state.
     pub checkpoint: CheckpointOptions,
     /// Workers that call a URL for each job.
     #[serde(rename = "http_worker")]
@@ -65,19 +66,20 @@ impl Default for NodeOptions {
     }
 }
 
-/// How often an actor may crash, and how long it then waits.
+/// How often an actor may crash, and the delay before it is restarted.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RestartOptions {
-    /// Restarts of one actor within `window`; one more and the node gives up (a session is closed). Default 5.
+    /// Maximum number of restarts of one actor within `window`. One more crash stops the node, or closes the session in
+    /// the case of a session actor. Default 5.
     pub max: u32,
-    /// See `max`. Default `"30s"`, not 0.
+    /// The window in which `max` applies. Default `"30s"`; must not be 0.
     #[serde(with = "duration")]
     pub window: Duration,
-    /// Wait before the first restart; doubles with each within the window. Default `"10ms"`.
+    /// The delay before the first restart. It doubles with each restart within the window. Default `"10ms"`.
     #[serde(with = "duration")]
     pub backoff_min: Duration,
-    /// Longest wait. Default `"2s"`.
+    /// The maximum delay before a restart. Default `"2s"`.
     #[serde(with = "duration")]
     pub backoff_max: Duration,
 }
@@ -93,17 +95,18 @@ impl Default for RestartOptions {
     }
 }
 
-/// When the memory state is written back. The pause between checkpoints adapts within the bounds.
+/// Controls when the in-memory state is written to disk. The pause between checkpoints adapts within these bounds.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct CheckpointOptions {
-    /// Shortest pause. Default `"50ms"`, not 0.
+    /// The minimum pause. Default `"50ms"`; must not be 0.
     #[serde(with = "duration")]
     pub pause_min: Duration,
-    /// Longest pause. Default `"1s"`.
+    /// The maximum pause. Default `"1s"`.
     #[serde(with = "duration")]
     pub pause_max: Duration,
-    /// The time for which a checkpoint may lock the state, its parts together; longer ones shorten the pause. Default `"3ms"`, not 0.
+    /// The target for the total time that one checkpoint holds the state lock. Exceeding it shortens the pause. Default
+    /// `"3ms"`; must not be 0.
     #[serde(with = "duration")]
     pub lock_target: Duration,
 }
@@ -119,7 +122,7 @@ impl Default for CheckpointOptions {
 }
 
 impl NodeOptions {
-    /// Checks ranges and relations.
+    /// Checks the range of each option and the constraints between options.
     pub fn validate(&self) -> Result<(), Error> {
         at_least("sessions_max", self.sessions_max, 1)?;
         at_least("session_reports_max", self.session_reports_max, 1)?;
@@ -168,7 +171,7 @@ fn at_least(field: &'static str, value: usize, min: usize) -> Result<(), Error> 
     })
 }
 
-/// For durations without which nothing could ever be done in time.
+/// Rejects a zero duration.
 pub(crate) fn above_zero(field: &'static str, value: Duration) -> Result<(), Error> {
     if !value.is_zero() {
         return Ok(());

@@ -11,15 +11,15 @@ use crate::context::Context;
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// How an insistent proposal ended.
+/// The outcome of a proposal with retries.
 #[derive(Debug)]
 pub(crate) enum Answer {
     Reply(Reply),
-    /// Raft has stopped, or the time was up.
+    /// Raft has stopped, or the deadline has passed.
     None,
 }
 
-/// Proposes `command` again and again until there is an answer, Raft stops, or it is `until`.
+/// Retries `command` until it gets a reply, Raft stops or `until` passes.
 pub(crate) async fn insist(context: &Context, command: Command, until: Option<Instant>) -> Answer {
     let mut pause = PAUSE_MIN;
     loop {
@@ -41,7 +41,7 @@ pub(crate) async fn insist(context: &Context, command: Command, until: Option<In
             ) => retry_after.clamp(pause, PAUSE_MAX),
             Err(_) => pause,
         };
-        // Sessions of one node fail together when the leader goes; they should not come back together.
+        // All sessions of a node fail together when the leader is lost, so spread out their retries.
         let jitter = rand::random_range(0.5..1.0);
         tokio::time::sleep(wait.mul_f64(jitter)).await;
         pause = (pause * 2).min(PAUSE_MAX);

@@ -8,10 +8,10 @@ use std::time::Duration;
 use muster_core::{Millis, SessionId, Timestamp};
 use tokio::time::Instant;
 
-/// Pause before a loss is proposed again when the first proposal brought no change.
+/// The delay before a session's loss is proposed again if the first proposal had no effect.
 const LOSE_AGAIN: Duration = Duration::from_secs(1);
 
-/// A session as the replicated state has it.
+/// A session as it appears in the replicated state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplicatedSession {
     pub session: SessionId,
@@ -22,11 +22,11 @@ pub(crate) struct ReplicatedSession {
 #[derive(Debug)]
 struct Entry {
     ttl: Duration,
-    /// When it is lost if nothing is heard.
+    /// The time at which the session is declared lost unless it is renewed.
     deadline: Instant,
-    /// Heard of since the log was last told.
+    /// True if the session has been renewed since its last renewal was recorded in the log.
     heard: bool,
-    /// When the log was last told, as far as this leader knows.
+    /// When a renewal was last recorded in the log, as far as this leader knows.
     recorded: Instant,
 }
 
@@ -36,17 +36,19 @@ pub(crate) struct Roster {
 }
 
 impl Roster {
-    /// The list of a leader that begins at `now`. Each session gets one TTL from now, less the time for which it was
-    /// already silent while others were heard of: so a row of elections does not keep a dead session alive.
+    /// Builds the roster of a leader that takes over at `now`.
+    ///
+    /// Each session gets one TTL from `now`, minus the time for which it was already silent while other sessions were
+    /// being renewed. Repeated elections therefore do not keep a dead session alive.
     pub(crate) fn begin(known: &[ReplicatedSession], now: Instant) -> Self {
         let last_record = known.iter().map(|known| known.vouched_at).max().unwrap_or(0);
         let mut roster = Self::default();
         for known in known {
             let ttl = Duration::from_millis(known.ttl);
-            // A live session is recorded once in a third of its TTL, so being that far behind says nothing.
+            // A live session is recorded only once per third of its TTL, so that much lag is normal.
             let behind = Duration::from_millis(last_record.saturating_sub(known.vouched_at));
             let silent = behind.saturating_sub(ttl / 3);
-            // Its node must get the time to vouch to the new leader.
+            // The session's node needs time to renew the session with the new leader.
             let grace = ttl.saturating_sub(silent).max(ttl / 2);
             roster.entries.insert(
                 known.session,
@@ -61,7 +63,7 @@ impl Roster {
         roster
     }
 
-    /// Takes over sessions opened since, forgets those that are gone.
+    /// Adds newly opened sessions and removes closed ones.
     pub(crate) fn refresh(&mut self, known: &[ReplicatedSession], now: Instant) {
         let open: HashSet<_> = known.iter().map(|known| known.session).collect();
         self.entries.retain(|session, _| open.contains(session));
@@ -85,7 +87,7 @@ impl Roster {
         }
     }
 
-    /// Sessions to declare lost now.
+    /// Returns the sessions to declare lost now.
     pub(crate) fn lost(&mut self, now: Instant) -> Vec<SessionId> {
         let mut lost = Vec::new();
         for (session, entry) in &mut self.entries {
@@ -98,7 +100,8 @@ impl Roster {
         lost
     }
 
-    /// Sessions of which the log is to be told now that they were heard of: each once in a third of its TTL at most.
+    /// Returns the sessions whose renewal should be recorded in the log now. Each session is recorded at most once per
+    /// third of its TTL.
     pub(crate) fn record(&mut self, now: Instant) -> Vec<SessionId> {
         let mut record = Vec::new();
         for (session, entry) in &mut self.entries {
@@ -111,7 +114,7 @@ impl Roster {
         record
     }
 
-    /// When there will be something to do if nothing is heard.
+    /// Returns the next time at which a session expires or is due to be recorded, assuming no further renewals.
     pub(crate) fn next_wake(&self) -> Option<Instant> {
         let wakes = self.entries.values().map(|entry| {
             if entry.heard {
@@ -159,11 +162,11 @@ mod tests {
     #[test]
     fn a_new_leader_counts_the_silence_that_the_log_shows() {
         let start = Instant::now();
-        // The first was silent for 5 s more than the second; a third of the TTL is normal.
+        // The first session was silent for 5 s longer than the second, of which a third of the TTL is normal.
         let mut roster = Roster::begin(&[known(1, 1_000), known(2, 6_000)], start);
         assert_eq!(roster.lost(after(start, 7_000)), [SessionId(1)]);
         assert_eq!(roster.lost(after(start, TTL)), [SessionId(1), SessionId(2)]);
-        // However long it was: its node gets the time to vouch.
+        // However long the silence was, the session's node gets time to renew it.
         let mut roster = Roster::begin(&[known(1, 1_000), known(2, 600_000)], start);
         assert!(roster.lost(after(start, TTL / 2 - 1)).is_empty());
         assert_eq!(roster.lost(after(start, TTL / 2)), [SessionId(1)]);

@@ -1,10 +1,11 @@
-//! The leader's actor for time: lets due timers and schedules fire, and declares silent sessions lost.
+//! The leader's actor that fires due timers and schedules, and declares silent sessions lost.
 //!
-//! Who gets which job is decided in `apply`, so this actor holds nothing that could be stale. It wakes for messages and
-//! for one timer, set to the earliest thing to do. On step-down it forgets everything.
+//! Jobs are assigned in `apply`, so this actor holds no state that could become stale. It wakes for messages and for a
+//! single timer, which is set to the earliest deadline. It discards its state when the node steps down.
 //!
-//! Workers cannot reach the cluster during an outage, so their silence does not count then. The scheduler does nothing while the
-//! leader lacks a majority. Afterwards it starts over as after an election, and extends the leases before any timer fires.
+//! Workers cannot reach the cluster during an outage, so their silence during that time does not count. The scheduler
+//! does nothing while the leader lacks a majority. Afterwards it starts over as it does after an election, and extends
+//! the leases before any timer fires.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,36 +23,37 @@ use crate::roster::{ReplicatedSession, Roster};
 use crate::schedules::{self, next_wake};
 use crate::task::OwnedTask;
 
-/// Longest sleep, so that a wall clock that was set forward is noticed.
+/// The maximum sleep, so that a forward jump of the wall clock is noticed.
 const SLEEP_MAX: Duration = Duration::from_secs(30);
-/// Sessions that open at once are taken over together after this pause; none has a TTL below a second.
+/// The delay before the roster is refreshed, so that sessions that open at the same time are added together. This is
+/// safe because no TTL is below one second.
 const ROSTER_PAUSE: Duration = Duration::from_millis(200);
-/// How often the gauges of the leader are set.
+/// The interval at which the leader's gauges are updated.
 const GAUGES_EVERY: Duration = Duration::from_secs(5);
-/// Lanes looked at for them under one lock of the state.
+/// Maximum number of lanes scanned for the gauges per acquisition of the state lock.
 const LOOK_BUDGET: usize = 2_000;
-/// Pause after a proposal that failed.
+/// The delay after a failed proposal.
 const TRY_AGAIN: Duration = Duration::from_millis(100);
 /// How long a decision to fire timers or to end a session remains valid. It is shorter than any lease, so a command that was
 /// decided before an outage is not stamped after it.
 pub(crate) const DECISION_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// What the scheduler hears.
+/// Messages to the scheduler.
 #[derive(Debug)]
 pub(crate) enum SchedulerMsg {
-    /// The desk has news, or the timer fired.
+    /// The signals have changed, or the timer has fired.
     Wake,
-    /// Nodes vouch for sessions.
+    /// A node has renewed these sessions.
     Vouched(Vec<SessionId>),
     /// The role of this node may have changed.
     Role,
-    /// A proposal from that period has completed.
+    /// A tick proposal from `period` has completed; `done` is true if it succeeded.
     Ticked { period: Period, done: bool },
     #[cfg(test)]
     Panic,
 }
 
-/// A time in which this node leads without an outage.
+/// An interval during which this node is the leader without an outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Period {
     term: u64,
@@ -66,17 +68,17 @@ pub(crate) struct SchedulerState {
     _role: OwnedTask,
 }
 
-/// What there is only while this node leads.
+/// The state that exists only while this node is the leader.
 struct LeaderState {
     period: Period,
-    /// The period has ended with an outage, which still lasts.
+    /// True during the outage that ended the period.
     is_cut_off: bool,
-    /// Leases still have to be extended.
+    /// True until the leases have been extended in this period.
     extend_leases: bool,
     roster: Roster,
-    /// When to read the list of sessions anew.
+    /// When to reload the list of sessions.
     refresh_at: Option<Instant>,
-    /// A tick is under way, or failed and waits.
+    /// Whether a tick is in flight or waiting to be retried.
     tick: Tick,
     gauges_at: Instant,
     timer: Option<OwnedTask>,
@@ -156,7 +158,7 @@ async fn follow_role(mut role: tokio::sync::watch::Receiver<Role>, scheduler: Ac
 }
 
 impl SchedulerState {
-    /// Brings the reign into line with the role of this moment.
+    /// Creates, updates or drops the leader state to match the node's current role.
     fn follow(&mut self, now: Instant) {
         let term = leading(&self.context.consensus.role().borrow());
         let since = self.context.consensus.available_since();
@@ -170,7 +172,7 @@ impl SchedulerState {
         self.step_down();
         let Some(term) = term else { return };
         let context = &self.context;
-        // Changes from here on are noted on the desk; the list read after it holds all before.
+        // Clear the flag before reading the sessions, so that any later change sets it again.
         context.hub.desk.take_roster_changed();
         let view = read(context.consensus.as_ref(), |core| {
             (core.meta().now, next_wake(core), known_sessions(core))
@@ -208,7 +210,7 @@ impl SchedulerState {
 }
 
 impl LeaderState {
-    /// Does what is due and sets the timer for what comes next.
+    /// Performs all work that is due and sets the timer for the next deadline.
     fn act(&mut self, context: &Arc<Context>, myself: &ActorRef<SchedulerMsg>, now: Instant) {
         if self.is_cut_off {
             // A proposal that waits for the majority would otherwise be stamped with a time after the outage.
@@ -251,10 +253,10 @@ impl LeaderState {
         }
     }
 
-    /// Proposes a tick if one is due and none under way; else says when to look again.
+    /// Proposes a tick if one is due and none is in flight. Returns the time at which to check again.
     fn tick(&mut self, context: &Arc<Context>, myself: &ActorRef<SchedulerMsg>, now: Instant) -> Option<Instant> {
         match self.tick {
-            // Its completion wakes the scheduler, but an outage does not.
+            // The tick's completion wakes the scheduler, but an outage does not, so poll.
             Tick::UnderWay => return Some(now + TRY_AGAIN),
             Tick::Pause(until) if until > now => return Some(until),
             Tick::Pause(_) | Tick::Idle => self.tick = Tick::Idle,
@@ -301,7 +303,8 @@ impl LeaderState {
         }
         let (context, term) = (Arc::clone(context), self.period.term);
         self.proposals.push(OwnedTask::spawn(async move {
-            // Together, so that they share an entry. One that fails comes up again by itself.
+            // Propose concurrently, so that the commands share a log entry. A command that fails becomes due again
+            // later.
             let proposals = commands
                 .into_iter()
                 .map(|command| propose(&context, term, command, now));
@@ -310,7 +313,8 @@ impl LeaderState {
     }
 }
 
-/// A node reports its silent workers itself. If the leader has to, the session's node has failed or cannot reach the leader.
+/// Returns the command that declares a session lost. A node reports its own silent workers, so if the leader has to do
+/// it, the session's node has failed or cannot reach the leader.
 fn lose(context: &Context, session: SessionId) -> Command {
     let holder = read(context.consensus.as_ref(), |core| core.session_holder(session)).flatten();
     match holder.filter(|holder| holder.node != context.options.node) {
@@ -319,12 +323,13 @@ fn lose(context: &Context, session: SessionId) -> Command {
     }
 }
 
-/// Milliseconds until something due at `due` can fire. What was applied last may be ahead of the clock by a moment.
+/// Returns the milliseconds until a timer that is due at `due` can fire. The replicated time may be slightly ahead of
+/// the clock.
 fn until_due(due: Timestamp, replicated: Timestamp, clock: Timestamp) -> u64 {
     due.saturating_sub(replicated.max(clock))
 }
 
-/// Whether a command can end attempts because time has passed.
+/// Returns whether a command can end attempts because time has passed.
 fn ends_attempts(command: &Command) -> bool {
     match command {
         Command::Tick | Command::LoseSession { .. } => true,

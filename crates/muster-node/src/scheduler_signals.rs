@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use muster_core::Timestamp;
 
-/// No time.
+/// The sentinel for "no due time".
 const NEVER: u64 = u64::MAX;
 
 /// Written for each applied entry, and read by the scheduler when it wakes.
@@ -12,10 +12,10 @@ const NEVER: u64 = u64::MAX;
 pub(crate) struct SchedulerSignals {
     now: AtomicU64,
     next_due: AtomicU64,
-    /// The due time for which the scheduler's timer stands; an earlier one is worth a message.
+    /// The due time that the scheduler's timer is set to. Only an earlier due time requires a wake-up.
     armed: AtomicU64,
     roster_changed: AtomicBool,
-    /// True while the scheduler of this node acts for the leader.
+    /// True while this node's scheduler is active as the leader.
     leads: AtomicBool,
 }
 
@@ -32,23 +32,24 @@ impl Default for SchedulerSignals {
 }
 
 impl SchedulerSignals {
-    /// Notes an entry. True when the scheduler must be woken for it.
+    /// Records an applied entry. Returns true if the scheduler must be woken.
     pub(crate) fn applied(&self, now: Timestamp, next_due: Option<Timestamp>, roster_changed: bool) -> bool {
         let next_due = next_due.unwrap_or(NEVER);
         self.now.store(now, Ordering::SeqCst);
         self.next_due.store(next_due, Ordering::SeqCst);
         let news = roster_changed && !self.roster_changed.swap(true, Ordering::SeqCst);
-        // The scheduler writes `armed` before it reads `next_due`, and this does the reverse: one of the two sees.
+        // The scheduler writes `armed` before it reads `next_due`, and this function does the reverse, so at least one
+        // of them sees the other's write.
         let earlier = next_due < self.armed.load(Ordering::SeqCst);
         self.leads() && (news || earlier)
     }
 
-    /// The state was replaced: nothing noted before counts.
+    /// Forces a refresh of the roster after the state was replaced.
     pub(crate) fn restored(&self) {
         self.roster_changed.store(true, Ordering::SeqCst);
     }
 
-    /// Sets the start of a reign from the state itself.
+    /// Initialises the signals from the state when this node becomes the leader.
     pub(crate) fn begin(&self, now: Timestamp, next_due: Option<Timestamp>) {
         self.now.fetch_max(now, Ordering::SeqCst);
         self.next_due.store(next_due.unwrap_or(NEVER), Ordering::SeqCst);
@@ -64,12 +65,12 @@ impl SchedulerSignals {
         self.leads.load(Ordering::SeqCst)
     }
 
-    /// Replicated time.
+    /// Returns the replicated time.
     pub(crate) fn now(&self) -> Timestamp {
         self.now.load(Ordering::SeqCst)
     }
 
-    /// The time to arm the timer for; from here on only an earlier one wakes.
+    /// Returns the time to set the timer for. From now on, only an earlier due time wakes the scheduler.
     pub(crate) fn arm(&self) -> Option<Timestamp> {
         loop {
             let next_due = self.next_due.load(Ordering::SeqCst);

@@ -7,12 +7,12 @@ use crate::consensus::read;
 use crate::context::Context;
 use crate::scheduler::propose;
 
-/// Schedules in one command.
+/// Maximum number of schedules in one command.
 const SCHEDULES_MAX: usize = 500;
-/// Runs in one command, beyond those of the last schedule.
+/// Maximum number of runs in one command. The last schedule may exceed it.
 const RUNS_MAX: usize = 1_000;
 
-/// When the leader has something to do: at once if it has newer zone rules than those in force.
+/// Returns when the leader next has work to do: immediately if its time zone rules are newer than the active ones.
 pub(crate) fn next_wake(core: &Core) -> Option<Timestamp> {
     if has_newer_zones(core) {
         Some(0)
@@ -25,16 +25,16 @@ fn has_newer_zones(core: &Core) -> bool {
     core.schedules() > 0 && &**core.zone_rules() < muster_cron::rules()
 }
 
-/// What is due of the state.
+/// The work that is due in the current state.
 struct Due {
-    /// Timers.
+    /// True if any timer is due.
     timers: bool,
     newer_zones: bool,
     time_of_day: Timestamp,
     schedules: Vec<DueSchedule>,
 }
 
-/// Lets timers and schedules fire that are due. False: try again in a moment.
+/// Fires the timers and schedules that are due. Returns false if the caller should retry shortly.
 pub(crate) async fn tick(context: &Context, term: u64, decided: Instant) -> bool {
     let clock = context.consensus.clock();
     let due = read(context.consensus.as_ref(), |core| {
@@ -55,12 +55,13 @@ pub(crate) async fn tick(context: &Context, term: u64, decided: Instant) -> bool
             Some(command) => propose(context, term, command.into(), decided).await,
         }
     };
-    // Together, so that they share an entry.
+    // Propose concurrently, so that the commands share a log entry.
     let (timers, schedules) = futures::join!(timers, schedules);
     timers && schedules
 }
 
-/// `None`: nothing is due, or there is no room for jobs. What comes late by that is for each schedule to decide.
+/// Builds the command that advances the due schedules. Returns `None` if no schedule is due or there is no capacity for
+/// jobs. Each schedule's catch-up policy handles the ticks that are late as a result.
 fn advance(context: &Context, due: &Due) -> Option<ScheduleCommand> {
     if due.newer_zones {
         let rules = muster_cron::rules();

@@ -17,21 +17,21 @@ use crate::session::{Outages, SessionActor, SessionArgs, SessionEnd, SharedSessi
 use crate::supervision::{Restarts, Verdict};
 use crate::task::OwnedTask;
 
-/// Longest time between two rounds.
+/// The maximum interval between two rounds.
 const ROUND_MAX: Duration = Duration::from_secs(5);
-/// Shortest time between two rounds; also the pause after a vouch that did not reach a leader.
+/// The minimum interval between two rounds, and the delay after a renewal that did not reach a leader.
 const ROUND_MIN: Duration = Duration::from_millis(100);
-/// Time for the end of a session whose actor is beyond repair; afterwards the leader finds it silent.
+/// The timeout for closing a session whose actor has crashed too often. After that, the leader expires the session.
 const CLOSE_TIME: Duration = Duration::from_secs(10);
 
-/// What the supervisor hears.
+/// Messages to the session supervisor.
 #[derive(Debug)]
 pub(crate) enum SessionsMsg {
     /// A session was opened and registered.
     Opened(SessionId),
-    /// Start a crashed actor again.
+    /// Restart a session's crashed actor.
     Restart(SessionId),
-    /// Time for a round.
+    /// The next round is due.
     Round,
     /// The replicated state was replaced.
     Reconcile,
@@ -50,9 +50,9 @@ pub(crate) struct SessionsState {
     restarts: HashMap<SessionId, Restarts>,
     /// Sessions that have an actor.
     driven: HashSet<SessionId>,
-    /// The next round, and when it is.
+    /// The time of the next round, and its timer.
     timer: Option<(Instant, OwnedTask)>,
-    /// Vouching, reconciling and the like, bounded by the pace of rounds.
+    /// Background tasks, such as reconciling and closing sessions. Finished tasks are removed in each round.
     tasks: Vec<OwnedTask>,
     vouching: Option<OwnedTask>,
     _drain: OwnedTask,
@@ -92,7 +92,7 @@ impl Actor for Sessions {
         myself: ActorRef<SessionsMsg>,
         state: &mut SessionsState,
     ) -> Result<(), ActorProcessingErr> {
-        // The sessions of a predecessor live on in the hub.
+        // Sessions from before a restart of this actor are still in the hub.
         for link in state.context.hub.links() {
             if link.is_open() {
                 state.start(&myself, link).await?;
@@ -210,7 +210,7 @@ impl SessionsState {
         }
     }
 
-    /// Asks the workers of other processes to go elsewhere. Those of this node stop by themselves.
+    /// Asks remote workers to reconnect to another node. Local workers stop by themselves.
     fn drain(&mut self, myself: &ActorRef<SessionsMsg>) {
         let by = Instant::now() + self.context.options.session_drain;
         let remote = self.context.hub.links().into_iter().filter(|link| !link.local);
@@ -222,7 +222,8 @@ impl SessionsState {
         self.round(myself);
     }
 
-    /// Gives up workers that are silent, closes the sessions of those that did not leave, vouches for the others when it is time, and sets the next round.
+    /// Closes the sessions of silent workers and of workers that missed the drain deadline, renews the other sessions
+    /// that are due, and schedules the next round.
     fn round(&mut self, myself: &ActorRef<SessionsMsg>) {
         let now = Instant::now();
         self.outages.sample();
@@ -249,7 +250,7 @@ impl SessionsState {
                     tracing::warn!(%session, ttl = ?link.ttl, "worker stopped responding; closing its session");
                     link.ask_close(SessionEnd::Lost);
                 }
-                // No vouching: should the proposal not get through, the leader does the same.
+                // Do not renew the session, so that the leader expires it if the close proposal fails.
                 continue;
             }
             let vouch_at = link.vouch_at();
@@ -295,12 +296,13 @@ async fn vouch(context: Arc<Context>, links: Vec<Arc<SharedSession>>) {
                 link.vouched(now);
             }
         }
-        // They stay due, and the next round comes soon.
+        // The sessions remain due and are retried in the next round.
         Err(error) => tracing::debug!(%error, "could not renew worker sessions"),
     }
 }
 
-/// Looks for orphans at once, and again when the log has been replayed, because its last entries may open more sessions.
+/// Ends orphaned sessions immediately, and again after the log has been replayed, because its last entries may open
+/// more sessions.
 async fn lose_orphans_of_last_run(context: Arc<Context>) {
     lose_orphans(&context).await;
     let (mut applied, logged) = (context.consensus.applied(), context.consensus.received_before_start());
@@ -317,7 +319,7 @@ async fn lose_orphans(context: &Context) {
         own.map(|row| row.spec.session).collect::<BTreeSet<_>>()
     });
     for session in orphans.unwrap_or_default() {
-        // A session that is being opened is registered first.
+        // A session is registered before it is proposed, so a session that is being opened is not an orphan.
         if context.hub.link(session).is_none() {
             failpoint!("session.orphan.before");
             let command = context.lose_with_node(session, context.consensus.received_before_start());

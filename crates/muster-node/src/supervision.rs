@@ -9,23 +9,23 @@ use tokio::time::Instant;
 
 use crate::options::RestartOptions;
 
-/// Crashes of one actor.
+/// The recent crashes of one actor.
 #[derive(Debug, Default)]
 pub(crate) struct Restarts {
     crashes: VecDeque<Instant>,
 }
 
-/// What to do about a crash.
+/// The supervisor's response to a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Start it again after this wait.
+    /// Restart the actor after this delay.
     Restart(Duration),
-    /// It crashes too often for a restart to help.
+    /// The actor crashes too often for a restart to help.
     GiveUp,
 }
 
 impl Restarts {
-    /// Notes a crash at `now`.
+    /// Records a crash at `now` and decides whether to restart the actor.
     pub(crate) fn crashed(&mut self, options: &RestartOptions, now: Instant) -> Verdict {
         while self
             .crashes

@@ -14,7 +14,7 @@ use crate::scheduler::Scheduler;
 use crate::sessions::Sessions;
 use crate::supervision::{Restarts, Verdict};
 
-/// A part of a node.
+/// One of the actors that the root supervisor manages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Part {
     Scheduler,
@@ -36,10 +36,10 @@ impl Part {
     }
 }
 
-/// What the supervisor hears.
+/// Messages to the root supervisor.
 #[derive(Debug)]
 pub(crate) enum SupervisorMsg {
-    /// Start a crashed part again.
+    /// Restart a crashed actor.
     Restart(Part),
     #[cfg(test)]
     Find(Part, ractor::RpcReplyPort<Option<ActorCell>>),

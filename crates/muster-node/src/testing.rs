@@ -21,7 +21,7 @@ use crate::options::{NodeOptions, RestartOptions};
 use crate::session::{SessionHandle, SessionHello, SessionInput, SessionOutput};
 use crate::{HandlerRegistry, Node, NodeHub};
 
-/// Longest wait for anything in a test.
+/// The timeout for any wait in a test.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(crate) fn spec(id: u128, kind: &str) -> JobSpec {
@@ -50,20 +50,20 @@ pub(crate) fn spec(id: u128, kind: &str) -> JobSpec {
     }
 }
 
-/// One node's Raft without Raft.
+/// A single-node stand-in for Raft that applies commands directly.
 pub(crate) struct FakeConsensus {
     core: Mutex<(u64, Core)>,
     hub: Arc<NodeHub>,
     role: watch::Sender<Role>,
     applied: watch::Sender<u64>,
     started: Instant,
-    /// Proposals, vouches: nothing gets through.
+    /// If set, all proposals and session renewals fail.
     pub cut: AtomicBool,
-    /// So many proposals take effect and are not answered.
+    /// The number of upcoming proposals that take effect but lose their reply.
     pub forget: AtomicUsize,
-    /// Vouches do not get through.
+    /// If set, session renewals fail.
     pub mute: AtomicBool,
-    /// Entries are applied, but the node hears nothing of it, as if it came by a snapshot.
+    /// If set, entries are applied without notifying the hub, as if they had arrived in a snapshot.
     pub deaf: AtomicBool,
     /// The time that was left until the deadline when a tick was last proposed.
     pub tick_timeout: Mutex<Option<Duration>>,
@@ -111,7 +111,7 @@ impl FakeConsensus {
             accepted: Vec::new(),
             next_due: core.next_wake(),
         };
-        // Under the lock, as entries are announced in order.
+        // Notify the hub under the lock, so that it sees entries in order.
         if !self.deaf.load(Ordering::SeqCst) {
             self.hub.applied(&entry);
         }
@@ -119,7 +119,7 @@ impl FakeConsensus {
         applied.replies.pop().unwrap()
     }
 
-    /// Makes this node and another one the members, and drains this one or ends that.
+    /// Sets the membership to this node and one other, and drains or undrains this node.
     pub(crate) fn drain(&self, drained: bool) {
         let member = |node: u64| muster_core::Member {
             node,
@@ -245,7 +245,7 @@ impl Consensus for FakeConsensus {
     }
 }
 
-/// Options for impatient tests.
+/// Returns node options with short delays for tests.
 pub(crate) fn options() -> NodeOptions {
     NodeOptions {
         node: 1,
@@ -290,7 +290,7 @@ pub(crate) fn class(kind: &str) -> WorkerClass {
     }
 }
 
-/// A session for jobs of kind `work`.
+/// Opens a session for jobs of kind `work`.
 pub(crate) async fn open(node: &Node, ttl: u64, credits: u32) -> SessionHandle {
     let hello = SessionHello {
         name: "test".into(),
@@ -310,7 +310,7 @@ pub(crate) async fn open(node: &Node, ttl: u64, credits: u32) -> SessionHandle {
     session
 }
 
-/// The next output, which must come.
+/// Returns the session's next output, and panics if none arrives.
 pub(crate) async fn output(session: &mut SessionHandle) -> SessionOutput {
     let next = tokio::time::timeout(PATIENCE, session.next()).await;
     next.expect("an output in time").expect("the session lives")

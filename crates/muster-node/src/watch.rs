@@ -8,25 +8,25 @@ use muster_core::{JobId, JobRow, JobState};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// What became of a watched job.
+/// A change to a watched job.
 #[derive(Clone, Debug)]
 pub enum JobChange {
-    /// It is live, in another state.
+    /// The job changed but is still live.
     State {
-        /// The state.
+        /// The current state.
         state: JobState,
-        /// Attempts begun.
+        /// The number of attempts started.
         attempts: u32,
     },
-    /// It runs and got further.
+    /// The running job reported progress.
     Progress,
-    /// It ended.
+    /// The job finished.
     Ended(Arc<JobRow>),
-    /// The whole state was replaced: read the job again.
+    /// The node's state was replaced, so the job must be read again.
     LookAgain,
 }
 
-/// Who waits for which job. Costs one atomic read per entry when nobody does.
+/// The open watches, by job. Costs one atomic read per log entry when there are none.
 #[derive(Debug, Default)]
 pub(crate) struct JobWatches {
     waiting: AtomicUsize,
@@ -45,7 +45,7 @@ impl JobWatches {
         }
     }
 
-    /// True when nobody waits for anything.
+    /// Returns true if no job is being watched.
     pub(crate) fn is_idle(&self) -> bool {
         self.waiting.load(Ordering::Acquire) == 0
     }
@@ -62,7 +62,7 @@ impl JobWatches {
         }
     }
 
-    /// Ends all watches.
+    /// Closes all watches.
     pub(crate) fn close(&self) {
         self.jobs.lock().clear();
         self.waiting.store(0, Ordering::Release);
@@ -77,9 +77,10 @@ impl JobWatches {
     }
 }
 
-/// Changes of one job from the moment of the call on; a slow reader sees the latest only.
+/// A subscription to the changes of one job, starting from the time at which it was created. A slow reader sees only
+/// the latest change.
 ///
-/// Watch first and read the job then: what changes between the two is not missed.
+/// Start the watch before reading the job, so that no change is missed in between.
 #[derive(Debug)]
 pub struct JobWatch {
     job: JobId,
@@ -88,12 +89,12 @@ pub struct JobWatch {
 }
 
 impl JobWatch {
-    /// The job.
+    /// Returns the id of the watched job.
     pub fn job(&self) -> JobId {
         self.job
     }
 
-    /// Waits for the next change. `None` when the node stops. Safe to cancel.
+    /// Waits for the next change. Returns `None` when the node stops. Cancel safe.
     pub async fn next(&mut self) -> Option<JobChange> {
         let changes = self.changes.as_mut()?;
         changes.changed().await.ok()?;
@@ -103,7 +104,7 @@ impl JobWatch {
 
 impl Drop for JobWatch {
     fn drop(&mut self) {
-        // The receiver goes first, so that it is not counted among those who still wait.
+        // Drop the receiver first, so that `unwatch` does not count it.
         self.changes = None;
         self.watches.unwatch(self.job);
     }

@@ -2,7 +2,8 @@
 
 use tokio::task::JoinError;
 
-/// Does work that waits for a disk on a thread for such, so that nothing else waits for it. It is done to its end once this was polled.
+/// Runs `work` on the blocking thread pool, so that disk I/O does not stall other tasks. Once the future has been
+/// polled, `work` runs to completion even if the future is dropped.
 pub async fn blocking<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> Result<R, JoinError> {
     tokio::task::spawn_blocking(work).await
 }

@@ -13,7 +13,7 @@ use prost::Message;
 use crate::options::MemberConfig;
 use crate::types::{Address, CommandBytes, Entry, LeaderId, LogId, Membership, StoredMembership, Vote};
 
-/// Bytes that are not what they should be.
+/// A peer message or stored value that cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 #[error("{what}: {detail}")]
 pub(crate) struct Malformed {
@@ -136,7 +136,7 @@ fn membership_in(membership: wire::Membership) -> Result<Membership, Malformed> 
     Membership::new(voters, members).map_err(|err| malformed("membership", err))
 }
 
-/// The members as the core has them. Who votes in any of the sets votes.
+/// Converts a membership to the core's representation. A node is a voter if it belongs to any voter set.
 pub(crate) fn core_members(membership: &Membership) -> Vec<Member> {
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
     let member = |(id, address): (&u64, &Address)| Member {
@@ -148,7 +148,7 @@ pub(crate) fn core_members(membership: &Membership) -> Vec<Member> {
     membership.nodes().map(member).collect()
 }
 
-/// A membership in which all of these vote, as of a position.
+/// Builds a membership at log id `at` in which all `members` are voters.
 pub(crate) fn voting_members(members: &[MemberConfig], at: LogId) -> Result<StoredMembership, Malformed> {
     let address = |member: &MemberConfig| Address {
         peer: member.peer.clone(),
@@ -176,7 +176,7 @@ pub(crate) fn stored_membership_bytes(stored: &StoredMembership) -> Bytes {
     stored_membership_out(stored).encode_to_vec().into()
 }
 
-/// Empty bytes are the membership of a node that never had one.
+/// Decodes a stored membership. Empty input yields the default membership of an uninitialised node.
 pub(crate) fn stored_membership_from_bytes(bytes: Bytes) -> Result<StoredMembership, Malformed> {
     let stored = wire::StoredMembership::decode(bytes).map_err(|err| malformed("stored membership", err))?;
     stored_membership_in(stored)

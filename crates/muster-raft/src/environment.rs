@@ -15,17 +15,18 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::peer::{Caller, SILENCE};
 
-/// Ends when nobody is served any more.
+/// A future that completes when the peer server has stopped.
 type Serving = BoxFuture<'static, Result<(), tonic::transport::Error>>;
-/// Makes a connection to this node, opened with its first use.
+/// Creates a channel to the given node. The connection is opened on first use.
 pub(crate) type Connect = Arc<dyn Fn(NodeId, &Endpoint) -> Channel + Send + Sync>;
-/// Milliseconds since the Unix epoch.
+/// A function that returns the current time in milliseconds since the Unix epoch.
 pub type WallClock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
-/// Age at which an encrypted connection of another node breaks, so that no old certificate lives on. What was on it is repeated.
+/// The age at which an incoming TLS connection from a peer is closed, so that an old certificate cannot stay in use.
+/// The peer retries the interrupted requests.
 const AGE_MAX: Duration = Duration::from_hours(1);
 
-/// Connections over the network of this machine.
+/// Returns a connector that uses the real network.
 pub(crate) fn connect(tls: Option<Tls>) -> Connect {
     Arc::new(move |node, endpoint| match tls.clone() {
         None => muster_net::connect_lazy(endpoint),
@@ -33,7 +34,7 @@ pub(crate) fn connect(tls: Option<Tls>) -> Connect {
     })
 }
 
-/// The clock of this machine.
+/// Returns the system's wall clock.
 pub(crate) fn wall_clock() -> WallClock {
     Arc::new(|| {
         let since = SystemTime::now().duration_since(UNIX_EPOCH);

@@ -8,10 +8,10 @@ use muster_failpoint::Injected;
 /// The node cannot start or must stop.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// Options contradict each other.
+    /// The options are invalid or inconsistent.
     #[error("raft options: {0}")]
     Options(String),
-    /// This node's disk was lost or replaced: the cluster knows the node, the node does not know the cluster.
+    /// The cluster lists this node as a member, but the node has no data. Its disk was lost or replaced.
     #[error(
         "node {node} has no data, but node {peer} knows it as a member of cluster {cluster:032x}. A node that lost \
          its disk has also lost its votes and acknowledged entries, so rejoining under its old id could lose \
@@ -20,114 +20,114 @@ pub enum Error {
          with the printed token and an empty data directory"
     )]
     WipedNode {
-        /// This node.
+        /// This node's id.
         node: NodeId,
-        /// The member that knows it.
+        /// The peer that lists this node as a member.
         peer: NodeId,
-        /// Their cluster.
+        /// The peer's cluster id.
         cluster: u128,
-        /// An id that was never used.
+        /// The next unused node id.
         next: NodeId,
         /// This node's address for clients.
         api: Box<str>,
         /// This node's address for other nodes.
         peer_address: Box<str>,
     },
-    /// The data is of an earlier release, and so is the program of another node.
+    /// This node's data is from an earlier release, and another node still runs that release.
     #[error(
         "node {peer} is still running release 0.1. This upgrade requires a full cluster restart: stop every node, \
          replace the binary on every machine, then start all nodes again. This node's data was not changed"
     )]
     EarlierRelease {
-        /// Who runs it.
+        /// The node that runs the earlier release.
         peer: NodeId,
     },
-    /// The node left the cluster.
+    /// This node was removed from the cluster.
     #[error(
         "node {node} was removed from cluster {cluster:032x} at log index {index}, and its id cannot be reused. To \
          add this machine as a new node, run `muster cluster add {next} --api {api} --peer {peer}`, then start it \
          with that id and an empty data directory"
     )]
     Removed {
-        /// This node.
+        /// This node's id.
         node: NodeId,
-        /// Its cluster.
+        /// The cluster that this node was removed from.
         cluster: u128,
-        /// When it was removed.
+        /// The log index of the removal.
         index: u64,
-        /// An id that was never used.
+        /// The next unused node id.
         next: NodeId,
-        /// Its address for other nodes.
+        /// This node's address for other nodes.
         peer: Box<str>,
-        /// Its address for clients.
+        /// This node's address for clients.
         api: Box<str>,
     },
-    /// The cluster knows the node at another address.
+    /// This node's configured addresses differ from those in the membership.
     #[error(
         "node {node} is configured with peer = {peer} and api = {api}, but the cluster knows it at {known_peer} and \
          {known_api}. If the node moved, run `muster cluster set-address {node} --peer {peer} --api {api}` and start \
          it again; otherwise correct its configuration. If the whole cluster moved, see --moved"
     )]
     AddressDiffers {
-        /// This node.
+        /// This node's id.
         node: NodeId,
-        /// By configuration.
+        /// The configured peer address.
         peer: Box<str>,
-        /// By configuration.
+        /// The configured API address.
         api: Box<str>,
-        /// By the cluster's word.
+        /// The peer address in the membership.
         known_peer: Box<str>,
-        /// By the cluster's word.
+        /// The API address in the membership.
         known_api: Box<str>,
     },
-    /// No member signed a certificate for the new node.
+    /// No member signed a certificate for this node.
     #[error(
         "node {node} could not obtain a certificate: {reason}. Either place the certificate authority's key \
          (`authority_key` in [tls]) on a member while nodes join, or run `muster tls issue {node} --host ADDRESS` on \
          the machine that has the key and copy the certificate and its key to this machine"
     )]
     NoCertificate {
-        /// The new node.
+        /// This node's id.
         node: NodeId,
-        /// The members' words.
+        /// The cause, such as the reason that each member gave.
         reason: String,
     },
-    /// Another node does not take this one for a node of its cluster.
+    /// A peer rejected this node's certificate.
     #[error(
         "node {peer} rejected this node: {reason}. All node certificates in a cluster must use the same domain; \
          inspect them with `muster tls show FILE`"
     )]
     NotTrusted {
-        /// The other node.
+        /// The peer's id.
         peer: NodeId,
-        /// Its word.
+        /// The reason that the peer gave.
         reason: String,
     },
-    /// A member refused the join token.
+    /// A member rejected the join token.
     #[error(
         "node {node} is not allowed to join: {reason}. To create a new token, run `muster cluster token create \
          --node {node}`"
     )]
     JoinRefused {
-        /// This node.
+        /// This node's id.
         node: NodeId,
-        /// The member's word.
+        /// The reason that the member gave.
         reason: String,
     },
-    /// The token is for another cluster than that of the configured members.
+    /// The join token and the configured members belong to different clusters.
     #[error(
         "the join token is for cluster {token:032x}, but node {peer} belongs to cluster {theirs:032x}; check the \
          addresses in the configuration, or create a token in that cluster with `muster cluster token create --node \
          {node}`"
     )]
     TokenOfOtherCluster {
-        /// This node.
+        /// This node's id.
         node: NodeId,
-        /// By the token.
+        /// The cluster id in the token.
         token: u128,
-        /// The member asked.
+        /// The member that was queried.
         peer: NodeId,
-        /// Its cluster.
+        /// That member's cluster id.
         theirs: u128,
     },
     /// The data directory belongs to another node.
@@ -136,9 +136,9 @@ pub enum Error {
          cannot change: start it with --node {found}, or give node {configured} its own data directory"
     )]
     OtherNode {
-        /// By configuration.
+        /// The node id in the configuration.
         configured: NodeId,
-        /// On disk.
+        /// The node id in the data directory.
         found: NodeId,
     },
     /// A node at a configured address belongs to another cluster.
@@ -147,14 +147,14 @@ pub enum Error {
          addresses in the configuration"
     )]
     OtherCluster {
-        /// The other node.
+        /// The peer's id.
         peer: NodeId,
-        /// Its cluster.
+        /// The peer's cluster id.
         theirs: u128,
-        /// Ours.
+        /// This node's cluster id.
         ours: u128,
     },
-    /// The cluster was recovered without this node, after its majority had been given up for lost.
+    /// The cluster was recovered without this node after a majority of its nodes were declared lost.
     #[error(
         "cluster {ours:032x} was recovered as cluster {theirs:032x} on node {peer}, without this node (node {node}). \
          Data that only this node has is not in the new cluster, and this node must not join either cluster. Move \
@@ -162,27 +162,27 @@ pub enum Error {
          new node with an unused id"
     )]
     Superseded {
-        /// This node.
+        /// This node's id.
         node: NodeId,
-        /// The member that belongs to the successor.
+        /// The peer that belongs to the recovered cluster.
         peer: NodeId,
-        /// The old cluster.
+        /// The old cluster's id.
         ours: u128,
-        /// The new one.
+        /// The recovered cluster's id.
         theirs: u128,
     },
-    /// The log on disk belongs to another cluster than the identity beside it.
+    /// The state and the identity file in the data directory belong to different clusters.
     #[error(
         "the state in the data directory belongs to cluster {state:032x}, but the identity file specifies cluster \
          {identity:032x}"
     )]
     MixedData {
-        /// By the replicated state.
+        /// The cluster id in the replicated state.
         state: u128,
-        /// By the identity file.
+        /// The cluster id in the identity file.
         identity: u128,
     },
-    /// The whole data directory is older than what this node told another: a copy was brought back.
+    /// The data directory was replaced by an older copy: a peer has seen a later vote or log position from this node.
     #[error(
         "the data directory of node {node} is an outdated copy: node {peer} has seen {seen}, but the directory has \
          {found}. The node's later votes are lost, so it must not rejoin under its id. If the current directory \
@@ -190,13 +190,13 @@ pub enum Error {
          NEW_ID"
     )]
     RolledBack {
-        /// This node.
+        /// This node's id.
         node: NodeId,
-        /// The node that knows better.
+        /// The peer that has seen the later position.
         peer: NodeId,
-        /// What it has seen of this node.
+        /// The vote and log position that the peer has seen.
         seen: String,
-        /// What is on disk.
+        /// The vote and log position on disk.
         found: String,
     },
     /// The state of this node differs from that of a majority.
@@ -206,55 +206,56 @@ pub enum Error {
          `muster node rebuild --node {node}`"
     )]
     Diverged {
-        /// This node.
+        /// This node's id.
         node: NodeId,
-        /// Where they were compared.
+        /// The log index at which the hashes were compared.
         index: u64,
-        /// Hash of this node's state.
+        /// The hash of this node's state.
         own: u64,
-        /// Hash of the others'.
+        /// The hash of the majority's state.
         majority: u64,
     },
-    /// An entry of the log needs a newer program than this one.
+    /// A log entry requires a feature level that this version does not support.
     #[error(
         "log entry {index} requires feature level {needed}, but this version supports levels up to {newest}; start \
          node {node} with a newer version of Muster"
     )]
     LevelTooHigh {
-        /// This node.
+        /// This node's id.
         node: NodeId,
-        /// The entry.
+        /// The entry's log index.
         index: u64,
-        /// What it needs.
+        /// The required feature level.
         needed: u32,
-        /// What this program understands.
+        /// The highest feature level that this version supports.
         newest: u32,
     },
-    /// An entry of the log cannot be understood at all.
+    /// A log entry cannot be decoded.
     #[error(
         "log entry {index} cannot be decoded by this version: {detail}. Node {node} did not apply it; check whether \
          the leader runs a newer version"
     )]
     NotUnderstood {
-        /// This node.
+        /// This node's id.
         node: NodeId,
-        /// The entry.
+        /// The entry's log index.
         index: u64,
-        /// What is wrong.
+        /// The decoding error.
         detail: String,
     },
-    /// Damaged data of a cluster of one: there is nobody to bring it again.
+    /// This node's data is corrupt, and there is no other node to refill it from.
     #[error(
         "the data of node {node} is corrupt ({reason}), and no other node is configured to refill it from; restore a \
          backup"
     )]
     NobodyToRefillFrom {
-        /// This node.
+        /// This node's id.
         node: NodeId,
-        /// What is damaged.
+        /// A description of the corruption.
         reason: String,
     },
-    /// Stored data turned out to be damaged while the node ran. The process must end; its next start refills it.
+    /// Corrupt data was detected while the node was running. The process must exit, and refills its data on the next
+    /// start.
     #[error("{0}; on its next start, this node refills its data from the other nodes")]
     Damaged(String),
     /// The cluster exists, and this node is not a member.
@@ -263,47 +264,47 @@ pub enum Error {
          `muster cluster add {node} --api {api} --peer {peer}`, then start it with the printed token"
     )]
     NotMember {
-        /// This node.
+        /// This node's id.
         node: NodeId,
         /// The cluster found at the configured addresses.
         cluster: u128,
-        /// Its members.
+        /// That cluster's members.
         members: Box<[NodeId]>,
         /// This node's address for clients.
         api: Box<str>,
         /// This node's address for other nodes.
         peer: Box<str>,
     },
-    /// Nodes that should form a cluster are configured with different members.
+    /// The initial nodes of a new cluster are configured with different member lists.
     #[error(
         "node {node} is configured with members {ours:?}, but node {peer} with {theirs:?}; a new cluster needs the \
          same list on all nodes"
     )]
     MembersDiffer {
-        /// This node.
+        /// This node's id.
         node: NodeId,
-        /// Members in its configuration.
+        /// The members in this node's configuration.
         ours: Vec<NodeId>,
-        /// The other node.
+        /// The peer's id.
         peer: NodeId,
-        /// Members in its configuration.
+        /// The members in the peer's configuration.
         theirs: Vec<NodeId>,
     },
-    /// Another node answers at the address of a member.
+    /// A different node responded at a member's address.
     #[error("node {actual} responded at the address configured for node {expected}")]
     WrongNode {
-        /// By configuration.
+        /// The node that is configured at the address.
         expected: NodeId,
-        /// By its own word.
+        /// The node id in the response.
         actual: NodeId,
     },
-    /// The storage failed; the process must end, since what is on disk is not known.
+    /// A storage operation failed. The process must exit, because the state on disk is unknown.
     #[error("storage: {0}")]
     Storage(String),
-    /// Raft stopped of itself.
+    /// Raft stopped unexpectedly.
     #[error("raft stopped: {0}")]
     Raft(String),
-    /// The peer server or the thread could not be started.
+    /// The peer server or the Raft thread could not be started.
     #[error("starting the raft thread: {0}")]
     Start(String),
     /// `shutdown` was called.
@@ -322,89 +323,92 @@ impl From<muster_store::Error> for Error {
 }
 
 impl Error {
-    /// What a failpoint returns: as if the storage had failed.
+    /// Converts a failpoint's injected fault to a storage error.
     pub(crate) fn injected(injected: Injected) -> Self {
         Self::Storage(injected.to_string())
     }
 }
 
-/// A command got no reply.
+/// The reason why a proposed command received no reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Certainly no effect, now or later.
+    /// The command had no effect and never will.
     #[error("not done: {reason}")]
     NotDone {
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
-    /// The deadline passed while the command may still take effect. Repeating the same command is safe.
+    /// The command may or may not take effect, usually because the deadline passed. Retrying the same command is safe.
     #[error("outcome unknown: {reason}")]
     Unknown {
-        /// What was waited for.
+        /// The reason why the outcome is unknown.
         reason: String,
     },
-    /// Too much is waiting; no effect.
+    /// Too many commands or bytes are waiting. The command had no effect.
     #[error(
         "overloaded: {value} {what}{} are already waiting, and the limit is {limit}; retry after {retry_after:?}",
         if *own { " of this tenant" } else { "" }
     )]
     Overloaded {
-        /// What is counted.
+        /// The quantity that reached its limit.
         what: Waits,
-        /// How much of it waits.
+        /// The amount that is already waiting.
         value: u64,
-        /// How much of it may wait.
+        /// The maximum amount that may wait.
         limit: u64,
-        /// Both are of the one tenant whose jobs the command brings: it must leave room for others.
+        /// True if `value` and `limit` refer to the share of the command's tenant, which must leave capacity for other
+        /// tenants.
         own: bool,
-        /// A wait that should help.
+        /// The suggested delay before a retry.
         retry_after: Duration,
     },
-    /// The disks of a majority are full; no effect. It goes on by itself when there is room again.
+    /// The disks of a majority are full, and the command had no effect. The cluster recovers automatically when space
+    /// is freed.
     #[error("the disks of a majority of nodes are full; retry after {retry_after:?}")]
     DiskFull {
-        /// When to look again.
+        /// The suggested delay before a retry.
         retry_after: Duration,
     },
-    /// Live jobs take all the memory that they may; no effect. It goes on by itself when some have ended.
+    /// Live jobs have reached their memory limit, and the command had no effect. The cluster recovers automatically as
+    /// jobs finish.
     #[error("live jobs use {used} of the {limit} bytes of memory available to them; retry after {retry_after:?}")]
     MemoryFull {
-        /// Bytes that they take, about.
+        /// The approximate number of bytes that live jobs use.
         used: u64,
-        /// Bytes that they may take.
+        /// The memory limit in bytes.
         limit: u64,
-        /// When to look again.
+        /// The suggested delay before a retry.
         retry_after: Duration,
     },
-    /// Those that it would wait behind on the leader wait too long for their turn; no effect.
+    /// The commands ahead of this one in the leader's queue have waited too long. The command had no effect.
     #[error(
         "commands are queued for {waited:?} on the leader, which exceeds lag_max ({lag_max:?}); retry after \
          {retry_after:?}"
     )]
     Late {
-        /// How long the first one waits.
+        /// How long the first command in the queue has waited.
         waited: Duration,
-        /// How long they may wait.
+        /// The longest permitted wait.
         lag_max: Duration,
-        /// When to look again.
+        /// The suggested delay before a retry.
         retry_after: Duration,
     },
-    /// This node is shutting down. Commands already handed over may still take effect.
+    /// This node is shutting down. Commands that were already sent to Raft or to the leader may still take effect.
     #[error("the node is shutting down")]
     Stopped,
 }
 
-/// What is counted of the commands that wait for their reply.
+/// The quantity that a limit on waiting commands applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Waits {
-    /// Their number.
+    /// The number of commands.
     Commands,
-    /// Their size.
+    /// The total size of the commands.
     Bytes,
 }
 
 impl Waits {
-    /// For people and programs.
+    /// Returns the name of the quantity, as used in error messages and error details.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Commands => "commands",
@@ -425,15 +429,15 @@ pub enum ReadError {
     /// No leader confirmed the read before the deadline.
     #[error("no leader confirmed the read in time: {reason}")]
     Unconfirmed {
-        /// The last obstacle.
+        /// The cause of the last failure.
         reason: String,
     },
-    /// Confirmed, but this node did not catch up before the deadline.
+    /// The read was confirmed, but this node did not catch up before the deadline.
     #[error("this node has applied the log up to index {applied}, but the read requires index {needed}")]
     Behind {
-        /// Applied here.
+        /// This node's applied index.
         applied: u64,
-        /// Needed.
+        /// The index that the read requires.
         needed: u64,
     },
     /// This node is shutting down.

@@ -10,10 +10,10 @@ use prost::Message;
 use crate::cluster::join::JoinToken;
 use crate::convert;
 
-/// A name, and what is to do no harm with any bytes.
+/// The name of a fuzz target and its function, which must not panic on any input.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// All of this crate.
+/// All fuzz targets of this crate.
 pub const TARGETS: &[Target] = &[
     ("peer-append", append),
     ("peer-snapshot", snapshot),
@@ -36,7 +36,8 @@ fn append(bytes: &[u8]) {
     }
 }
 
-/// A part of a snapshot on its way; the first one has the head. What is packed in them: `store-snapshot`.
+/// Decodes a snapshot part and its head, which only the first part has. The `store-snapshot` target covers the
+/// snapshot's contents.
 fn snapshot(bytes: &[u8]) {
     let part = wire::SnapshotPart::decode(bytes).ok();
     let Some(head) = part.and_then(|part| part.head) else {
@@ -49,7 +50,7 @@ fn snapshot(bytes: &[u8]) {
     }
 }
 
-/// Votes and memberships as they lie in the log's database and in snapshots.
+/// Decodes votes and memberships in the format that the log database and snapshots use.
 fn votes(bytes: &[u8]) {
     let owned = Bytes::copy_from_slice(bytes);
     if let Ok(vote) = convert::vote_from_bytes(owned.clone()) {
@@ -62,7 +63,7 @@ fn votes(bytes: &[u8]) {
     }
 }
 
-/// What an operator gives a new node. An error must not show the secret, whatever was given.
+/// Parses a join token. An error message must never contain the secret, whatever the input.
 fn token(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     match text.parse::<JoinToken>() {

@@ -35,7 +35,7 @@ use crate::storage::{PinnedState, StateUser};
 use crate::time::clock::ClockStatus;
 use crate::types::LogId;
 
-/// What a node that accepts no entries waits for those it has accepted already to be applied.
+/// How long a read on a node with a full disk waits for the entries that the node already has to be applied.
 const CATCH_UP_FULL: Duration = Duration::from_millis(200);
 
 /// The replicated log on this node. Cheap to clone; its methods may be called from any tokio runtime.
@@ -48,54 +48,54 @@ struct Inner {
     sink: Arc<dyn ApplySink>,
     parts: Started,
     stop: CancellationToken,
-    /// Of the raft thread.
+    /// The runtime of the Raft thread.
     runtime: Handle,
-    /// Closes when the raft thread has ended.
+    /// Closes when the Raft thread has exited.
     ended: watch::Receiver<()>,
-    /// How long readers held the state.
+    /// Records how long readers hold the state lock.
     held: Histogram,
     _stop_with_last_handle: DropGuard,
 }
 
-/// What a checkpoint came to.
+/// Statistics of one checkpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CheckpointStats {
-    /// Applied index that it covers.
+    /// The applied index that the checkpoint covers.
     pub applied: LogIndex,
-    /// How long the state was locked, all parts together.
+    /// The total time for which the state was locked, over all parts of the checkpoint.
     pub locked: Duration,
-    /// How long the write took.
+    /// The duration of the checkpoint.
     pub took: Duration,
-    /// What was written.
+    /// The amount of data written.
     pub written: muster_store::CheckpointSize,
 }
 
-/// How old what a node has applied may be.
+/// An upper bound on the staleness of a node's applied state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Freshness {
     /// The last applied index.
     pub applied: LogIndex,
-    /// All that was acknowledged before so long ago is contained in the state at `applied`. `None`: that was never
-    /// confirmed since this node started, or it lags too far behind.
+    /// The state at `applied` includes every write that was acknowledged more than this long ago. `None` if no leader
+    /// has confirmed a read since this node started, or if the node lags too far behind.
     pub age: Option<Duration>,
 }
 
-/// How far the members are, as the leader sees them.
+/// The replication progress of the members, as seen by the leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Last entry of the leader.
+    /// The index of the leader's last entry.
     pub last_log_index: LogIndex,
-    /// Last entry known to be on each member.
+    /// The index of the last entry known to be replicated to each member.
     pub matched: BTreeMap<NodeId, LogIndex>,
-    /// Each other member, and whether it answered within the last election timeout.
+    /// For each other member, whether it responded within the last election timeout.
     pub answered: BTreeMap<NodeId, bool>,
-    /// What the leader does about the change of the membership under way.
+    /// A description of the current step of the membership change, if one is in progress.
     pub stage: Option<String>,
 }
 
 impl Raft {
-    /// Starts the raft thread; returns when this node has an identity and takes part in the cluster. A new cluster
-    /// waits here for all configured members. Dropping the future stops the thread.
+    /// Starts the Raft thread, and returns once this node has an identity and participates in the cluster. For a new
+    /// cluster, this waits for all configured members. Dropping the future stops the thread.
     pub fn start(
         options: RaftOptions,
         store: Store,
@@ -105,7 +105,7 @@ impl Raft {
         Self::start_with_clock(options, store, sink, peer_listener, wall_clock())
     }
 
-    /// The same with another clock than that of the machine.
+    /// Like `start`, but uses `wall_clock` instead of the system clock.
     pub fn start_with_clock(
         options: RaftOptions,
         store: Store,
@@ -113,7 +113,7 @@ impl Raft {
         peer_listener: TcpListener,
         wall_clock: WallClock,
     ) -> BoxFuture<'static, Result<Self, Error>> {
-        // Boxed here, so that the whole of Raft is compiled with this crate: an `async fn` is compiled with its callers.
+        // Boxing the future keeps Raft's code in this crate. An `async fn` would be compiled in each calling crate.
         Box::pin(Self::start_node(options, store, sink, peer_listener, wall_clock))
     }
 
@@ -142,7 +142,7 @@ impl Raft {
         let parts = match parts.await {
             Ok(Ok(parts)) => parts,
             failed => {
-                // The caller may close the store or remove its directory next.
+                // Wait for the thread to exit, because the caller may close the store or remove its directory next.
                 wait_for_end(ended).await;
                 return Err(match failed {
                     Ok(Err(error)) => error,
@@ -163,14 +163,14 @@ impl Raft {
         })))
     }
 
-    /// Proposes a command wherever the leader is and waits for its reply. Repeats by itself until `deadline`.
+    /// Proposes a command through the current leader and waits for its reply. Retries automatically until `deadline`.
     pub async fn propose(&self, command: Command, deadline: Instant) -> Result<Reply, ProposeError> {
         let mut replies = self.propose_many(vec![command], deadline).await?;
         replies.pop().ok_or(ProposeError::Stopped)
     }
 
-    /// Proposes commands, in order but not necessarily in one entry; one reply each. An error means that none, some or
-    /// all may have taken effect, except those errors that say so: none.
+    /// Proposes commands in order, but not necessarily in one entry, and returns one reply for each. After an error,
+    /// any number of the commands may have taken effect, unless the error's variant guarantees that none did.
     pub async fn propose_many(
         &self,
         mut commands: Vec<Command>,
@@ -190,13 +190,14 @@ impl Raft {
         self.0.parts.submitter.submit(vec![command], deadline).await.map(drop)
     }
 
-    /// Proposes commands that have nothing to do with each other. What befalls one befalls no other.
+    /// Proposes independent commands and returns a result for each. The failure of one command does not affect the
+    /// others.
     pub async fn propose_each(&self, commands: Vec<Command>, deadline: Instant) -> Vec<Result<Reply, ProposeError>> {
         self.0.parts.clients.record_call();
         self.0.parts.submitter.submit_each(commands, deadline).await
     }
 
-    /// Looks at this node's applied state. Blocks apply while `f` runs: keep it short.
+    /// Calls `f` with this node's applied state. No entries are applied while `f` runs, so it must be fast.
     pub fn read<R>(&self, f: impl FnOnce(&Core) -> R) -> R {
         let state = self.0.parts.state.lock();
         let since = Instant::now();
@@ -206,7 +207,7 @@ impl Raft {
         found
     }
 
-    /// After this, [`Raft::read`] on this node sees all that was acknowledged anywhere before the call.
+    /// Waits until [`Raft::read`] on this node sees every write that any node acknowledged before this call.
     pub async fn linearize(&self, deadline: Instant) -> Result<(), ReadError> {
         self.0.parts.clients.record_call();
         let (reply, answer) = oneshot::channel();
@@ -225,7 +226,7 @@ impl Raft {
             }
         };
         let mut applied = self.0.parts.applied.clone();
-        // A node whose disk is full gets nothing new: another one must answer.
+        // A node with a full disk receives no new entries, so fail early and let another node serve the read.
         let longest = if self.0.store.room() == SpaceLevel::Out {
             deadline.min(Instant::now() + CATCH_UP_FULL)
         } else {
@@ -240,47 +241,49 @@ impl Raft {
         }
     }
 
-    /// Who vouches for the nodes of this cluster, for join tokens. `None`: connections between them are plain.
+    /// Returns the fingerprint of the cluster's certificate authority for use in join tokens, or `None` if the nodes do
+    /// not use TLS.
     pub fn authority(&self) -> Option<muster_tls::Digest> {
         self.0.options.tls.as_ref().map(muster_tls::Tls::authority)
     }
 
-    /// Has another member sign the next certificate of this node, for the key that it has made. Fails if none can.
+    /// Obtains a renewed certificate for this node's `public_key`, trying the other members first. Fails if no member
+    /// can sign it.
     pub async fn renew_certificate(&self, public_key: &[u8]) -> Result<muster_tls::Signed, Error> {
         let mut members = self.members();
         members.sort_by_key(|member| member.id == self.0.options.node);
         enrol::renew(&self.0.options, &members, public_key).await
     }
 
-    /// About the time, in milliseconds since the Unix epoch, with which an entry would be stamped if this node led. Never
-    /// before the time of what was applied here.
+    /// Returns the approximate timestamp that this node would give an entry as the leader, in milliseconds since the
+    /// Unix epoch. It is never earlier than the last applied entry.
     pub fn clock(&self) -> Timestamp {
         self.0.parts.clock.now()
     }
 
-    /// What is to be added to [`Self::clock`], and to all times of the state, for the time of day, in milliseconds. 0 unless an
-    /// operator set the cluster's clock.
+    /// Returns the milliseconds to add to [`Self::clock`], and to every timestamp in the state, to obtain wall-clock
+    /// time. The offset is 0 unless an operator has set the cluster's clock.
     pub fn clock_offset(&self) -> i64 {
         self.0.parts.clock.offset()
     }
 
-    /// How the clocks of the members and that of the cluster stand to each other, as this node has heard lately.
+    /// Returns the offsets between the members' clocks and cluster time, based on recent readings.
     pub fn clocks(&self) -> ClockStatus {
         let members: Vec<NodeId> = self.members().iter().map(|member| member.id).collect();
         self.0.parts.clock.compare(&members)
     }
 
-    /// This node's role, as it changes. Closes when raft has stopped.
+    /// Returns a receiver for this node's role. The channel closes when Raft has stopped.
     pub fn role(&self) -> watch::Receiver<Role> {
         self.0.parts.role.clone()
     }
 
-    /// The last applied index, as it changes.
+    /// Returns a receiver for the last applied index.
     pub fn applied(&self) -> watch::Receiver<LogIndex> {
         self.0.parts.applied.clone()
     }
 
-    /// The leader known to this node, which may be this node.
+    /// Returns the leader known to this node, which may be this node itself.
     pub fn leader(&self) -> Option<MemberConfig> {
         let node = match *self.0.parts.lead.borrow() {
             Lead::Nobody { .. } => return None,
@@ -291,7 +294,8 @@ impl Raft {
         member.or_else(|| self.0.options.member(node).cloned())
     }
 
-    /// The leader, unless this node has not heard from it for two election timeouts, or is a leader that has not heard from a majority.
+    /// Returns the leader, unless this node has had no contact with it for two election timeouts. If this node is the
+    /// leader, the same limit applies to its contact with a majority.
     pub fn live_leader(&self) -> Option<MemberConfig> {
         self.leader().filter(|leader| {
             if leader.id != self.0.options.node {
@@ -301,43 +305,46 @@ impl Raft {
         })
     }
 
-    /// On the leader: since when it has been able to commit entries without interruption; `None` during an outage.
+    /// On the leader, returns the time since which it has been able to commit entries without interruption, or `None`
+    /// during an outage.
     pub fn available_since(&self) -> Option<Instant> {
         self.0.parts.availability.since()
     }
 
-    /// On the leader: the last entry that another node may have received, as far as the leader can tell.
+    /// On the leader, returns the index of the last entry that `node` may have received, as far as the leader can tell.
     pub fn received_by(&self, node: NodeId) -> LogIndex {
         let before_term = self.0.parts.term_start.load(Ordering::Relaxed).saturating_sub(1);
         let matched = self.status().matched.into_iter().find(|(other, _)| *other == node);
         matched.map_or(before_term, |(_, matched)| before_term.max(matched))
     }
 
-    /// The last entry that this node may have received before it started.
+    /// Returns the index of the last entry that this node may have received before it started.
     pub fn received_before_start(&self) -> LogIndex {
         self.0.parts.received_before_start
     }
 
-    /// False: no leader was heard for so long that others may have elected one by now, and this node would not know.
+    /// Returns false if no leader has contacted this node for so long that the other nodes may have elected a new one
+    /// without its knowledge.
     pub fn hears_leader(&self) -> bool {
         self.0.parts.membership.contact.silence() <= self.0.options.election_max * 2
     }
 
-    /// The members of the cluster as this node knows them, by id.
+    /// Returns the members known to this node, sorted by id.
     pub fn members(&self) -> Vec<MemberConfig> {
         self.membership().members
     }
 
-    /// The membership in force, as this node knows it.
+    /// Returns the effective membership on this node.
     pub fn membership(&self) -> Membership {
         let metrics = self.0.parts.raft.server_metrics();
         let membership = metrics.borrow_watched().membership_config.clone();
         Membership::from(&*membership)
     }
 
-    /// How old what this node has applied may be.
+    /// Returns an upper bound on the staleness of this node's applied state.
     pub fn freshness(&self) -> Freshness {
-        // Applied first: the answer to a question must not count for a state from before it was applied.
+        // Read the applied index first, so that a confirmation never counts for a state that does not include its
+        // index.
         let applied = *self.0.parts.applied.borrow();
         Freshness {
             applied,
@@ -345,18 +352,19 @@ impl Raft {
         }
     }
 
-    /// The age that [`Raft::freshness`] tells, for somebody who must not keep the node alive.
+    /// Returns a function that computes the same age as [`Raft::freshness`] without keeping the node alive.
     pub fn age(&self) -> impl Fn() -> Option<Duration> + Send + use<> {
         let (applied, confirmations) = (self.applied(), self.0.parts.confirmations.clone());
         move || confirmations.age(*applied.borrow(), Instant::now())
     }
 
-    /// What this node does about the change of the membership under way; `None` unless it leads.
+    /// Returns the current step of the membership change in progress, or `None` if there is none or this node is not
+    /// the leader.
     pub fn stage(&self) -> Option<String> {
         self.0.parts.membership.stage.borrow().clone()
     }
 
-    /// How far the members are, as the leader sees them: asked for there.
+    /// Fetches the members' replication progress from the leader.
     pub async fn progress(&self, deadline: Instant) -> Result<Progress, ReadError> {
         let unconfirmed = |reason: String| ReadError::Unconfirmed { reason };
         let parts = self.0.parts.membership.clone();
@@ -373,7 +381,8 @@ impl Raft {
         }
     }
 
-    /// Has another voter take the lead. `Err`: nothing is known of it, no leader could be asked.
+    /// Transfers leadership to the voter `to`. An error means that no response came from a leader, so the outcome is
+    /// unknown.
     pub async fn hand_over(&self, to: NodeId, deadline: Instant) -> Result<HandOver, ReadError> {
         let unconfirmed = |reason: String| ReadError::Unconfirmed { reason };
         let parts = self.0.parts.membership.clone();
@@ -389,8 +398,9 @@ impl Raft {
         }
     }
 
-    /// Hands the lead to another voter, if this node leads and there is one: before a stop that can wait for it. Takes
-    /// milliseconds, at most three times `election_max`. Without it the others notice the stop only by its silence.
+    /// Transfers leadership to another voter if this node is the leader and a suitable voter exists. Call this before a
+    /// graceful shutdown; otherwise the other nodes notice the shutdown only after an election timeout. It usually
+    /// takes milliseconds, and at most three times `election_max`.
     pub async fn leave_lead(&self) {
         let parts = self.0.parts.membership.clone();
         let left = self
@@ -408,7 +418,7 @@ impl Raft {
         }
     }
 
-    /// Connections to other nodes belong to the raft thread's runtime.
+    /// Runs `work` on the Raft thread's runtime, which owns the connections to other nodes.
     async fn on_raft_thread<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -416,18 +426,18 @@ impl Raft {
         self.0.runtime.spawn(work).await.map_err(|_| ReadError::Stopped)
     }
 
-    /// This node as it is configured.
+    /// Returns this node's id.
     pub fn node(&self) -> NodeId {
         self.0.options.node
     }
 
-    /// Figures of the log.
+    /// Returns the status of the replicated log.
     pub fn status(&self) -> RaftStatus {
         let answered = answered(&self.0.parts.raft, self.0.options.node, self.0.options.election_max);
         let metrics = self.0.parts.raft.metrics();
         let metrics = metrics.borrow_watched();
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
-        // Of a node that has not answered this leader yet nothing is known.
+        // Omit the nodes that have not responded to this leader yet, because their position is unknown.
         let matched = metrics.replication.iter().flatten();
         let matched = matched.filter_map(|(node, id)| Some((*node, id.as_ref()?.index)));
         let matched = matched.collect();
@@ -450,28 +460,28 @@ impl Raft {
         }
     }
 
-    /// What live jobs take of memory, and what they may.
+    /// Returns the memory usage and limit of live jobs.
     pub fn memory(&self) -> MemoryUse {
         self.0.parts.memory.now()
     }
 
-    /// Whether this node has room for more jobs, on its disk and in memory.
+    /// Returns true if this node has enough disk space and memory for more jobs.
     pub fn takes_jobs(&self) -> bool {
         self.0.store.room() == SpaceLevel::default() && self.memory().free() > 0
     }
 
-    /// What the programs of all members understand, as this node has heard from them lately.
+    /// Returns the version and highest feature level that each member reported recently.
     pub fn member_levels(&self) -> Vec<MemberLevel> {
         member_levels(&self.0.parts.raft, &self.0.parts.facts, self.0.options.node)
     }
 
-    /// The store beneath.
+    /// Returns the underlying store.
     pub fn store(&self) -> &Store {
         &self.0.store
     }
 
-    /// Tells the leader that these sessions of this node are alive. Not logged; a lost call does no harm when it is
-    /// repeated in time.
+    /// Notifies the leader that these sessions on this node are alive. The call is not written to the log, and a lost
+    /// call is harmless if the next one arrives in time.
     pub async fn vouch(&self, sessions: Vec<SessionId>) -> Result<(), ProposeError> {
         if self.0.parts.role.borrow().is_leader() {
             self.0.sink.vouched(self.0.options.node, &sessions);
@@ -487,11 +497,12 @@ impl Raft {
         answer.await.unwrap_or(Err(ProposeError::Stopped))
     }
 
-    /// Writes what changed since the last checkpoint to the state store. One at a time. A failure stops the node:
-    /// the changes are lost for this process and come back by replay.
+    /// Writes the changes since the last checkpoint to the state store. Checkpoints run one at a time. A failure stops
+    /// the node, because the changes can then be recovered only by replaying the log.
     pub async fn checkpoint(&self) -> Result<CheckpointStats, Error> {
         let (checkpointer, fatal) = (self.0.parts.checkpointer.clone(), self.0.parts.fatal.clone());
-        // Once taken the changes must be written, also when the caller goes away: the closure always runs to its end.
+        // Changes that were taken from the state must be written even if the caller is cancelled. The closure always
+        // runs to completion.
         let written = blocking(move || {
             checkpointer.write().inspect_err(|error| {
                 fatal.send_replace(Some(error.clone()));
@@ -502,7 +513,8 @@ impl Raft {
             .map_err(|err| Error::Storage(format!("the checkpoint task failed: {err}")))?
     }
 
-    /// Writes a checkpoint and pins it for a backup, with what it contains. `None` before the first entry.
+    /// Writes a checkpoint, pins it for a backup, and returns it with a summary of its contents. Returns `None` before
+    /// the first entry.
     pub async fn pin_state(&self) -> Result<Option<PinnedState>, Error> {
         let (checkpointer, fatal) = (self.0.parts.checkpointer.clone(), self.0.parts.fatal.clone());
         let pinned = blocking(move || {
@@ -515,12 +527,14 @@ impl Raft {
             .map_err(|err| Error::Storage(format!("the task that pins the state failed: {err}")))?
     }
 
-    /// With [`RaftOptions::log_hold_bytes`] set: the log is archived up to here, so that it may be purged up to here.
+    /// Records that the log is archived up to `upto` and may be purged up to there. This matters only if
+    /// [`RaftOptions::log_hold_bytes`] is set.
     pub fn archived(&self, upto: LogIndex) {
         self.0.parts.archived.fetch_max(upto, Ordering::Relaxed);
     }
 
-    /// Builds a snapshot of the whole state in the background; [`RaftStatus::snapshot_index`] tells when it is there.
+    /// Builds a snapshot of the whole state in the background. [`RaftStatus::snapshot_index`] advances when it is
+    /// complete.
     pub async fn snapshot(&self) -> Result<(), Error> {
         self.0
             .parts
@@ -531,7 +545,8 @@ impl Raft {
             .map_err(|err| Error::Raft(err.to_string()))
     }
 
-    /// Drops log entries up to an index that a snapshot covers. A member that lacks them gets the snapshot.
+    /// Purges log entries up to an index that a snapshot covers. A member that still needs them receives the snapshot
+    /// instead.
     pub async fn purge_log(&self, upto: LogIndex) -> Result<(), Error> {
         self.0
             .parts
@@ -542,7 +557,8 @@ impl Raft {
             .map_err(|err| Error::Raft(err.to_string()))
     }
 
-    /// Waits until raft stops by a failure that must end the process. Pending for ever after an orderly shutdown.
+    /// Waits until Raft stops with an error that requires the process to exit. Never completes after a graceful
+    /// shutdown.
     pub async fn fatal(&self) -> Error {
         let mut fatal = self.0.parts.fatal.subscribe();
         match fatal.wait_for(Option::is_some).await.map(|error| error.clone()) {
@@ -551,7 +567,7 @@ impl Raft {
         }
     }
 
-    /// Stops taking part at once, after a failure: nothing is written any more.
+    /// Stops the node immediately after a failure, without writing a final checkpoint.
     pub async fn abandon(&self) {
         self.0.parts.fatal.send_if_modified(|fatal| {
             let first = fatal.is_none();
@@ -561,14 +577,14 @@ impl Raft {
         self.shutdown().await;
     }
 
-    /// Stops taking part, closes the peer server, writes a last checkpoint. The caller closes the store afterwards.
+    /// Stops Raft, closes the peer server and writes a final checkpoint. The caller must close the store afterwards.
     pub async fn shutdown(&self) {
         self.0.stop.cancel();
         wait_for_end(self.0.ended.clone()).await;
     }
 }
 
-/// Runs a node on a thread and runtime of its own; `alive` is dropped when both have ended.
+/// Runs a node on a dedicated thread and runtime. `alive` is dropped when both have stopped.
 fn on_own_thread(node: NodeId, run: BoxFuture<'static, ()>, alive: watch::Sender<()>) -> std::io::Result<Handle> {
     let runtime = Builder::new_current_thread()
         .enable_all()
@@ -585,6 +601,6 @@ fn on_own_thread(node: NodeId, run: BoxFuture<'static, ()>, alive: watch::Sender
 }
 
 async fn wait_for_end(mut ended: watch::Receiver<()>) {
-    // Ends with an error when the thread drops its side.
+    // `changed` fails when the thread drops the sender.
     while ended.changed().await.is_ok() {}
 }

@@ -54,7 +54,7 @@ use crate::time::clock::ReplicatedClock;
 use crate::time::tick_driver::keep_time;
 use crate::types::{Address, LeaderId, OpenRaft};
 
-/// What a node is started with.
+/// The inputs for starting a node.
 pub(crate) struct Seed {
     pub(crate) options: RaftOptions,
     pub(crate) store: Store,
@@ -64,7 +64,7 @@ pub(crate) struct Seed {
     pub(crate) stop: CancellationToken,
 }
 
-/// What the handle gets of a node that takes part.
+/// The parts of a running node that the `Raft` handle uses.
 pub(crate) struct Started {
     pub(crate) raft: OpenRaft,
     pub(crate) state: Arc<Mutex<AppliedState>>,
@@ -88,23 +88,23 @@ pub(crate) struct Started {
     pub(crate) received_before_start: LogIndex,
     pub(crate) archived: Arc<AtomicU64>,
     pub(crate) confirmations: Confirmations,
-    /// To look at and change the membership.
+    /// The context for reading and changing the membership.
     pub(crate) membership: membership::Parts,
     pub(crate) facts: Facts,
 }
 
-/// Sessions to vouch for with the leader.
+/// A request to tell the leader that these sessions are alive.
 pub(crate) struct RenewSessionsCall {
     pub(crate) sessions: Vec<SessionId>,
     pub(crate) reply: oneshot::Sender<Result<(), ProposeError>>,
 }
 
-/// Longest wait for a vouch; it is repeated anyway.
+/// The timeout of a session renewal. A failed renewal is superseded by the next one.
 const VOUCH_DEADLINE: Duration = Duration::from_secs(2);
-/// Longest wait for open peer streams at shutdown.
+/// The longest wait for open peer streams at shutdown.
 const SERVER_STOP: Duration = Duration::from_millis(500);
 
-/// Runs a node until `seed.stop`. `started` gets the parts of the handle, or why there are none.
+/// Runs a node until its stop token is cancelled. `started` receives the parts for the handle, or the startup error.
 pub(crate) async fn run(seed: Seed, started: oneshot::Sender<Result<Started, Error>>) {
     let stop = seed.stop.clone();
     let closing = CancellationToken::new();
@@ -116,7 +116,7 @@ pub(crate) async fn run(seed: Seed, started: oneshot::Sender<Result<Started, Err
         Ok(parts) => parts,
         Err(error) => {
             closing.cancel();
-            // Nobody waits any more when the start was given up.
+            // The receiver is gone if the caller cancelled the start.
             let _gone = started.send(Err(error));
             return;
         }
@@ -137,7 +137,7 @@ pub(crate) async fn run(seed: Seed, started: oneshot::Sender<Result<Started, Err
     if tokio::time::timeout(SERVER_STOP, server).await.is_err() {
         tracing::debug!("closed open peer streams at shutdown");
     }
-    // Optional: it only shortens the next start.
+    // The final checkpoint is optional, and only speeds up the next start.
     match blocking(move || checkpointer.write()).await {
         Ok(Ok(stats)) => tracing::info!(applied = stats.applied, "final checkpoint written"),
         Ok(Err(error)) => tracing::warn!(%error, "could not write the final checkpoint"),
@@ -162,7 +162,8 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
         node: options.node,
         configured: bootstrap::configured(&options),
         store: store.clone(),
-        // Known from the first answer on: who asks may be about to choose an id for a new cluster.
+        // The cluster id must be in the very first response, because the peer that asks may be about to choose an id
+        // for a new cluster.
         cluster: Arc::new(watch::Sender::new(store.identity().map(|identity| identity.cluster))),
         running: Arc::new(OnceLock::new()),
         receiving: Arc::default(),
@@ -245,7 +246,8 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
     let raft = OpenRaft::new(options.node, config, network, log, machine).await;
     let raft = raft.map_err(|err| Error::Raft(err.to_string()))?;
     if !belongs.placed {
-        // Nobody could be asked, and no checkpoint tells: then the log on this disk does, if it has come so far.
+        // Neither a peer nor a checkpoint had this node's addresses, so check them against the membership in the local
+        // log, if it lists this node.
         let logged = raft.with_raft_state(|state| Membership::from(&**state.membership_state.effective()));
         let logged = logged.await.map_err(|err| Error::Raft(err.to_string()))?;
         let own = logged.members.iter().find(|member| member.id == options.node);
@@ -363,7 +365,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
                 .err()
                 .map_or_else(|| "its task exited".to_owned(), |fatal| fatal.to_string());
             tracing::error!(node, reason, "raft stopped; the process must exit");
-            // What the storage said first is the cause.
+            // Keep an earlier storage error, because it is the root cause.
             fatal.send_if_modified(|fatal| {
                 let first = fatal.is_none();
                 fatal.get_or_insert(Error::Raft(reason));
@@ -372,7 +374,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
         }
     });
 
-    // A node that is refilled has taken part, whatever its log says now.
+    // A node that is refilling was initialised before, even if its log is now empty.
     let initialised = store.refilling()
         || raft
             .is_initialized()
@@ -391,14 +393,15 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
             })
             .collect();
         if let Err(error) = raft.initialize(members).await {
-            // A vote of a faster node may have come in between: then there is a cluster.
+            // A vote request from a faster node may have arrived in the meantime, in which case the cluster already
+            // exists.
             tracing::info!(node, %error, "raft was not initialised on this node");
         }
     }
     Ok((handle, serving))
 }
 
-/// What the handle asks for.
+/// The receiving ends of the handle's request channels.
 struct Received {
     calls: UnboundedReceiver<Call>,
     reads: UnboundedReceiver<ReadCall>,
@@ -440,12 +443,14 @@ fn spawn_tasks(
     tokio::spawn(figures.publish(stop.clone()));
 }
 
-/// `votes`: false for a node that is being refilled.
+/// Builds openraft's configuration. `votes` is false for a node that is being refilled, which must not stand for
+/// election.
 fn config(options: &RaftOptions, cluster: u128, votes: bool) -> Result<Config, Error> {
     let (least, lease) = options.election_timeouts();
     let config = Config {
         cluster_name: format!("{cluster:032x}"),
-        // For so long openraft waits for the answer to a heartbeat; when they are sent is for `tick_driver.rs`.
+        // openraft uses this value as the timeout of a heartbeat response. `tick_driver.rs` decides when heartbeats are
+        // sent.
         heartbeat_interval: options.answer_max().as_millis() as u64,
         election_timeout_min: least.as_millis() as u64,
         election_timeout_max: lease.as_millis() as u64,
@@ -453,13 +458,13 @@ fn config(options: &RaftOptions, cluster: u128, votes: bool) -> Result<Config, E
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         enable_pre_vote: Some(true),
-        // A node that led before a restart stands for election like any other. Resuming under the old term would answer
-        // reads before it knows what was committed, and after a power cut its log may lack entries that its followers
-        // had synced and committed in that very term.
+        // A former leader must win a new election after a restart. If it resumed its old term, it would serve reads
+        // before it knows the commit index. After a power failure, its log may also lack entries of that term that its
+        // followers had synced and committed.
         enable_leader_restore: Some(false),
         enable_elect: votes,
-        // A node that is refilled begins with an empty log. What the others must not do with one that lost what it
-        // acknowledged is count its vote, and it gives none.
+        // A node that is being refilled starts with an empty log. That is safe as long as a node that has lost
+        // acknowledged entries does not vote, and such a node abstains.
         allow_log_reversion: Some(true),
         backoff: "100ms".to_owned(),
         ..Config::default()
@@ -506,7 +511,8 @@ async fn load(store: &Store) -> Result<AppliedState, Error> {
     loaded.await.map_err(|err| Error::Start(err.to_string()))?
 }
 
-/// A state without a cluster is one from before the first command.
+/// Fails if the state belongs to a different cluster than the identity file. The state has no cluster id until the
+/// first command is applied.
 fn check_cluster(state: &Mutex<AppliedState>, identity: u128) -> Result<(), Error> {
     let state = state.lock().core.meta().cluster;
     if state == 0 || state == identity {
@@ -515,7 +521,7 @@ fn check_cluster(state: &Mutex<AppliedState>, identity: u128) -> Result<(), Erro
     Err(Error::MixedData { state, identity })
 }
 
-/// Data of a level that this program does not understand.
+/// Fails if the state requires a feature level that this version does not support.
 fn check_level(state: &Mutex<AppliedState>, options: &RaftOptions) -> Result<(), Error> {
     let state = state.lock();
     let needed = state.core.level();
@@ -530,8 +536,8 @@ fn check_level(state: &Mutex<AppliedState>, options: &RaftOptions) -> Result<(),
     Ok(())
 }
 
-/// Proposes `Bootstrap` when this node leads a cluster whose log is not bound to its id yet, and stops the node when
-/// the log turns out to be another cluster's.
+/// Proposes `Bootstrap` if this node is the leader and the log has no cluster id yet, and raises the feature level of a
+/// cluster from the first release. Stops the node if the log belongs to another cluster.
 async fn first_command(
     mut role: watch::Receiver<Role>,
     state: Arc<Mutex<AppliedState>>,
@@ -558,7 +564,7 @@ async fn first_command(
                 }
                 continue;
             }
-            // The next leader looks again, or an operator raises it.
+            // A member does not support the level. The next leader checks again, or an operator raises the level.
         } else if leads {
             let deadline = Instant::now() + Duration::from_secs(5);
             let history = Some(Box::new(SetHistory::of_new_cluster()));
@@ -581,8 +587,8 @@ async fn first_command(
     }
 }
 
-/// Brings a cluster that was begun by the first release to the rules of the second. Programs of the first release speak another
-/// protocol between nodes, so they take no part.
+/// Raises a cluster that the first release created to feature level `SECOND_RELEASE`. Nodes that still run the first
+/// release use a different peer protocol, so they cannot participate.
 async fn set_level(submitter: &Submitter) -> bool {
     let (level, deadline) = (SECOND_RELEASE, Instant::now() + Duration::from_secs(5));
     let raised = submitter.submit(vec![Command::SetLevel { level }], deadline).await;

@@ -9,67 +9,67 @@ use crate::options::MemberConfig;
 use crate::storage::{AppliedState, Decoded, StateFacts};
 use crate::types::{LeaderId, LogId, Vote};
 
-/// Rows that changed, or jobs that ended, until they are written back: bounds the memory of a long replay.
+/// The number of changed rows and finished jobs that triggers a write. This limits the memory usage of a long replay.
 const WRITE_AFTER: usize = 50_000;
-/// Bytes of log read in one step.
+/// The number of log bytes to read at a time.
 const READ_BYTES: usize = 4 << 20;
 
-/// A new cluster reaches at most so far back behind what the old one may have reached: its log begins so many entries
-/// above the last one that is known. At 10,000 entries a second that is 29 hours of log that nobody has.
+/// The gap between the old cluster's last known log index and the new cluster's first. It is assumed to exceed the
+/// number of lost entries: at 10,000 entries per second, it covers 29 hours.
 ///
-/// Fencing tokens carry the log index, so what the old cluster gave out in entries that are lost is never given out again.
+/// Fencing tokens contain the log index, so the gap ensures that tokens issued in lost entries are never reused.
 pub const INDEX_GAP: LogIndex = 1 << 30;
 
-/// A new cluster to be begun.
+/// The parameters of a new cluster that is created from an existing state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Beginning {
-    /// Its id.
+    /// The new cluster's id.
     pub cluster: u128,
-    /// The cluster whose nodes are to be told that this one took its place.
+    /// The cluster that the new one replaces. Its nodes are told that they have been superseded.
     pub predecessor: Option<u128>,
-    /// The node whose directory this is.
+    /// The node that owns this data directory.
     pub node: NodeId,
-    /// The nodes of the new cluster; all of them vote.
+    /// The members of the new cluster, all of which are voters.
     pub members: Vec<MemberConfig>,
-    /// Log index at which it begins: the same for all its nodes.
+    /// The log index at which the new cluster starts. It must be the same on all of its nodes.
     pub index: LogIndex,
 }
 
-/// The applied state of an open data directory that no node runs on.
+/// The applied state of a data directory that is open but not in use by a running node.
 pub struct OfflineState {
     store: Store,
     applied: AppliedState,
 }
 
 impl OfflineState {
-    /// Loads the state as it was saved.
+    /// Loads the saved state.
     pub fn open(store: Store) -> Result<Self, Error> {
         let applied = AppliedState::restore(store.state().restore()?)?;
         understood(applied.core.level(), applied.core.meta().applied)?;
         Ok(Self { store, applied })
     }
 
-    /// The queue.
+    /// Returns the state machine.
     pub fn core(&self) -> &Core {
         &self.applied.core
     }
 
-    /// What the state contains; `None`: nothing yet.
+    /// Returns a summary of the state, or `None` before the first entry.
     pub fn facts(&self) -> Option<StateFacts> {
         self.applied.facts()
     }
 
-    /// The last entry applied.
+    /// Returns the position of the last applied entry.
     pub fn applied(&self) -> Option<LogPosition> {
         self.applied.last.map(convert::position)
     }
 
-    /// The data directory.
+    /// Returns the store of the data directory.
     pub fn store(&self) -> &Store {
         &self.store
     }
 
-    /// Applies the next entry. After an error the directory must not be used any more.
+    /// Applies the next entry. After an error, the directory must not be used.
     pub fn apply(&mut self, entry: LogEntry) -> Result<(), Error> {
         let next = self.applied.last.map_or(0, |last| last.index + 1);
         if entry.position.index != next {
@@ -90,8 +90,8 @@ impl OfflineState {
         Ok(())
     }
 
-    /// Applies all entries of the directory's own log that are not in the state yet, also those of which it is not known
-    /// whether they were committed. Returns how many there were.
+    /// Applies all entries of the directory's own log that the state does not include yet, even those not known to be
+    /// committed. Returns the number of entries applied.
     pub fn replay(&mut self) -> Result<u64, Error> {
         let mut replayed = 0;
         loop {
@@ -107,15 +107,15 @@ impl OfflineState {
         }
     }
 
-    /// Writes the state back.
+    /// Writes a checkpoint of the state.
     pub fn write(&mut self) -> Result<(), Error> {
         let checkpoint = self.applied.take_checkpoint(Vec::new());
         self.store.state().write(checkpoint)?;
         Ok(())
     }
 
-    /// Makes the state that of the first entry of a new cluster: its sessions are closed and its jobs wait again. Closes
-    /// the directory, in which the node then can start.
+    /// Turns the state into the initial state of a new cluster: all sessions are closed, and their running jobs return
+    /// to the queue. Closes the directory, after which the node can start on it.
     pub fn refound(mut self, beginning: &Beginning) -> Result<(), Error> {
         let last = self
             .applied
@@ -127,7 +127,7 @@ impl OfflineState {
                 beginning.index, last.index
             )));
         }
-        // Also above a term in which this node voted and nothing was logged.
+        // The new term must also exceed any term in which this node voted without logging an entry.
         let voted = self.store.log().vote()?.map(convert::vote_from_bytes).transpose();
         let voted = voted.map_err(|error| Error::Storage(error.to_string()))?;
         let term = last.leader_id.term.max(voted.map_or(0, |vote| vote.leader_id.term)) + 1;
@@ -146,7 +146,8 @@ impl OfflineState {
             predecessor: beginning.predecessor,
             ..Identity::new(beginning.cluster, beginning.node)
         };
-        // The first election of the new cluster is in a term above all of the old one.
+        // This vote makes the new cluster's first election use a higher term than any that is known from the old
+        // cluster.
         let vote = convert::vote_bytes(Vote {
             leader_id,
             committed: false,
@@ -158,7 +159,7 @@ impl OfflineState {
     }
 }
 
-/// Refuses a feature level that this program does not understand.
+/// Fails if this version does not support feature level `needed`.
 fn understood(needed: u32, index: LogIndex) -> Result<(), Error> {
     if needed > LEVEL_MAX {
         return Err(Error::Options(format!(
@@ -169,7 +170,7 @@ fn understood(needed: u32, index: LogIndex) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whether a log that ends at `a` is further than one that ends at `b`, as an election judges it.
+/// Returns true if a log that ends at `a` is more up to date than one that ends at `b`, by Raft's election rule.
 pub fn further(a: Option<LogPosition>, b: Option<LogPosition>) -> bool {
     let rank = |position: Option<LogPosition>| position.map(|position| (position.term, position.node, position.index));
     rank(a) > rank(b)

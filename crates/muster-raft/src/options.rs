@@ -12,10 +12,10 @@ use crate::proposer::for_jobs;
 use crate::resources::memory::LIMIT_MIN;
 use crate::test_hooks::TestHooks;
 
-/// A node of the cluster as the configuration names it.
+/// A node of the cluster, as listed in the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberConfig {
-    /// Identity, from 1. Never reused, also not after the node's disk was lost.
+    /// The node's id, starting at 1. Ids are never reused, even after a node's disk is lost.
     pub id: NodeId,
     /// Address for other nodes, `host:port`.
     pub peer: String,
@@ -26,68 +26,73 @@ pub struct MemberConfig {
 /// Options of the replicated log on one node.
 #[derive(Clone, Debug)]
 pub struct RaftOptions {
-    /// This node; one of `members`.
+    /// This node's id, which must be listed in `members`.
     pub node: NodeId,
-    /// All nodes of the configuration, this one too. At the first start they become the membership; later the log
-    /// holds the membership and this list only says where to ask.
+    /// All configured nodes, including this one. They become the membership when the cluster first starts. After that,
+    /// the log holds the membership, and this list only names the nodes to contact first.
     pub members: Vec<MemberConfig>,
-    /// Where this node reaches others that it does not reach at their `peer` address: through a tunnel or proxy of its
-    /// own machine. Default: none.
+    /// Addresses that override the `peer` addresses of other nodes, for example to connect through a local tunnel or
+    /// proxy. Default: none.
     pub dial: BTreeMap<NodeId, String>,
-    /// With which a new node joins a cluster that is there, instead of beginning one with `members`. Of no effect once
-    /// it has joined. Default: none.
+    /// The token with which a new node joins an existing cluster instead of creating one from `members`. It is ignored
+    /// once the node has joined. Default: none.
     pub join: Option<JoinToken>,
-    /// Start although the cluster knows this node at another address, and reach the others where `members` says that they
-    /// are. For a cluster that moved as a whole, until its addresses are set anew. Default: false.
+    /// Allows the node to start even if the membership has different addresses for it, and connects to the other nodes
+    /// at their addresses in `members`. Use this after the whole cluster has moved, until its addresses are updated.
+    /// Default: false.
     pub moved: bool,
-    /// Certificates for connections between nodes. Default: none, they are plain.
+    /// Certificates for connections between nodes. Default: none, which leaves the connections unencrypted.
     pub tls: Option<Tls>,
-    /// Connections of other nodes that are accepted at the same time. Every one makes four. Default 256, from 1.
+    /// The maximum number of concurrent incoming peer connections. Each peer opens four. Default 256, at least 1.
     pub connections_max: usize,
     /// Interval of the leader's heartbeats. Default 100 ms.
     pub heartbeat: Duration,
-    /// Least silence of the leader after which a follower stands for election; in effect never less than half of
-    /// `election_max` and two heartbeats, the time a vote may take. Default 500 ms, so in effect 650 ms.
+    /// The minimum time without contact from the leader before a follower stands for election. The effective value is
+    /// at least half of `election_max` plus two heartbeats, the time that a vote may take. Default 500 ms, or
+    /// effectively 650 ms.
     pub election_min: Duration,
-    /// Greatest such silence; each node draws anew between the two. Default 900 ms.
+    /// The maximum time without contact from the leader before a follower stands for election. Each node picks a random
+    /// timeout between the two limits. Default 900 ms.
     pub election_max: Duration,
-    /// Log kept for members that were away, in bytes. More is dropped as soon as the state is flushed; a member that needs
-    /// it gets a snapshot. Default 256 MiB, at least 1 MiB.
+    /// The bytes of log to retain for members that have been offline. The excess is purged once the state is flushed,
+    /// and a member that needs it receives a snapshot. Default 256 MiB, at least 1 MiB.
     pub log_keep_bytes: u64,
-    /// Older entries are dropped even if the log is small. Default 1 hour, at least 1 minute.
+    /// The age at which entries are purged even if the log is small. Default 1 hour, at least 1 minute.
     pub log_keep: Duration,
-    /// Entries that are not archived yet ([`crate::Raft::archived`]) are kept until the log has so many bytes; 0: nothing
-    /// waits for an archive. Default 0.
+    /// Entries that have not been archived ([`crate::Raft::archived`]) are retained until the log reaches this size in
+    /// bytes. With 0, purging does not wait for an archive. Default 0.
     pub log_hold_bytes: u64,
-    /// Entries between two hashes of the state that the nodes compare. Default 4,096, from 1.
+    /// The number of entries between the state hashes that nodes compare. Default 4,096, at least 1.
     pub state_hash_every: u64,
-    /// Highest feature level that this program is to understand. Default [`muster_core::LEVEL_MAX`]; lower ones make it behave
-    /// as an older program.
+    /// The highest feature level that this node supports. Default [`muster_core::LEVEL_MAX`]; a lower value makes the
+    /// node behave like an older version.
     pub level_max: u32,
-    /// Most commands in one log entry. Default 4,096.
+    /// The maximum number of commands in one log entry. Default 4,096.
     pub entry_commands_max: usize,
-    /// Encoded size from which an entry takes no further command, in bytes. Default 512 KiB. A larger command
-    /// travels alone.
+    /// The encoded size in bytes up to which commands are combined into one entry. A larger command gets an entry of
+    /// its own. Default 512 KiB.
     pub entry_bytes: usize,
-    /// Largest single command in bytes. Default 20 MiB; larger ones are refused.
+    /// The maximum size of one command in bytes. Larger commands are rejected. Default 20 MiB.
     pub command_bytes_max: usize,
-    /// Most entries of this leader that are proposed but not applied, 1–16. Default 4; beyond the second only full
-    /// ones are proposed, so few callers see the latency of one.
+    /// The maximum number of entries that the leader has proposed but not applied, 1–16. Default 4. Only large entries
+    /// are proposed beyond the second, so that under light load a caller waits for about one entry.
     pub entries_in_flight_max: usize,
-    /// Most commands waiting on this node before callers are refused. Default 65,536.
+    /// The number of waiting commands on this node above which calls are rejected. Default 65,536.
     pub waiting_commands_max: usize,
-    /// Most bytes waiting on this node before callers are refused. Default 128 MiB.
+    /// The size in bytes of the waiting commands on this node above which calls are rejected. Default 128 MiB.
     pub waiting_bytes_max: usize,
-    /// On the leader: new jobs of a tenant are refused while earlier ones of it wait longer than this for their turn. Default 1 s, from 100 ms.
+    /// The leader rejects a tenant's new jobs while the tenant's earlier jobs have been waiting to be proposed for
+    /// longer than this. Default 1 s, at least 100 ms.
     pub lag_max: Duration,
-    /// Memory that live jobs may take, in bytes; the least of all members counts. At least 16 MiB; 0: not bounded. Default 0.
+    /// The memory limit for live jobs in bytes. The smallest limit among the members applies. At least 16 MiB, or 0 for
+    /// no limit. Default 0.
     pub jobs_memory: u64,
     /// Set only by `muster test-server`. Default: none.
     pub test_hooks: Option<TestHooks>,
 }
 
 impl RaftOptions {
-    /// Defaults for node `node` of `members`.
+    /// Returns the default options for `node`, which is one of `members`.
     pub fn new(node: NodeId, members: Vec<MemberConfig>) -> Self {
         Self {
             node,
@@ -117,7 +122,7 @@ impl RaftOptions {
         }
     }
 
-    /// Checks that the values fit together.
+    /// Checks that the options are in range and consistent with each other.
     pub fn validate(&self) -> Result<(), Error> {
         let invalid = |text: String| Err(Error::Options(text));
         if !self.members.iter().any(|member| member.id == self.node) {
@@ -208,33 +213,34 @@ impl RaftOptions {
         Ok(())
     }
 
-    /// openraft's least and greatest election timeout. It lets a follower wait for the leader's lease, which is as long
-    /// as the greatest timeout, and for a timeout drawn between the two; the sum is the silence of our options.
+    /// Returns openraft's minimum and maximum election timeouts. In openraft, a follower first waits for the leader's
+    /// lease, which equals the maximum timeout, and then for a random timeout between the two. The sum corresponds to
+    /// `election_min` and `election_max`.
     pub(crate) fn election_timeouts(&self) -> (Duration, Duration) {
         let lease = self.election_max / 2;
         let least = self.election_min.saturating_sub(lease).max(self.heartbeat * 2);
         (least, lease)
     }
 
-    /// Longest time that the answer to a heartbeat may take: the round trip to a majority must be shorter. Openraft wants it below its
-    /// least election timeout.
+    /// Returns the timeout of a heartbeat response, which must exceed the round-trip time to a majority. openraft
+    /// requires it to be less than its minimum election timeout.
     pub(crate) fn answer_max(&self) -> Duration {
         (2 * self.heartbeat).saturating_sub(Duration::from_millis(1))
     }
 
-    /// For so long after a word of the leader no follower stands for election; a little less, so that openraft's ticks
-    /// have begun by then.
+    /// Returns how long a follower can suspend its ticks after contact with the leader. This is slightly less than the
+    /// earliest time at which it could stand for election, so that openraft's ticks have resumed by then.
     pub(crate) fn quiet(&self) -> Duration {
         let (least, lease) = self.election_timeouts();
         (lease + least).saturating_sub(self.heartbeat / 2)
     }
 
-    /// The configured member with this id.
+    /// Returns the configured member with this id.
     pub(crate) fn member(&self, id: NodeId) -> Option<&MemberConfig> {
         self.members.iter().find(|member| member.id == id)
     }
 
-    /// This node as it is configured.
+    /// Returns this node's entry in the configuration.
     pub(crate) fn own(&self) -> MemberConfig {
         self.member(self.node).cloned().unwrap_or_default()
     }

@@ -20,32 +20,33 @@ use crate::status::leadership::Lead;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
-/// Longest single attempt to reach a leader or a quorum.
+/// The timeout of one attempt to reach the leader or a quorum.
 const ATTEMPT: Duration = Duration::from_secs(1);
-/// Wait between attempts while the leader stays the same.
+/// The delay between attempts while the leader stays the same.
 const PAUSE: Duration = Duration::from_millis(10);
-/// How often a node that nobody reads from asks all the same, so that it can tell how old a stale answer may be.
+/// The interval at which a node requests a read index even without readers, so that it can bound the age of a stale
+/// read.
 const CONFIRM_EVERY: Duration = Duration::from_secs(1);
 
-/// A reader that wants to know up to where it must have applied.
+/// A request for the read index, which the node must apply before it serves a linearizable read.
 pub(crate) struct ReadCall {
     pub(crate) deadline: Instant,
-    /// Asked by another node, which took this one for the leader.
+    /// True if the request came from another node that regards this node as the leader.
     pub(crate) forwarded: bool,
     pub(crate) reply: oneshot::Sender<Result<LogIndex, ReadError>>,
 }
 
-/// Confirms reads; one per node, on the raft thread.
+/// The task that obtains read indexes. Each node runs one on its Raft thread.
 pub(crate) struct Reader {
     pub(crate) raft: OpenRaft,
     pub(crate) channels: Channels,
     pub(crate) lead: watch::Receiver<Lead>,
     pub(crate) calls: UnboundedReceiver<ReadCall>,
-    /// Gets each answer.
+    /// Records each confirmed read index.
     pub(crate) confirmations: Confirmations,
 }
 
-/// Asks now and then, until `stop`.
+/// Requests a read index periodically until `stop` is cancelled.
 pub(crate) async fn confirm(reads: UnboundedSender<ReadCall>, stop: CancellationToken) {
     let mut next = housekeeping::every(CONFIRM_EVERY);
     loop {
@@ -62,7 +63,7 @@ pub(crate) async fn confirm(reads: UnboundedSender<ReadCall>, stop: Cancellation
         if reads.send(call).is_err() {
             return;
         }
-        // The reader has noted it.
+        // The `Reader` has already recorded the result.
         drop(answer.await);
     }
 }
@@ -75,7 +76,7 @@ impl Reader {
                 () = stop.cancelled() => return,
                 count = self.calls.recv_many(&mut calls, 4_096) => if count == 0 { return },
             }
-            // All of these were waiting before the round begins, so its answer holds for each.
+            // These calls all arrived before the round starts, so its read index is valid for each of them.
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.round(&mut calls) => {}
@@ -83,7 +84,7 @@ impl Reader {
         }
     }
 
-    /// Repeats until all readers have an answer or gave up.
+    /// Retries until every call has received a read index, expired or been cancelled.
     async fn round(&mut self, calls: &mut Vec<ReadCall>) {
         loop {
             let lead = *self.lead.borrow_and_update();
@@ -150,7 +151,7 @@ async fn attempt(raft: &OpenRaft, channels: &Channels, lead: Lead, limit: Instan
                 }
             }
         }
-        // A change of the lead ends this wait.
+        // The caller cancels this wait when the leader changes.
         Lead::Nobody { .. } => std::future::pending().await,
     }
 }

@@ -6,58 +6,59 @@ use muster_core::{Command, Core, Event, JobId, LogIndex, NodeId, SessionId, Time
 /// One applied log entry.
 #[derive(Debug)]
 pub struct AppliedEntry {
-    /// Its index.
+    /// The entry's log index.
     pub index: LogIndex,
-    /// Replicated time after it.
+    /// The replicated time after the entry.
     pub now: Timestamp,
-    /// What it brought about.
+    /// The events that the entry produced.
     pub events: Vec<Event>,
-    /// Jobs that callers brought with it, if [`ApplySink::follows_jobs`].
+    /// The new jobs that callers enqueued in this entry. Empty unless [`ApplySink::follows_jobs`] returns true.
     pub accepted: Vec<JobId>,
-    /// The earliest replicated time at which a `Tick` would do something.
+    /// The earliest replicated time at which a `Tick` would have an effect.
     pub next_due: Option<Timestamp>,
 }
 
-/// Implemented by the shell. Called for one entry at a time, in log order; must not block.
+/// Receives notifications from the Raft layer. Entries are reported one at a time, in log order. The methods must not
+/// block.
 pub trait ApplySink: Send + Sync + 'static {
-    /// An entry was applied on this node. Entries replayed at start are announced as well.
+    /// Called after an entry is applied on this node, including entries that are replayed at startup.
     fn applied(&self, applied: &AppliedEntry);
-    /// The whole state was replaced by a snapshot: what was derived from events must be derived anew.
+    /// Called after a snapshot has replaced the whole state. Data that was derived from events must be rebuilt.
     fn restored(&self);
-    /// On the leader: a node vouches for sessions it holds.
+    /// Called on the leader when node `from` reports that these sessions are alive.
     fn vouched(&self, from: NodeId, sessions: &[SessionId]);
-    /// Whether somebody follows jobs, and is to hear of those that are accepted. Default: nobody.
+    /// Returns true if a subscriber needs the ids of newly enqueued jobs. Default: false.
     fn follows_jobs(&self) -> bool {
         false
     }
-    /// Whether a worker or a watcher on this node is waiting for applied entries. Default: false.
+    /// Returns true if a worker or a watcher on this node is waiting for applied entries. Default: false.
     fn has_listeners(&self) -> bool {
         false
     }
-    /// Who is to see every entry whole. Default: nobody, and entries cost nothing more.
+    /// Returns the observer that receives every entry in full. The default is `None`, which adds no cost.
     fn witness(&self) -> Option<&dyn ApplyObserver> {
         None
     }
 }
 
-/// One applied log entry with all that went in and came out.
+/// An applied log entry with all of its inputs and outputs.
 pub struct ObservedEntry<'a> {
-    /// Its index.
+    /// The entry's log index.
     pub index: LogIndex,
-    /// Term of the leader that made it.
+    /// The term of the leader that proposed the entry.
     pub term: u64,
-    /// Its bytes as they stand in the log; empty for entries of Raft itself.
+    /// The entry's encoded data as stored in the log. Empty for Raft's own entries.
     pub data: Bytes,
-    /// The commands in it.
+    /// The entry's commands.
     pub commands: &'a [Command],
-    /// Replies and events.
+    /// The resulting replies and events.
     pub applied: &'a muster_core::Applied,
-    /// The state after it.
+    /// The state after the entry.
     pub core: &'a Core,
 }
 
-/// Sees every entry whole: for records that tests judge. Slows the node down.
+/// Receives every entry in full, so that tests can record and check them. This slows the node down.
 pub trait ApplyObserver: Send + Sync {
-    /// An entry was applied; nobody has been told of it yet. Called under the lock of the state.
+    /// Called with the state locked after an entry is applied, and before anything else is notified of it.
     fn applied(&self, entry: &ObservedEntry<'_>);
 }

@@ -22,7 +22,7 @@ pub struct TestHooks {
     pub interceptor: Arc<dyn Interceptor>,
 }
 
-/// A clock that moves only when it is told to. Clones show the same time.
+/// A clock that advances only on request. Clones show the same time.
 #[derive(Clone, Debug)]
 pub struct ManualClock(Arc<AtomicU64>);
 

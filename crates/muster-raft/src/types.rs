@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::storage::Machine;
 
-/// An encoded batch of commands: encoded once by the proposer, the same bytes in the log, on the wire and on disk.
+/// An encoded batch of commands. The proposer encodes it once, and the same bytes are used in the log, on the wire and
+/// on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CommandBytes(pub Bytes);
 
@@ -20,7 +21,7 @@ impl fmt::Display for CommandBytes {
     }
 }
 
-/// Replies of one entry, one per command.
+/// The replies to one entry, one per command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Replies(pub Vec<Reply>);
 
@@ -30,12 +31,12 @@ impl fmt::Display for Replies {
     }
 }
 
-/// Where a member is. Its id is the key under which openraft keeps this.
+/// A member's addresses, which openraft stores under the member's id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Address {
-    /// For other nodes.
+    /// The address for other nodes.
     pub(crate) peer: String,
-    /// For clients.
+    /// The address for clients.
     pub(crate) api: String,
 }
 
@@ -45,7 +46,8 @@ impl fmt::Display for Address {
     }
 }
 
-/// A reply channel that is just a function; called where the entry is applied, so callers wake without a task between.
+/// A responder that calls a function. It runs where the entry is applied, so callers are woken without an intermediate
+/// task.
 pub(crate) struct Callback<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> Callback<T> {
@@ -60,7 +62,8 @@ impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for Callback<T> {
     }
 }
 
-/// openraft's parameters. Leader ids order by (term, node), so two candidates of one term need not split the vote.
+/// openraft's type parameters. Leader ids are ordered by (term, node), so two candidates in the same term need not
+/// split the vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TypeConfig;
 

@@ -1,5 +1,5 @@
-//! `FetchJobs` below `THIRD_RELEASE`, with the commands that release 0.2 understands. The call opens an ordinary session, waits for
-//! its first jobs and then detaches it, which takes three log entries.
+//! Implements `FetchJobs` at feature levels below `THIRD_RELEASE`, with the commands that release 0.2 understands. The
+//! call opens an ordinary session, waits for its first jobs and then detaches it, which takes three log entries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,14 +19,16 @@ use crate::node::open_session;
 use crate::propose::{Answer, insist};
 use crate::session::{SessionEnd, SessionHandle, SessionHello, SessionInput};
 
-/// Time for the log to hear whom the jobs belong to. A session that ends undecided takes them back.
+/// The timeout for committing the `Detach` command. If the session ends without being detached, its jobs are released.
 const DETACH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time for the log to hear of the free slots, if the caller waits for less, and between two looks at whether it has.
+/// How long to wait for the free slots to be committed, even if the caller's wait is shorter, and the interval at which
+/// that is checked.
 const DISPATCH_TIMEOUT: Duration = Duration::from_secs(2);
 const LOOK: Duration = Duration::from_millis(2);
 
-/// Hands its jobs back, uncounted, if the caller goes away before it has them.
+/// A guard that releases the session's jobs, without counting their attempts, if the caller disconnects before
+/// receiving them.
 struct Fetch(SessionHandle);
 
 impl Drop for Fetch {
@@ -43,7 +45,8 @@ pub(super) async fn fetch(
 ) -> Result<Vec<Assignment>, Error> {
     let (slots, life) = (worker.class.slots, Duration::from_millis(worker.ttl) / 3);
     let mut fetch = Fetch(open_session(context, worker, false).await?);
-    // Only its first jobs reach the caller: one that others overtook would be taken back each time.
+    // Only the session's first output reaches the caller, so a job that others could overtake would be released on
+    // every fetch.
     fetch.0.keep_order(true);
     let session = fetch.0.id;
     let credits = SessionInput {
@@ -53,7 +56,7 @@ pub(super) async fn fetch(
     if fetch.0.send(credits).await.is_err() {
         return Err(over(fetch.0.end()));
     }
-    // However short the wait is, dispatch must have seen the slots before "no jobs" is true.
+    // However short the wait is, an empty result is valid only after dispatch has seen the free slots.
     let stays_empty = || read(&*context.consensus, |core| core.free_slots(session)).flatten() == Some(slots.into());
     let latest = until.max(Instant::now() + DISPATCH_TIMEOUT);
     let jobs = loop {
@@ -62,7 +65,7 @@ pub(super) async fn fetch(
             return Ok(Vec::new());
         }
         if now >= latest {
-            // A payload that does not come in time holds up no others any longer.
+            // Stop letting a payload that has not arrived in time block the other jobs.
             fetch.0.keep_order(false);
             match fetch.0.next().now_or_never().flatten() {
                 Some(output) if !output.jobs.is_empty() => break output.jobs,
@@ -75,7 +78,7 @@ pub(super) async fn fetch(
             Ok(Some(output)) if output.leave => return Err(Error::Drained),
             Ok(Some(_)) => {}
             Ok(None) => return Err(over(fetch.0.end())),
-            // The caller waits, so it lives.
+            // The caller is still waiting, so send a heartbeat on its behalf.
             Err(_) => {
                 let _over = fetch.0.send(SessionInput::default()).await;
             }

@@ -113,7 +113,7 @@ async fn lease(context: &Arc<Context>, worker: &SessionHello, lease_for: Millis)
         Answer::Reply(Reply::Refused(refusal)) if refusal != Refusal::SessionClosed => {
             return Err(Error::Refused(refusal));
         }
-        // The command was a duplicate of one that found nothing.
+        // The command duplicated an earlier fetch that found no jobs.
         Answer::Reply(_) => Vec::new(),
         Answer::None => return Err(too_late()),
     };
@@ -144,14 +144,14 @@ pub(crate) async fn report(
 ) -> Result<ReportReply, ProposeError> {
     let (job, lease) = (report.job, report.lease);
     let results = vec![report];
-    // What an attempt said last counts only as long as its lease is in force.
+    // An attempt's last notes count only while its lease is active, so commit them before the report.
     let settled = tokio::time::timeout_at(deadline, settle(context, &results)).await;
     if settled.is_err() {
         let reason = "the job's latest progress and logs were not committed in time".to_owned();
         return Err(ProposeError::NotDone { reason });
     }
     let command = Command::Report {
-        // Of none: each result is judged by its lease.
+        // No session is needed, because each result is validated by its lease.
         session: SessionId(0),
         results,
         credit_total: 0,

@@ -10,19 +10,19 @@ use tokio::sync::watch;
 use crate::consensus::read;
 use crate::context::Context;
 
-/// The calls on this node, grouped by the jobs that they accept.
+/// The waiting calls on this node, grouped by the jobs that they accept.
 #[derive(Debug, Default)]
 pub(crate) struct Polls(Mutex<HashMap<WorkerClass, Weak<Group>>>);
 
 #[derive(Debug, Default)]
 struct Group {
-    /// Held by the call that has waited longest. Only that one checks the state after each log entry.
+    /// Held by the call that has waited longest. Only that call checks the state after each log entry.
     turn: tokio::sync::Mutex<()>,
-    /// Slots of the fetches in flight.
+    /// The total slots of the fetches in flight.
     claimed: watch::Sender<u64>,
 }
 
-/// One call.
+/// One waiting `FetchJobs` call.
 pub(super) struct Poll<'a> {
     context: &'a Context,
     group: Arc<Group>,
@@ -58,7 +58,8 @@ impl<'a> Poll<'a> {
         }
     }
 
-    /// A claim, if there are jobs or the worker's poller needs a fetch. `unclaimed`: count only jobs that no other call has claimed.
+    /// Returns a claim if jobs are available or the worker's poller needs a fetch. If `unclaimed` is set, only jobs
+    /// that no other call has claimed count.
     pub(super) fn try_claim(&self, unclaimed: bool) -> Option<Claim> {
         let (consensus, slots) = (self.context.consensus.as_ref(), u64::from(self.slots));
         let now = consensus.clock();
@@ -71,7 +72,7 @@ impl<'a> Poll<'a> {
         is_granted.then(|| Claim(Arc::clone(&self.group), slots))
     }
 
-    /// Waits for a claim; `None` if Raft has stopped.
+    /// Waits for a claim. Returns `None` if Raft has stopped.
     pub(super) async fn claim(&self) -> Option<Claim> {
         let _turn = self.group.turn.lock().await;
         let (mut applied, mut claimed) = (self.context.consensus.applied(), self.group.claimed.subscribe());

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
-/// An address that is not of the public internet.
+/// The error for a host whose address is not on the public internet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{host} resolves to the private address {address}, which is not allowed")]
 pub(crate) struct PrivateAddress {
@@ -15,7 +15,7 @@ pub(crate) struct PrivateAddress {
     address: IpAddr,
 }
 
-/// Checks a host that is an address itself; names are checked when they are resolved.
+/// Checks a host that is an IP literal. Host names are checked when they are resolved.
 pub(crate) fn check_host(url: &reqwest::Url) -> Result<(), PrivateAddress> {
     let host = url.host_str().unwrap_or_default();
     let address = host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
@@ -28,7 +28,7 @@ pub(crate) fn check_host(url: &reqwest::Url) -> Result<(), PrivateAddress> {
     }
 }
 
-/// Resolves names to public addresses only. A name with any other address is refused as a whole.
+/// A resolver that returns only public addresses. It rejects a name if any of its addresses is not public.
 pub(crate) struct PublicOnly;
 
 impl Resolve for PublicOnly {
@@ -61,12 +61,12 @@ fn is_public_v4(address: Ipv4Addr) -> bool {
         || address.is_documentation()
         || address.is_multicast()
         || a == 0
-        // Shared between carriers and their customers.
+        // Shared address space for carrier-grade NAT.
         || (a == 100 && b & 0xc0 == 64)
-        // Protocol assignments, and benchmarks.
+        // IETF protocol assignments and benchmarking.
         || (a == 192 && b == 0 && c == 0)
         || (a == 198 && b & 0xfe == 18)
-        // Reserved, and broadcast.
+        // Reserved addresses and broadcast.
         || a >= 240;
     !special
 }
@@ -79,13 +79,13 @@ fn is_public_v6(address: Ipv6Addr) -> bool {
         is_public_v4(Ipv4Addr::new(a, b, c, d))
     };
     match segments {
-        // IPv4 in other clothes: mapped, compatible (with loopback and unspecified), translated, 6to4.
+        // Embedded IPv4 addresses: mapped, compatible (which covers loopback and unspecified), NAT64 and 6to4.
         [0, 0, 0, 0, 0, 0xffff | 0, high, low] | [0x64, 0xff9b, 0, 0, 0, 0, high, low] | [0x2002, high, low, ..] => {
             embedded(high, low)
         }
-        // Local use of translation, Teredo, documentation.
+        // Local-use NAT64, Teredo and documentation.
         [0x64, 0xff9b, 1, ..] | [0x2001, 0 | 0xdb8, ..] => false,
-        // Global unicast is 2000::/3; all else is local, multicast or reserved.
+        // Global unicast is 2000::/3; everything else is local, multicast or reserved.
         [first, ..] => first & 0xe000 == 0x2000,
     }
 }

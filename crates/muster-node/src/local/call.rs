@@ -14,20 +14,21 @@ use super::handler::{HandlerError, JobContext};
 use super::http::CONNECT_TIMEOUT;
 use super::outcome::{Answer, judge};
 
-/// Largest answer that is kept as result.
+/// Maximum size of a response body that is stored as the job's result.
 const RESULT_MAX: usize = 64 << 10;
-/// An application that closes an idle connection closes it at once. One that closes later had begun to work.
+/// A connection that was closed for being idle fails within this time. A later close means that the application had
+/// started on the job.
 const CLOSES_WITHIN: Duration = Duration::from_secs(1);
 
-/// How long a call may take.
+/// The time limit of one request.
 pub(super) struct Limit {
     pub time: Duration,
-    /// It is the attempt's time that runs out first, not the worker's.
+    /// True if the attempt's timeout expires before the worker's.
     of_attempt: bool,
 }
 
 impl Limit {
-    /// `left`: of the attempt's time, if that is limited.
+    /// Picks the shorter limit. `left` is the attempt's remaining time, if it has a timeout.
     pub(super) fn new(worker: Duration, left: Option<Duration>) -> Self {
         match left {
             Some(left) if left < worker => Self {
@@ -41,7 +42,7 @@ impl Limit {
         }
     }
 
-    /// How long it was, and whose.
+    /// Describes the length and the source of the limit, for an error message.
     fn describe(&self, job: &JobContext) -> String {
         let attempt = Duration::from_millis(job.job.options.attempt_timeout);
         if self.of_attempt {
@@ -70,7 +71,7 @@ pub(super) async fn call(
     let (status, headers) = (response.status(), response.headers().clone());
     let body = match read(&mut response).await {
         Ok(body) => body,
-        // The answer was no success already; its text is not worth more.
+        // The status already indicates a failure, so an unreadable body does not matter.
         Err(_) if !status.is_success() => None,
         Err(error) => return failed(&redact(error), job, limit),
     };
@@ -86,17 +87,18 @@ pub(super) async fn call(
     judge(answer, &job.job, job.attempt, SystemTime::now())
 }
 
-/// Whether a response body is only a code such as Slack's `channel_not_found`, which reveals nothing about the URL.
+/// Returns whether a response body is only a code such as Slack's `channel_not_found`, which reveals nothing about the
+/// URL.
 fn is_error_code(body: &[u8], url: &Url) -> bool {
     let is_word = body.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
     is_word && !url.as_str().contains(&*String::from_utf8_lossy(body))
 }
 
-/// Sends the request, again if the application closed the connection just then because it was idle.
+/// Sends the request, and retries if the application closed the idle connection at the same moment.
 async fn send(request: RequestBuilder, connections: &Connections) -> Result<Response, reqwest::Error> {
     let begun = Instant::now();
     loop {
-        // Bytes in memory are shared, not copied.
+        // Cloning the request shares its body without copying it.
         let Some(copy) = request.try_clone() else {
             return request.send().await;
         };
@@ -111,7 +113,7 @@ async fn send(request: RequestBuilder, connections: &Connections) -> Result<Resp
     }
 }
 
-/// The body, or `None` if it is too large.
+/// Reads the response body. Returns `None` if it is too large.
 async fn read(response: &mut Response) -> Result<Option<Bytes>, reqwest::Error> {
     let mut body = BytesMut::new();
     while let Some(chunk) = response.chunk().await? {

@@ -10,19 +10,20 @@ use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::HttpInfo;
 use parking_lot::Mutex;
 
-/// Connections that have answered before, by their address on this machine, so no more than it has ports.
+/// The local addresses of connections that have delivered a response. The number of ports bounds the size of the set.
 #[derive(Default)]
 pub(super) struct Connections(Mutex<HashSet<SocketAddr>>);
 
 impl Connections {
-    /// Notes that a connection brought an answer.
+    /// Records that a connection delivered a response.
     pub(super) fn answered(&self, response: &reqwest::Response) {
         if let Some(info) = response.extensions().get::<HttpInfo>() {
             self.0.lock().insert(info.local_addr());
         }
     }
 
-    /// Whether a request failed because a connection that had answered before was closed without a word. True once for each.
+    /// Returns whether a request failed because a reused connection was closed without a response. Returns true only
+    /// once per connection.
     pub(super) fn was_closed(&self, error: &reqwest::Error) -> bool {
         let causes = || std::iter::successors(error.source(), |&cause| cause.source());
         if !causes().any(is_closing) {

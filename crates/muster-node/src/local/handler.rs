@@ -10,52 +10,54 @@ use futures::future::BoxFuture;
 use muster_core::{AttemptOutcome, JobError, JobSpec, KindVersions, Name, ParentEnd, WorkerClass};
 use tokio_util::sync::CancellationToken;
 
-/// One attempt as its handler sees it.
+/// The context that a handler receives for one attempt.
 #[derive(Clone, Debug)]
 pub struct JobContext {
     /// The job.
     pub job: Arc<JobSpec>,
-    /// Attempt number, from 1.
+    /// The attempt number, starting at 1.
     pub attempt: u32,
     /// Fencing token; greater than that of every earlier attempt of any job.
     pub fence: u64,
-    /// Its place among the jobs of its ordering key; says nothing without one.
+    /// The job's position among the jobs with its ordering key. Meaningless if the job has no ordering key.
     pub sequence: u64,
     /// When the attempt times out.
     pub deadline: Option<SystemTime>,
-    /// Cancelled when a client asked to cancel the job: the handler should return soon. It is dropped 10 s later.
+    /// Cancelled when a client requests cancellation of the job. The handler should return promptly, and is dropped 10
+    /// s later.
     pub cancelled: CancellationToken,
-    /// Of a job of a workflow: how the jobs ended that it waited for.
+    /// For a job in a workflow, the outcomes of its dependencies.
     pub parents: Vec<ParentEnd>,
 }
 
-/// How a handler ends without success.
+/// An unsuccessful outcome of a handler.
 #[derive(Clone, Debug)]
 pub enum HandlerError {
     /// The attempt failed.
     Failed {
-        /// What went wrong.
+        /// The error to record.
         error: JobError,
-        /// False: straight to dead.
+        /// If false, the job becomes dead without further attempts.
         retryable: bool,
         /// Overrides the backoff when not zero.
         retry_after: Duration,
     },
-    /// Not now: again after this, the attempt not counted.
+    /// Run the job again after this delay, without counting the attempt.
     Snoozed(Duration),
-    /// A service behind the handler throttles: no job with this limit key starts for so long. The attempt is not counted.
+    /// A downstream service is throttling requests, so no job with this limit key starts until `retry_after` has
+    /// passed. The attempt is not counted.
     Throttled {
         /// One of the job's limit keys.
         key: Name,
-        /// How long.
+        /// How long the key is blocked.
         retry_after: Duration,
     },
-    /// Stopped because a cancel was asked for.
+    /// The handler stopped because cancellation was requested.
     Cancelled,
 }
 
 impl HandlerError {
-    /// A failure that is tried again after the job's backoff.
+    /// Creates a failure that is retried after the job's backoff.
     pub fn retry(class: impl Into<Name>, message: impl Into<Name>) -> Self {
         Self::Failed {
             error: JobError {
@@ -68,7 +70,7 @@ impl HandlerError {
         }
     }
 
-    /// A failure that no further attempt can mend.
+    /// Creates a permanent failure, which is not retried.
     pub fn fatal(class: impl Into<Name>, message: impl Into<Name>) -> Self {
         Self::Failed {
             error: JobError {
@@ -112,7 +114,7 @@ pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Runs attempts. A panic in it is a failure of the attempt.
+/// Runs attempts. A panic in a handler fails the attempt.
 pub(crate) trait Handler: Send + Sync + 'static {
     fn run(&self, job: JobContext) -> BoxFuture<'static, AttemptOutcome>;
 }
@@ -133,7 +135,7 @@ where
     }
 }
 
-/// A worker of this process: Rust functions by job kind.
+/// An in-process worker that maps job kinds to Rust functions.
 #[derive(Clone)]
 pub struct EmbeddedWorker {
     name: Name,
@@ -144,7 +146,7 @@ pub struct EmbeddedWorker {
 }
 
 impl EmbeddedWorker {
-    /// A worker of all tenants and queues, four jobs at a time, without handlers.
+    /// Creates a worker for all tenants and queues, with a concurrency of 4 and no handlers.
     pub fn new(name: impl Into<Name>) -> Self {
         Self {
             name: name.into(),
@@ -155,28 +157,29 @@ impl EmbeddedWorker {
         }
     }
 
-    /// Serves these tenants only.
+    /// Restricts the worker to these tenants.
     #[must_use]
     pub fn tenants(mut self, tenants: impl IntoIterator<Item = impl Into<Name>>) -> Self {
         self.tenants = tenants.into_iter().map(Into::into).collect();
         self
     }
 
-    /// Serves these queues only; a trailing `*` matches any ending.
+    /// Restricts the worker to these queues. A trailing `*` matches any suffix.
     #[must_use]
     pub fn queues(mut self, queues: impl IntoIterator<Item = impl Into<Name>>) -> Self {
         self.queues = queues.into_iter().map(Into::into).collect();
         self
     }
 
-    /// Jobs at a time, from 1.
+    /// Sets the number of concurrent jobs. The minimum is 1.
     #[must_use]
     pub fn concurrency(mut self, concurrency: u32) -> Self {
         self.concurrency = concurrency.max(1);
         self
     }
 
-    /// Runs jobs of `kind`, of any schema version, with `handler`. What it returns is kept with the job, at most 64 KiB.
+    /// Registers `handler` for jobs of `kind`, of any schema version. Its result, of at most 64 KiB, is stored with the
+    /// job.
     #[must_use]
     pub fn handle<F, R>(mut self, kind: impl Into<Name>, handler: F) -> Self
     where
@@ -229,7 +232,7 @@ impl Handler for ByKind {
     }
 }
 
-/// A local worker of any sort.
+/// The definition of a local worker, either HTTP or embedded.
 #[derive(Clone)]
 pub(crate) struct WorkerDefinition {
     pub name: Name,

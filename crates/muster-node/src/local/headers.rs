@@ -10,14 +10,15 @@ use serde_json::{Value, json};
 
 use super::handler::JobContext;
 
-/// Bytes of the header that tells of parents, and of that for an event. Many servers take 8 KiB for all headers together.
+/// Maximum sizes of the `muster-parents` and `muster-event` headers. Many servers accept only 8 KiB for all headers
+/// together.
 const PARENTS_MAX: usize = 3 << 10;
 const EVENT_MAX: usize = 2 << 10;
 
 pub(super) fn headers(job: &JobContext) -> HeaderMap {
     let mut headers = HeaderMap::new();
     let mut add = |name: &str, value: &str| {
-        // What does not fit into a header is left out; the body is complete anyhow.
+        // Omit names and values that are not valid in a header. The body is complete regardless.
         if let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), HeaderValue::from_str(value)) {
             headers.insert(name, value);
         }
@@ -50,7 +51,8 @@ pub(super) fn headers(job: &JobContext) -> HeaderMap {
     if !spec.metadata.is_empty() {
         add("muster-metadata", &printable(&pairs(&spec.metadata)));
     }
-    // For those that need one pair only. Names that HTTP does not have are left out, and proxies drop some others.
+    // Individual headers for receivers that need only one pair. Keys that are not valid header names are omitted, and
+    // proxies drop some others.
     for (key, value) in &spec.metadata {
         match &**key {
             "traceparent" | "tracestate" => add(key, value),
@@ -66,7 +68,7 @@ pub(super) fn headers(job: &JobContext) -> HeaderMap {
     headers
 }
 
-/// As many parents as fit, and of those as many results.
+/// Encodes as many parents as fit into the header, and then as many of their results as fit.
 fn parents(ends: &[ParentEnd]) -> String {
     let mut room = PARENTS_MAX - 1;
     let named = ends.iter().map_while(|end| {
@@ -82,7 +84,7 @@ fn parents(ends: &[ParentEnd]) -> String {
     printable(&named.into())
 }
 
-/// The event that the job waited for, if it came.
+/// Encodes the event that the job waited for, if it arrived.
 fn event(wait: &EventWait) -> Option<String> {
     let event = wait.event.as_ref()?;
     let mut told = json!({ "name": &*wait.name, "id": &*event.id, "left_out": true });
@@ -91,9 +93,9 @@ fn event(wait: &EventWait) -> Option<String> {
     Some(printable(&told))
 }
 
-/// Adds bytes as base64, if there is room for them.
+/// Adds `data` to the JSON object as base64, if it fits into the remaining budget.
 fn add_data(told: &mut Value, field: &str, data: &[u8], room: &mut usize) {
-    // Quotes, a comma, a colon, and the letter that `false` has more.
+    // Four quotes, a comma, a colon, and one byte because `false` is longer than `true`.
     const AROUND: usize = 7;
     if let Some(left) = room.checked_sub(AROUND + field.len() + data.len().div_ceil(3) * 4) {
         *room = left;
@@ -106,7 +108,7 @@ fn pairs(pairs: &[(Name, Name)]) -> Value {
     pairs.iter().map(|(key, value)| (&**key, &**value)).collect()
 }
 
-/// JSON that every proxy lets through: what is not printable ASCII is escaped.
+/// Formats JSON with everything except printable ASCII escaped, so that it passes through any proxy.
 fn printable(json: &Value) -> String {
     let mut text = String::new();
     for letter in json.to_string().chars() {

@@ -19,56 +19,57 @@ use super::signature::{signature, webhook_id, webhook_key, webhook_signature};
 use crate::Error;
 use crate::options::above_zero;
 
-/// Time to connect.
+/// The timeout for establishing a connection.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// An idle connection is closed after this: before the application closes it, which Node.js does after 5 s and nginx after 75 s.
+/// The idle timeout of a connection. It is shorter than that of typical applications: 5 s in Node.js and 75 s in nginx.
 const IDLE_MAX: Duration = Duration::from_secs(4);
-/// Redirects followed, when they are allowed.
+/// Maximum number of redirects to follow, if redirects are allowed.
 const REDIRECTS_MAX: usize = 5;
 
-/// A worker that runs jobs without any SDK: POSTs the payload to a URL and reads the outcome from the answer.
+/// A worker that runs jobs without an SDK. It POSTs the payload to a URL and derives the outcome from the response.
 ///
-/// 2xx: succeeded, the body (up to 64 KiB) is the result; a larger one is not kept. 429 with a `Retry-After` to come: again
-/// after that, not counted. 503 with one: failed, again after that. Other 4xx than 408 and 429, and redirects: failed for good.
-/// All else (5xx, timeouts, no connection): failed, again after the backoff.
+/// A 2xx status is a success, and the body is stored as the result unless it exceeds 64 KiB. A 429 with a `Retry-After`
+/// in the future runs the job again after that delay, without counting the attempt. A 503 with that header is a failure
+/// that is retried after the delay. A redirect, or a 4xx other than 408 and 429, is a permanent failure. Anything else
+/// (5xx, timeouts and connection errors) is a failure that is retried after the job's backoff.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HttpWorkerOptions {
-    /// For people.
+    /// The worker's display name.
     pub name: Name,
-    /// Tenants served; default all.
+    /// The tenants to serve. Default: all.
     #[serde(default)]
     pub tenants: Vec<Name>,
-    /// Queues served, by name or with a trailing `*`; default all.
+    /// The queues to serve, by name or with a trailing `*`. Default: all.
     #[serde(default)]
     pub queues: Vec<Name>,
-    /// Job kinds, at least one; all schema versions.
+    /// The job kinds to serve, in all schema versions. At least one is required.
     pub kinds: Vec<Name>,
-    /// Where to; `http` or `https`.
+    /// The `http` or `https` URL of the endpoint.
     pub url: String,
-    /// Calls at a time, 1–10,000. Default 10.
+    /// Maximum number of concurrent requests, 1–10,000. Default 10.
     #[serde(default = "default_concurrency")]
     pub concurrency: u32,
-    /// Key of the signatures, see [`crate::signature`]. Not empty. One that begins with `whsec_` is, for Standard Webhooks,
-    /// the base64 of the key.
+    /// The signing secret; see [`crate::signature`]. Must not be empty. If it starts with `whsec_`, the rest is the
+    /// base64-encoded key for the Standard Webhooks signature.
     pub secret: Secret,
-    /// File of certificates in PEM that an `https` endpoint may be vouched for with, beside those of the usual authorities and those
-    /// that the machine trusts. Relative to the configuration file. Default: none.
+    /// A PEM file of CA certificates to trust for an `https` endpoint, in addition to the public authorities and the
+    /// system's trust store. The path is relative to the configuration file. Default: none.
     #[serde(default)]
     pub ca: Option<PathBuf>,
-    /// Time for one call. Default `"30s"`, not 0. The attempt's own timeout counts as well.
+    /// The timeout of one request. Default `"30s"`; must not be 0. The attempt's own timeout also applies.
     #[serde(default = "default_timeout", with = "duration")]
     pub timeout: Duration,
     /// Whether private, loopback and link-local addresses may be called. Default false.
     #[serde(default)]
     pub allow_private: bool,
-    /// Whether redirects that keep method and body (307, 308) are followed, at most 5. Default false.
+    /// Whether to follow redirects that preserve the method and body (307, 308), up to 5 of them. Default false.
     #[serde(default)]
     pub allow_redirects: bool,
     /// The build id of the application behind the URL, for rollouts. Default: none.
     #[serde(default)]
     pub build: Option<Name>,
-    /// Further labels of the worker. Only the workers of webhooks have them.
+    /// Additional worker labels. Only webhook workers have them.
     #[serde(skip)]
     pub labels: Vec<(Name, Name)>,
     /// Whether the URL must be omitted from errors, results and logs.
@@ -84,7 +85,7 @@ fn default_timeout() -> Duration {
     Duration::from_secs(30)
 }
 
-/// A text that is not shown.
+/// A string that is redacted in debug output.
 #[derive(Clone, Deserialize)]
 #[serde(transparent)]
 pub struct Secret(pub String);
@@ -96,7 +97,7 @@ impl std::fmt::Debug for Secret {
 }
 
 impl HttpWorkerOptions {
-    /// Checks what can be checked without a call.
+    /// Validates the options without contacting the endpoint.
     pub fn validate(&self) -> Result<(), Error> {
         let refuse = |field, value: &str, reason: String| {
             Err(Error::Option {
@@ -148,7 +149,7 @@ impl HttpWorkerOptions {
         Ok(())
     }
 
-    /// Checks the file that the options name.
+    /// Checks that the `ca` file, if any, can be loaded.
     pub fn check_files(&self) -> Result<(), Error> {
         let Some(file) = &self.ca else { return Ok(()) };
         muster_tls::web_authorities(file)
@@ -197,7 +198,7 @@ struct HttpHandler {
 impl HttpHandler {
     fn new(options: &HttpWorkerOptions) -> Result<Self, String> {
         let mut client = Client::builder()
-            // A proxy would resolve names itself, past the check of addresses.
+            // A proxy would resolve names itself and bypass the address check.
             .no_proxy()
             .tls_backend_preconfigured(muster_tls::web_client(options.ca.as_deref())?)
             .connect_timeout(CONNECT_TIMEOUT.min(options.timeout))
@@ -233,7 +234,7 @@ fn redirects(allowed: bool, allow_private: bool) -> redirect::Policy {
         if !keeps_method || downgrade || attempt.previous().len() > REDIRECTS_MAX {
             return attempt.stop();
         }
-        // Addresses are not resolved, so the resolver does not see them.
+        // IP literals bypass the resolver, so check them here.
         match check_host(attempt.url()) {
             Err(private) if !allow_private => attempt.error(private),
             _ => attempt.follow(),

@@ -9,23 +9,24 @@ use reqwest::header::{DATE, HeaderMap, RETRY_AFTER};
 
 use super::handler::{HandlerError, millis};
 
-/// Shortest wait of a job that an endpoint is too busy for.
+/// The minimum delay for a job whose endpoint is busy.
 const WAIT_MIN: Duration = Duration::from_secs(1);
-/// Longest wait that an answer may ask for.
+/// The maximum delay that a response can request.
 const WAIT_MAX: Duration = Duration::from_hours(24);
 
-/// Names the limit key that is throttled, for jobs with several.
+/// The response header that names the throttled limit key, for jobs that have several.
 const LIMIT_KEY: &str = "muster-limit-key";
 
-/// What came back.
+/// A response from the endpoint, with its body read.
 pub(super) struct Answer {
     pub status: StatusCode,
     pub headers: HeaderMap,
-    /// `None` when it was larger than what is kept: the work is done all the same, only the result is not kept.
+    /// The body, or `None` if it exceeded the size limit. The job can still succeed, but no result is stored.
     pub body: Option<Bytes>,
 }
 
-/// Judges an answer to the `attempt`-th attempt of a job. A 429 closes one of the job's limit keys, if it has any.
+/// Maps the response to the outcome of the job's attempt number `attempt`. A 429 throttles one of the job's limit keys,
+/// if it has any.
 pub(super) fn judge(answer: Answer, job: &JobSpec, attempt: u32, now: SystemTime) -> AttemptOutcome {
     let Answer { status, headers, body } = answer;
     if status.is_success() {
@@ -65,13 +66,13 @@ pub(super) fn judge(answer: Answer, job: &JobSpec, attempt: u32, now: SystemTime
     .into()
 }
 
-/// The shortest wait if the job's own backoff is shorter still; 0 leaves it to the backoff.
+/// Returns the minimum delay if the job's own backoff is shorter. Otherwise returns zero, which selects the backoff.
 fn lengthen(job: &JobSpec, attempt: u32) -> Duration {
     let own = Duration::from_millis(job.options.backoff.wait(attempt, job.seed));
     if own < WAIT_MIN { WAIT_MIN } else { Duration::ZERO }
 }
 
-/// The key that the answer names, or the only one.
+/// Returns the job's limit key that the response names, or else the job's only key.
 fn throttled_key(headers: &HeaderMap, keys: &[LimitKey]) -> Option<Name> {
     match (headers.get(LIMIT_KEY), keys) {
         (Some(named), _) => {
@@ -83,7 +84,8 @@ fn throttled_key(headers: &HeaderMap, keys: &[LimitKey]) -> Option<Name> {
     }
 }
 
-/// The endpoint's own trouble may pass; a request that it refuses stays refused, and so does a redirect.
+/// Returns whether a status may be transient. Server errors, 408 and 429 may be; other rejections and redirects are
+/// permanent.
 fn is_retryable(status: StatusCode) -> bool {
     status.is_server_error() || matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS)
 }
@@ -104,8 +106,8 @@ fn describe(status: StatusCode, body: Option<&[u8]>) -> String {
     }
 }
 
-/// How long the answer asks to wait: seconds, or until an HTTP date by the clock of the endpoint. `None` if that is no time to
-/// come, so that an endpoint which always says "at once" is not called again and again.
+/// Parses `Retry-After`, which holds either seconds or an HTTP date on the endpoint's clock. Returns `None` unless the
+/// time is in the future, so that an endpoint that always requests an immediate retry is not called in a tight loop.
 fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     let date = |text: &str| httpdate::parse_http_date(text).ok();
     let text = |name| headers.get(name)?.to_str().ok().map(str::trim);

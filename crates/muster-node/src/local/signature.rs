@@ -7,24 +7,25 @@ use sha2::Sha256;
 
 use super::handler::JobContext;
 
-/// With this a secret begins whose key is written in base64, as Standard Webhooks have it.
+/// The prefix of a secret whose key is base64-encoded, as defined by Standard Webhooks.
 const ENCODED: &str = "whsec_";
 
-/// Value of the header `muster-signature`: `t=<unix seconds>,v1=<hex HMAC-SHA256 of "t.body">`.
+/// Returns the value of the `muster-signature` header: `t=<unix seconds>,v1=<hex HMAC-SHA256 of "t.body">`.
 ///
-/// The receiver computes the same over the bytes it got, compares in constant time, and refuses old times.
+/// The receiver computes the same HMAC over the bytes that it received, compares the two in constant time, and rejects
+/// old timestamps.
 pub fn signature(secret: &str, unix_seconds: u64, body: &[u8]) -> String {
     let digest = hmac(secret.as_bytes(), &[unix_seconds.to_string().as_bytes(), b".", body]);
     format!("t={unix_seconds},v1={}", hex::encode(digest))
 }
 
-/// Value of the header `webhook-signature`: `v1,<base64 HMAC-SHA256 of "id.timestamp.body">`.
+/// Returns the value of the `webhook-signature` header: `v1,<base64 HMAC-SHA256 of "id.timestamp.body">`.
 pub(super) fn webhook_signature(key: &[u8], id: &str, unix_seconds: u64, body: &[u8]) -> String {
     let head = format!("{id}.{unix_seconds}.");
     format!("v1,{}", STANDARD.encode(hmac(key, &[head.as_bytes(), body])))
 }
 
-/// The key that a secret stands for: what follows `whsec_`, decoded, or else the bytes of the text itself.
+/// Derives the key from a secret: the decoded text after `whsec_`, or else the bytes of the secret itself.
 pub(super) fn webhook_key(secret: &str) -> Vec<u8> {
     let encoded = secret.strip_prefix(ENCODED).map(|key| key.trim_end_matches('='));
     let key = encoded.and_then(|key| base64::engine::general_purpose::STANDARD_NO_PAD.decode(key).ok());
@@ -32,17 +33,18 @@ pub(super) fn webhook_key(secret: &str) -> Vec<u8> {
         .unwrap_or_else(|| secret.as_bytes().to_vec())
 }
 
-/// Value of the header `webhook-id`, which is signed and so says for sure which job this is: `job:fence:tenant:kind`.
+/// Returns the value of the `webhook-id` header: `job:fence:tenant:kind`. The header is signed, so it reliably
+/// identifies the job.
 ///
-/// A dot would let the sender of a job choose where the id ends and the rest of the signed text begins, so dots of names are
-/// written as `~`, which no name has.
+/// A dot would let the job's producer choose where the id ends in the signed text, so dots in names are replaced by
+/// `~`, which no name can contain.
 pub(super) fn webhook_id(job: &JobContext) -> String {
     let spec = &job.job;
     format!("{}:{}:{}:{}", spec.id, job.fence, spec.tenant, spec.kind).replace('.', "~")
 }
 
 fn hmac(key: &[u8], parts: &[&[u8]]) -> Vec<u8> {
-    // HMAC takes keys of any length.
+    // This cannot fail, because HMAC accepts keys of any length.
     let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(key) else {
         return Vec::new();
     };

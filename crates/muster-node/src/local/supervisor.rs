@@ -12,10 +12,10 @@ use crate::context::Context;
 use crate::metrics;
 use crate::supervision::{Restarts, Verdict};
 
-/// What the supervisor hears.
+/// Messages to the supervisor of the local workers.
 #[derive(Debug)]
 pub(crate) enum LocalWorkersMsg {
-    /// Start the worker of this position again.
+    /// Restart the worker at this index.
     Restart(usize),
     #[cfg(test)]
     Panic,
@@ -92,7 +92,7 @@ impl Actor for LocalWorkers {
                     return state.crashed(&myself, position, error);
                 }
             }
-            // A worker ends by itself only when the node stops.
+            // A worker exits normally only when the node stops.
             SupervisionEvent::ActorTerminated(actor, _, _) => {
                 state.actors.remove(&actor.get_id());
             }
@@ -116,7 +116,8 @@ impl LocalWorkersState {
         Ok(())
     }
 
-    /// One crash too many is a crash of the supervisor, which the node's supervisor then judges.
+    /// Schedules the restart of a crashed worker. If the worker exceeds its restart limit, this supervisor fails too,
+    /// which escalates to the root supervisor.
     fn crashed(
         &mut self,
         myself: &ActorRef<LocalWorkersMsg>,

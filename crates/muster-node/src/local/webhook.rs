@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::http::{HttpWorkerOptions, Secret};
 use crate::Error;
 
-/// The concurrent requests of one node to one webhook.
+/// Maximum number of concurrent requests from one node to one webhook.
 const CONCURRENCY: u32 = 4;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -48,7 +48,7 @@ pub struct WebhookOptions {
 }
 
 impl WebhookOptions {
-    /// The worker that delivers this webhook's jobs, which are in `queue` and require `label`.
+    /// Returns the options of the worker that delivers this webhook's jobs, which are in `queue` and require `label`.
     pub fn worker(&self, queue: &str, label: &str) -> HttpWorkerOptions {
         HttpWorkerOptions {
             queues: vec![queue.into()],
@@ -57,7 +57,7 @@ impl WebhookOptions {
         }
     }
 
-    /// The options that do not depend on how jobs are routed.
+    /// Returns the worker options that do not depend on how jobs are routed.
     fn endpoint(&self) -> HttpWorkerOptions {
         // HTTP workers sign every request. Slack ignores the signature, so any key will do.
         let random = || Secret(rand::random::<u128>().to_string());
@@ -79,7 +79,7 @@ impl WebhookOptions {
         }
     }
 
-    /// Checks the file that the options name.
+    /// Checks that the `ca` file, if any, can be loaded.
     pub fn check_files(&self) -> Result<(), Error> {
         self.endpoint().check_files().map_err(|error| self.reworded(error))
     }
@@ -104,7 +104,7 @@ impl WebhookOptions {
         self.endpoint().validate().map_err(|error| self.reworded(error))
     }
 
-    /// Makes an error of the HTTP worker name this table, and removes the URL from it.
+    /// Rewrites an HTTP worker's error so that it names the webhook table and omits the URL.
     fn reworded(&self, error: Error) -> Error {
         let Error::Option { field, value, reason } = error else {
             return error;

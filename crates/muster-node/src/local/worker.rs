@@ -21,37 +21,37 @@ use crate::session::{
 };
 use crate::task::OwnedTask;
 
-/// TTL of local sessions; only a node that hangs misses it.
+/// The TTL of local sessions. It expires only if the node hangs.
 const TTL: Duration = Duration::from_secs(10);
-/// Pause before a session is opened again.
+/// The delay before another attempt to open a session.
 const OPEN_AGAIN: Duration = Duration::from_millis(500);
-/// Time a handler has to return after a cancel.
+/// How long a handler has to return after a cancellation request.
 const CANCEL_GRACE: Duration = Duration::from_secs(10);
-/// Largest result kept with a job.
+/// Maximum size of a job's result.
 const RESULT_MAX: usize = 64 << 10;
 
-/// What a local worker hears.
+/// Messages to a local worker.
 #[derive(Debug)]
 pub(crate) enum WorkerMsg {
     /// Open a session.
     Open,
-    /// It is open.
+    /// The session has been opened.
     Opened(Box<SessionHandle>),
-    /// The session has something to say.
+    /// The session has output for the worker.
     Output(SessionOutput),
-    /// Time for a sign of life.
+    /// A session heartbeat is due.
     Beat,
-    /// Time for one of an attempt.
+    /// A heartbeat for a running attempt is due.
     Lives(Note),
-    /// An attempt ended.
+    /// An attempt has finished.
     Done { lease: LeaseId, outcome: AttemptOutcome },
-    /// The session is over.
+    /// The session has ended.
     Over,
-    /// The node stops.
+    /// The node is stopping.
     Stopping,
-    /// The node is drained, or not any more.
+    /// The node was drained (true) or undrained (false).
     Drain(bool),
-    /// The time of those that run is up.
+    /// The grace period for running jobs has expired.
     TimeUp,
     #[cfg(test)]
     Panic,
@@ -69,7 +69,7 @@ pub(crate) struct WorkerState {
     definition: WorkerDefinition,
     session: Option<Open>,
     stopping: bool,
-    /// The node is drained: no session is opened.
+    /// True while the node is drained, during which no session is opened.
     paused: bool,
     task: Option<OwnedTask>,
     _watches: [OwnedTask; 2],
@@ -77,7 +77,7 @@ pub(crate) struct WorkerState {
 
 struct Open {
     sender: SessionSender,
-    /// It gets no more jobs and ends when it has none.
+    /// True if the session accepts no more jobs and closes once it is idle.
     leaving: bool,
     running: HashMap<LeaseId, Running>,
     _pump: OwnedTask,
@@ -85,7 +85,7 @@ struct Open {
 
 struct Running {
     job: JobId,
-    /// Slots that it takes.
+    /// The number of slots that the job occupies.
     slots: u32,
     cancel: CancellationToken,
     _task: OwnedTask,
@@ -150,7 +150,7 @@ impl Actor for LocalWorker {
             WorkerMsg::Lives(note) => state.lives(note).await,
             WorkerMsg::Done { lease, outcome } => state.done(lease, outcome, &myself).await,
             WorkerMsg::Over => {
-                // The leases are gone; the attempts end here.
+                // The leases are lost, so abort the running attempts by dropping them.
                 state.session = None;
                 if state.stopping {
                     myself.stop(None);
@@ -168,13 +168,13 @@ impl Actor for LocalWorker {
             }
             WorkerMsg::Drain(true) => {
                 state.paused = true;
-                // Opening one is given up.
+                // Abort any attempt to open a session.
                 state.task = None;
                 state.leave(&myself).await;
             }
             WorkerMsg::Drain(false) => {
                 state.paused = false;
-                // One that is about to end is followed by another.
+                // If a session is still closing, `Over` opens the next one.
                 if state.session.is_none() && !state.stopping {
                     myself.cast(WorkerMsg::Open)?;
                 }
@@ -246,7 +246,7 @@ impl WorkerState {
         .await;
     }
 
-    /// Says something to the session; if that is over, the pump tells.
+    /// Sends input to the session. Errors are ignored, because `pump` reports the end of the session.
     async fn say(&self, input: SessionInput) {
         if let Some(session) = &self.session {
             let _ = session.sender.send(input).await;
@@ -292,7 +292,7 @@ impl WorkerState {
 
     async fn done(&mut self, lease: LeaseId, outcome: AttemptOutcome, myself: &ActorRef<WorkerMsg>) {
         let Some(session) = &mut self.session else { return };
-        // One that was stopped meanwhile is nobody's business any more.
+        // Ignore an attempt that was stopped in the meantime.
         let Some(running) = session.running.remove(&lease) else {
             return;
         };
@@ -318,7 +318,7 @@ impl WorkerState {
         self.leave_if_idle().await;
     }
 
-    /// No new jobs; those that run get a while to end.
+    /// Stops accepting jobs and gives the running ones `local_drain` to finish.
     async fn leave(&mut self, myself: &ActorRef<WorkerMsg>) {
         let Some(session) = &mut self.session else { return };
         session.leaving = true;
@@ -343,7 +343,7 @@ impl WorkerState {
         }
     }
 
-    /// Whatever still runs is handed back, and the session closed.
+    /// Reports all running attempts as preempted and closes the session.
     async fn hand_back(&mut self) {
         let Some(session) = &mut self.session else { return };
         let reports = session
@@ -393,7 +393,7 @@ fn start(handler: &Arc<dyn Handler>, job: &Assignment, worker: ActorRef<WorkerMs
     }
 }
 
-/// Signs of life for a handler, which has no way to give them. Its attempt's timeout bounds it.
+/// Sends heartbeats on behalf of a handler, which cannot send its own. The attempt timeout still limits the handler.
 async fn heartbeats(worker: &ActorRef<WorkerMsg>, alive: Note, timeout: Millis) -> Infallible {
     loop {
         tokio::time::sleep(Duration::from_millis(timeout) / 3).await;
@@ -401,13 +401,13 @@ async fn heartbeats(worker: &ActorRef<WorkerMsg>, alive: Note, timeout: Millis) 
     }
 }
 
-/// When the attempt times out, by this node's own clock, which may differ from the cluster's.
+/// Returns the attempt's deadline on this node's clock, which may differ from the cluster's.
 fn deadline(job: &Assignment) -> Option<SystemTime> {
     let timeout = Duration::from_millis(job.spec.options.attempt_timeout);
     SystemTime::now().checked_add(timeout).filter(|_| job.deadline > 0)
 }
 
-/// Runs an attempt to its end, whatever the handler does.
+/// Runs an attempt and produces an outcome, even if the handler panics, hangs or ignores cancellation.
 async fn run(handler: &dyn Handler, context: JobContext) -> AttemptOutcome {
     let (cancelled, deadline) = (context.cancelled.clone(), context.deadline);
     let timeout = Duration::from_millis(context.job.options.attempt_timeout);

@@ -16,16 +16,16 @@ use crate::notes::settle;
 use crate::propose::{Answer, insist};
 use crate::task::OwnedTask;
 
-/// What a session's actor hears.
+/// Messages to a session actor.
 #[derive(Debug)]
 pub(crate) enum SessionMsg {
     /// There may be something to propose.
     Drive,
-    /// A proposal of reports was answered.
+    /// A batch of reports has received its replies.
     Landed { flight: u64, replies: Vec<ReportReply> },
-    /// The log knows that the session is quiet.
+    /// The `QuietSession` command has been committed.
     Quieted,
-    /// The session is over.
+    /// The session has ended.
     Over,
     #[cfg(test)]
     Panic,
@@ -43,7 +43,7 @@ pub(crate) struct SessionState {
     context: Arc<Context>,
     outages: Arc<Outages>,
     link: Arc<SharedSession>,
-    /// Dropped with the actor, so that a successor does not meet the proposals of its predecessor.
+    /// The proposals in flight. They are aborted with the actor, so that they cannot interfere with a restarted actor.
     tasks: Vec<OwnedTask>,
 }
 
@@ -87,7 +87,7 @@ impl Actor for SessionActor {
             SessionMsg::Panic => panic!("asked to panic"),
         }
         if state.link.end().is_some() {
-            // It ended while nobody played this part.
+            // The session has ended, possibly while no actor was running.
             myself.cast(SessionMsg::Over)?;
             return Ok(());
         }
@@ -106,7 +106,7 @@ impl Actor for SessionActor {
     }
 }
 
-/// Makes one proposal until it is answered, then tells the actor.
+/// Retries one proposal until it gets a reply, and then notifies the actor.
 async fn propose(
     context: Arc<Context>,
     outages: Arc<Outages>,
@@ -116,7 +116,7 @@ async fn propose(
 ) {
     let session = link.id;
     if let NextProposal::Report(flight) = &step {
-        // What an attempt said last counts only as long as its lease is in force.
+        // An attempt's last notes count only while its lease is active, so commit them before the reports.
         settle(&context, &flight.reports).await;
     }
     let command = match &step {
@@ -134,12 +134,12 @@ async fn propose(
         NextProposal::Close(_) => failpoint!("session.close.before"),
     }
     let Answer::Reply(reply) = insist(&context, command, None).await else {
-        // Raft has stopped: the node goes down, its sessions with it.
+        // Raft has stopped, so the node and its sessions are shutting down.
         link.finish(SessionEnd::Shutdown);
         let _ = actor.cast(SessionMsg::Over);
         return;
     };
-    // A send fails only when the actor is gone; then its successor makes the proposal again.
+    // Sending fails only if the actor is gone, in which case the restarted actor repeats the proposal.
     let _ = match step {
         NextProposal::Report(flight) => {
             failpoint!("report.propose.after");
@@ -154,7 +154,8 @@ async fn propose(
     };
 }
 
-/// The command that ends a session. Leases count as crashes only if the worker received them and then vanished without an outage.
+/// Returns the command that ends a session. Leases count as crashes only if the worker received them and then
+/// disappeared without an outage.
 fn closing(context: &Context, outages: &Outages, link: &SharedSession, end: SessionEnd) -> Command {
     let (session, Departure { at, delivered }) = (link.id, link.departure());
     if end != SessionEnd::Lost || outages.explain(at, link.ttl) {
@@ -184,7 +185,7 @@ fn landed(flight: &Flight, reply: Reply, link: &SharedSession) -> SessionMsg {
     }
 }
 
-/// Proposes the end of a session whose actor is beyond repair, as long as `until` at most.
+/// Proposes the end of a session whose actor has crashed too often, retrying until `until`.
 pub(crate) async fn close_without_actor(
     context: &Context,
     outages: &Outages,
@@ -193,7 +194,7 @@ pub(crate) async fn close_without_actor(
     until: Instant,
 ) {
     let session = link.id;
-    // The applied end is announced before the answer is here; it should carry the right reason.
+    // The close is applied before the reply arrives, so record the reason first.
     let end = link.close_as(end);
     let command = closing(context, outages, link, end);
     insist(context, command, Some(until)).await;

@@ -10,28 +10,28 @@ use super::types::{SessionEnd, SessionInput, SessionOutput};
 use crate::context::Context;
 use crate::notes::{NoteRecipient, say};
 
-/// The session is closing or over; the frame was not heard.
+/// The session is closing or has ended, and the frame was not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the worker session has ended")]
 pub struct SessionOver;
 
-/// An open session. Dropping it without a bye means that the worker vanished.
+/// An open session. If it is dropped without a `bye`, the worker is considered lost.
 #[derive(Debug)]
 pub struct SessionHandle {
-    /// Its identity.
+    /// The session's id.
     pub id: SessionId,
     sender: SessionSender,
     receiver: SessionReceiver,
 }
 
-/// The half into which the worker's frames go. Dropping it without a bye means that the worker vanished.
+/// The half that accepts the worker's frames. If it is dropped without a `bye`, the worker is considered lost.
 #[derive(Debug)]
 pub struct SessionSender {
     link: Arc<SharedSession>,
     context: Arc<Context>,
 }
 
-/// The half from which frames for the worker come. Dropping it before a bye means that the worker vanished.
+/// The half that yields frames for the worker. If it is dropped before a `bye`, the worker is considered lost.
 #[derive(Debug)]
 pub struct SessionReceiver {
     link: Arc<SharedSession>,
@@ -64,35 +64,37 @@ impl SessionHandle {
         self.receiver.end()
     }
 
-    /// Whether jobs wait for an earlier one whose payload is being fetched.
+    /// Sets whether jobs wait for an earlier job whose payload is being downloaded.
     pub(crate) fn keep_order(&self, in_order: bool) {
         self.sender.link.keep_order(in_order);
     }
 
-    /// Asks for its end in order, whatever becomes of the handle.
+    /// Requests a graceful close, which takes effect even if the handle is then dropped.
     pub(crate) fn leave(&self) {
         self.sender.link.ask_close(SessionEnd::Bye);
     }
 
-    /// Silence after which the session is lost.
+    /// Returns how long the worker can be silent before the session is lost.
     pub fn ttl(&self) -> Duration {
         self.sender.link.ttl
     }
 
-    /// Both halves, for a task each.
+    /// Splits the handle into halves that separate tasks can use.
     pub fn split(self) -> (SessionSender, SessionReceiver) {
         (self.sender, self.receiver)
     }
 }
 
 impl SessionSender {
-    /// Takes in what the worker says, as a sign of life too. Waits while too many of its reports are unanswered, or too much is said by jobs, so the
-    /// stream should not be read meanwhile. Returns once it is taken in; the acknowledgements come with the outputs.
+    /// Accepts a frame from the worker. Every frame also counts as a heartbeat.
+    ///
+    /// Waits while too many reports are unacknowledged or too many notes are pending; the caller should not read the
+    /// stream in the meantime. Returns once the frame is queued. Acknowledgements arrive later in the outputs.
     ///
     /// # Cancel safety
-    /// Not safe for a frame with reports: a part of it may have been taken in.
+    /// Not cancel safe for a frame with reports, because part of the frame may already have been accepted.
     pub async fn send(&self, mut input: SessionInput) -> Result<(), SessionOver> {
-        // Before the reports, which may end the same attempts.
+        // Queue the notes before the reports, which may end the same attempts.
         for note in std::mem::take(&mut input.notes) {
             say(&self.context, note, NoteRecipient::Session(self.link.id)).await;
         }
@@ -103,20 +105,22 @@ impl SessionSender {
         }
     }
 
-    /// Completes when the session is over.
+    /// Completes when the session has ended.
     pub async fn ended(&self) -> SessionEnd {
         ended(&self.link).await
     }
 }
 
 impl SessionReceiver {
-    /// The next frame for the worker: at most 1,000 jobs and about 1 MiB of payloads, or one larger job; at most 10,000
-    /// acknowledgements and stops. `None` when the session is over. Safe to cancel.
+    /// Returns the next frame for the worker, or `None` when the session has ended. Cancel safe.
+    ///
+    /// A frame holds at most 1,000 jobs with about 1 MiB of payloads, or a single larger job, and at most 10,000
+    /// acknowledgements and 10,000 stops.
     pub async fn next(&mut self) -> Option<SessionOutput> {
         self.link.next().await
     }
 
-    /// Why the session ended; `None` while it lives.
+    /// Returns why the session ended, or `None` while it is open.
     pub fn end(&self) -> Option<SessionEnd> {
         self.link.end()
     }

@@ -9,21 +9,22 @@ use muster_core::AttemptReport;
 
 use super::types::{SessionEnd, SessionInput};
 
-/// Proposals of reports under way at once. The second keeps the log busy while the first comes back.
+/// Maximum number of report batches in flight. The second keeps the log busy while the first awaits its reply.
 const FLIGHTS_MAX: usize = 2;
-/// Bytes of the reports of one proposal, unless one alone has more: children make them large, and long to apply.
+/// Maximum size of one batch of reports, unless a single report is larger. Child jobs make reports large and slow to
+/// apply.
 const FLIGHT_BYTES_MAX: usize = 2 << 20;
 
-/// Reports and credits of one proposal.
+/// The reports and credits of one proposal.
 #[derive(Clone, Debug)]
 pub(crate) struct Flight {
-    /// Names it among the flights of this session.
+    /// Identifies the batch within its session.
     pub number: u64,
     pub reports: Arc<Vec<AttemptReport>>,
     pub credit_total: u64,
 }
 
-/// What is still to be done for a session.
+/// The uncommitted reports, credits and requests of a session.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     reports: Vec<AttemptReport>,
@@ -51,7 +52,7 @@ pub(crate) enum NextProposal {
 }
 
 impl Inbox {
-    /// Takes in a frame. False when the session is closing and the frame was not heard.
+    /// Queues a frame. Returns false if the session is closing and the frame was not accepted.
     pub(crate) fn take(&mut self, input: SessionInput) -> bool {
         if self.close.is_some() {
             return false;
@@ -67,18 +68,18 @@ impl Inbox {
         true
     }
 
-    /// Takes in the ends of attempts that the worker never hears of, and the slots that they took.
+    /// Queues reports for attempts that were never delivered to the worker, and returns their slots as credits.
     pub(crate) fn refuse(&mut self, reports: Vec<AttemptReport>, slots: u64) {
         self.reports.extend(reports);
         self.credit_total = self.credit_total.saturating_add(slots);
     }
 
-    /// No more jobs for this session; those it has go on.
+    /// Requests that the session receive no more jobs. Its running jobs continue.
     pub(crate) fn quieten(&mut self) {
         self.quiet.get_or_insert(Progress::Asked);
     }
 
-    /// Asks for the end of the session; the first to ask names the reason.
+    /// Requests that the session be closed. The first request determines the reason.
     pub(crate) fn close(&mut self, end: SessionEnd) {
         self.close.get_or_insert((end, Progress::Asked));
     }
@@ -87,12 +88,12 @@ impl Inbox {
         self.close.is_some()
     }
 
-    /// The reason of the end that was asked for.
+    /// Returns the reason for closing, if a close was requested.
     pub(crate) fn closing(&self) -> Option<SessionEnd> {
         self.close.map(|(end, _)| end)
     }
 
-    /// The next proposal to make now, if any; it counts as under way from here on.
+    /// Returns the next proposal to make now, if any, and marks it as in flight.
     pub(crate) fn next(&mut self, batch_max: usize) -> Option<NextProposal> {
         if let Some(flight) = self.next_flight(batch_max) {
             return Some(NextProposal::Report(flight));
@@ -102,7 +103,7 @@ impl Inbox {
             return Some(NextProposal::Quiet);
         }
         let (end, progress) = self.close?;
-        // What the worker still reported is made durable before its leases are taken away.
+        // Commit the worker's remaining reports before its leases are revoked.
         if progress != Progress::Asked || !self.flights.is_empty() || !self.reports.is_empty() {
             return None;
         }
@@ -111,7 +112,7 @@ impl Inbox {
     }
 
     fn next_flight(&mut self, batch_max: usize) -> Option<Flight> {
-        // Credits of a session that closes would only bring jobs that nobody runs.
+        // Credits of a closing session would only attract jobs that no worker runs.
         let new_credit = self.credit_total > self.credit_flown && self.close.is_none();
         if self.flights.len() >= FLIGHTS_MAX || (self.reports.is_empty() && !new_credit) {
             return None;
@@ -141,7 +142,7 @@ impl Inbox {
         Some(flight)
     }
 
-    /// A flight came back with an answer. `None` if it had come back before.
+    /// Removes a batch that has received its reply. Returns `None` if the batch was already removed.
     pub(crate) fn landed(&mut self, number: u64) -> Option<Flight> {
         self.flights.remove(&number)
     }
@@ -150,8 +151,8 @@ impl Inbox {
         self.quiet = Some(Progress::Done);
     }
 
-    /// After a crash of the actor: what was under way goes out again. Nothing is counted twice, as reports are known
-    /// by their lease and credits are totals.
+    /// Requeues everything that was in flight when the actor crashed. Nothing is counted twice, because reports are
+    /// identified by their lease and credits are cumulative.
     pub(crate) fn recover(&mut self) {
         let mut reports = Vec::new();
         for flight in std::mem::take(&mut self.flights).into_values() {
@@ -168,7 +169,7 @@ impl Inbox {
         }
     }
 
-    /// Leases with a report that waits or is under way.
+    /// Returns the leases whose report is queued or in flight.
     pub(crate) fn reported(&self) -> impl Iterator<Item = muster_core::LeaseId> {
         let flying = self.flights.values().flat_map(|flight| flight.reports.iter());
         flying.chain(&self.reports).map(|report| report.lease)

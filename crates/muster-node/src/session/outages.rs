@@ -15,7 +15,7 @@ use crate::consensus::SharedConsensus;
 const SAMPLE_EVERY: Duration = Duration::from_millis(250);
 /// The shortest period between two healthy samples that counts as an outage.
 const OUTAGE_MIN: Duration = Duration::from_secs(1);
-/// The time after an outage in which the node notices the streams that were closed during it.
+/// How long after an outage the node may take to notice the streams that were closed during it.
 const AFTERMATH: Duration = Duration::from_secs(3);
 /// The number of outages that are remembered.
 const REMEMBERED: usize = 16;
@@ -28,7 +28,7 @@ pub(crate) struct Outages {
 
 struct Log {
     healthy_at: Instant,
-    /// Newest first. The first one is extended for as long as it lasts.
+    /// The outages, newest first. The newest is extended for as long as it lasts.
     outages: VecDeque<Range<Instant>>,
 }
 
@@ -38,7 +38,7 @@ impl Outages {
         Arc::new(Self { consensus, log })
     }
 
-    /// Takes samples until it is dropped.
+    /// Takes samples until the future is dropped.
     pub(crate) async fn watch(self: Arc<Self>) {
         loop {
             muster_raft::next_tick(SAMPLE_EVERY).await;
@@ -51,12 +51,12 @@ impl Outages {
         self.log.lock().sample(Instant::now(), has_leader);
     }
 
-    /// The end of the last outage that affects sessions with this TTL, as of the last sample.
+    /// Returns the end of the last outage that affects sessions with this TTL, as of the last sample.
     pub(crate) fn last_end(&self, ttl: Duration) -> Option<Instant> {
         self.log.lock().affecting(ttl).next().map(|outage| outage.end)
     }
 
-    /// Whether an outage can explain why a worker left its session at the time `left`.
+    /// Returns whether an outage can explain why a worker left its session at the time `left`.
     pub(crate) fn explain(&self, left: Instant, ttl: Duration) -> bool {
         self.sample();
         self.log.lock().explains(left, ttl)
@@ -82,7 +82,8 @@ impl Log {
         }
     }
 
-    /// Workers send a heartbeat every third of the TTL, so they outlast an outage of less than half of it.
+    /// Returns the outages that affect sessions with this TTL. Workers send a heartbeat every third of the TTL, so they
+    /// survive an outage of less than half the TTL.
     fn affecting(&self, ttl: Duration) -> impl Iterator<Item = &Range<Instant>> {
         let outages = self.outages.iter();
         outages.filter(move |outage| outage.end - outage.start >= ttl / 2)

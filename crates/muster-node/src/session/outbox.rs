@@ -11,24 +11,24 @@ use tokio::time::Instant;
 use super::size::message_bytes;
 use super::types::{ReportAck, SessionOutput, Stop, StopReason};
 
-/// Most jobs in one output.
+/// Maximum number of jobs in one output.
 const JOBS_MAX: usize = 1_000;
-/// Bytes of jobs in one output; a larger job goes alone.
+/// Maximum total size of the jobs in one output. A larger job is sent alone.
 const JOB_BYTES_MAX: usize = 1 << 20;
-/// Most acknowledgements, and most stops, in one output.
+/// Maximum number of acknowledgements, and separately of stops, in one output.
 const NOTES_MAX: usize = 10_000;
-/// What an acknowledgement or a stop takes in a message at most.
+/// An upper bound on the encoded size of an acknowledgement or a stop.
 const NOTE_BYTES: usize = 64;
-/// The same of the framing of a message.
+/// An upper bound on the framing overhead of a message.
 const FRAMING: usize = 64;
 
-/// What one log entry brought for a session.
+/// The effects of one log entry on a session.
 #[derive(Debug, Default)]
 pub(crate) struct Delivery {
     pub jobs: Vec<Assignment>,
     pub stops: Vec<Stop>,
     pub closed: bool,
-    /// An operator drains the worker.
+    /// True if an operator has drained the worker.
     pub drained: bool,
 }
 
@@ -41,34 +41,36 @@ pub(crate) struct Held {
 
 #[derive(Debug)]
 pub(crate) struct Outbox {
-    /// What an output may take in a message.
+    /// Maximum encoded size of an output.
     bytes_max: usize,
     jobs: VecDeque<Assignment>,
-    /// Jobs that no message to this worker can carry.
+    /// Jobs that exceed this worker's message size limit.
     too_large: Vec<Assignment>,
     acks: VecDeque<ReportAck>,
     stops: VecDeque<Stop>,
     held: HashMap<LeaseId, Held>,
-    /// Leases of jobs that were too large, until their end is acknowledged: the worker never hears of them.
+    /// Leases of jobs that could not be delivered, until their end is acknowledged. The worker never learns of these
+    /// leases.
     unsent: HashSet<LeaseId>,
-    /// Jobs whose payloads are still to be fetched.
+    /// Jobs whose payloads have yet to be downloaded.
     away: VecDeque<Assignment>,
-    /// Their leases, and that of the one that is being fetched.
+    /// The leases of those jobs, and of the job whose payload is being downloaded.
     coming: HashSet<LeaseId>,
-    /// The one that is being fetched, or waits to be taken: there is one at a time, so that a slow worker does not fill the memory.
+    /// The lease of the job whose payload is being downloaded or is waiting to be sent. There is only one at a time, so
+    /// that a slow worker cannot fill the node's memory.
     fetched: Option<LeaseId>,
-    /// No job overtakes one whose payload is being fetched.
+    /// If true, no job overtakes a job whose payload is being downloaded.
     in_order: bool,
     leave: bool,
-    /// The worker is drained, and whether it has yet to hear of that.
+    /// `Some` once the worker is drained; the value is true until the worker has been notified.
     drained: Option<bool>,
-    /// The last log entry of which a job was sent to the worker.
+    /// The highest log index of any lease that was sent to the worker.
     sent: LogIndex,
     closed: bool,
 }
 
 impl Outbox {
-    /// For a worker that takes messages of so many bytes.
+    /// Creates an outbox for a worker that accepts messages of up to `message_bytes_max` bytes.
     pub(crate) fn new(message_bytes_max: usize) -> Self {
         Self {
             bytes_max: message_bytes_max.saturating_sub(FRAMING),
@@ -101,7 +103,7 @@ impl Outbox {
                 job: job.spec.id,
                 since: now,
             };
-            // A lease that is known already came by reconciliation first; the worker gets it once.
+            // A known lease was already delivered by reconciliation, and the worker must receive it only once.
             if self.held.insert(job.lease, held).is_none() {
                 self.jobs.push_back(job);
             }
@@ -117,7 +119,7 @@ impl Outbox {
         }
     }
 
-    /// Queues a stop for a lease, whether it is known here or not.
+    /// Queues a stop for a lost lease, even if this outbox does not know the lease.
     pub(crate) fn tell_lost(&mut self, job: JobId, lease: LeaseId) {
         self.held.remove(&lease);
         let reason = StopReason::LeaseLost;
@@ -127,7 +129,7 @@ impl Outbox {
         }
     }
 
-    /// Queues answers; returns how long each of the attempts ran that ended by them.
+    /// Queues acknowledgements, and returns the run time of each attempt that they finish.
     pub(crate) fn acknowledge(&mut self, acks: Vec<ReportAck>, now: Instant) -> Vec<std::time::Duration> {
         let mut runs = Vec::with_capacity(acks.len());
         for ack in acks {
@@ -142,7 +144,7 @@ impl Outbox {
         runs
     }
 
-    /// The next output, cut to a size that the worker can take. `None`: nothing now.
+    /// Returns the next output, limited to a size that the worker accepts, or `None` if there is nothing to send.
     pub(crate) fn take(&mut self) -> Option<SessionOutput> {
         let mut output = SessionOutput {
             leave: std::mem::take(&mut self.leave),
@@ -194,14 +196,15 @@ impl Outbox {
         (!output.is_empty()).then_some(output)
     }
 
-    /// The worker is to hear nothing of this lease, neither of its job nor of its end.
+    /// Hides a lease from the worker, which receives neither its job, its stops nor its acknowledgement.
     fn conceal(&mut self, lease: LeaseId) {
         self.held.remove(&lease);
         self.stops.retain(|stop| stop.lease != lease);
         self.unsent.insert(lease);
     }
 
-    /// The next job whose payload is to be fetched now. [`Self::arrive`] or [`Self::withdraw`] must follow.
+    /// Returns the next job whose payload should be downloaded now. The caller must then call [`Self::arrive`] or
+    /// [`Self::withdraw`].
     pub(crate) fn next_to_fetch(&mut self) -> Option<Assignment> {
         while self.fetched.is_none() && !self.closed {
             let job = self.away.pop_front()?;
@@ -214,14 +217,14 @@ impl Outbox {
         None
     }
 
-    /// A job came to an end before its payload was here.
+    /// Clears the download state of a job that will not be delivered.
     fn forget(&mut self, lease: LeaseId) {
         self.coming.remove(&lease);
         self.fetched.take_if(|fetched| *fetched == lease);
         self.stops.retain(|stop| stop.lease != lease);
     }
 
-    /// The payload of a job is here.
+    /// Queues a job whose payload has been downloaded.
     pub(crate) fn arrive(&mut self, job: Assignment) {
         if self.held.contains_key(&job.lease) {
             self.coming.remove(&job.lease);
@@ -231,7 +234,7 @@ impl Outbox {
         }
     }
 
-    /// The payload of a job will not come. True if its attempt has to be ended.
+    /// Withdraws a job whose payload could not be downloaded. Returns true if the caller must end its attempt.
     pub(crate) fn withdraw(&mut self, lease: LeaseId) -> bool {
         let is_held = self.held.contains_key(&lease);
         self.forget(lease);
@@ -241,7 +244,7 @@ impl Outbox {
         is_held
     }
 
-    /// Jobs met by [`Self::take`] that the worker cannot take. Their attempts have to be ended.
+    /// Returns the jobs that [`Self::take`] found to be too large for the worker. The caller must end their attempts.
     pub(crate) fn take_too_large(&mut self) -> Vec<Assignment> {
         std::mem::take(&mut self.too_large)
     }
@@ -250,12 +253,12 @@ impl Outbox {
         self.in_order = in_order;
     }
 
-    /// Tells the worker to go elsewhere.
+    /// Asks the worker to reconnect to another node.
     pub(crate) fn ask_leave(&mut self) {
         self.leave = true;
     }
 
-    /// Tells the worker once that an operator drains it.
+    /// Notifies the worker, only once, that an operator has drained it.
     pub(crate) fn tell_drained(&mut self) {
         self.drained.get_or_insert(true);
     }
@@ -384,7 +387,7 @@ mod tests {
         let stops: Vec<_> = outputs.iter().flat_map(|output| &output.stops).collect();
         assert_eq!((acks, stops), (2_000, vec![&stop(2)]));
 
-        // The worker hears nothing of the one that is too large, neither of its end nor of its lease.
+        // The worker receives nothing about the oversized job: no delivery, stop or acknowledgement.
         let too_large = outbox.take_too_large();
         assert_eq!(too_large.iter().map(|job| job.lease.index).collect::<Vec<_>>(), [3]);
         outbox.deliver(too_large.clone(), vec![stop(3)], now);
@@ -429,7 +432,7 @@ mod tests {
         let mut outbox = Outbox::new(usize::MAX);
         let jobs = vec![away(1), away(2), away(3), away(4), assignment(5, 0)];
         outbox.deliver(jobs, vec![cancel(1), cancel(5), stop(3)], now);
-        // Others do not wait for it.
+        // Other jobs do not wait for the download.
         assert_eq!(outbox.take().map(leases), Some((vec![5], vec![5])));
         let first = outbox.next_to_fetch().unwrap();
         assert!(outbox.next_to_fetch().is_none());
@@ -437,7 +440,7 @@ mod tests {
         assert!(outbox.next_to_fetch().is_none(), "the worker has not taken the first");
         assert_eq!(outbox.take().map(leases), Some((vec![1], vec![1])));
 
-        // One that cannot be had, and one whose lease was lost meanwhile: the worker hears of neither.
+        // One download fails, and another job loses its lease during the download. The worker receives neither job.
         let second = outbox.next_to_fetch().unwrap();
         assert_eq!(second.lease.index, 2);
         assert!(outbox.withdraw(second.lease));

@@ -9,21 +9,21 @@ use muster_core::{Assignment, AttemptOutcome, AttemptReport, JobError, JobSpec, 
 
 use super::size::{message_bytes, too_large};
 
-/// How long a job waits whose payload cannot be fetched at the moment.
+/// How long a job is snoozed if its payload is temporarily unavailable.
 const PAUSE: Millis = 10_000;
 
-/// Why a payload is not here.
+/// The reason why a payload could not be loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PayloadFault {
-    /// Nobody has it any more: the job cannot run.
+    /// The payload no longer exists, so the job cannot run.
     Lost(String),
-    /// It may be there later.
+    /// The payload may be available later.
     Unreachable(String),
 }
 
 type Fetch = dyn Fn(Arc<JobSpec>) -> BoxFuture<'static, Result<Bytes, PayloadFault>> + Send + Sync;
 
-/// Fetches payloads of jobs that say where theirs lie.
+/// Downloads the payloads of jobs that refer to object storage.
 #[derive(Clone)]
 pub struct PayloadSource(Arc<Fetch>);
 
@@ -34,7 +34,7 @@ impl fmt::Debug for PayloadSource {
 }
 
 impl PayloadSource {
-    /// `fetch` must end by itself.
+    /// Wraps `fetch`, which must enforce its own timeout.
     pub fn new(
         fetch: impl Fn(Arc<JobSpec>) -> BoxFuture<'static, Result<Bytes, PayloadFault>> + Send + Sync + 'static,
     ) -> Self {
@@ -46,7 +46,8 @@ impl PayloadSource {
     }
 }
 
-/// The job with its payload loaded, or the report that ends its attempt if it cannot be delivered in a message of `bytes_max`.
+/// Returns the job with its payload loaded. If the payload cannot be loaded or the job exceeds `bytes_max`, returns the
+/// report that ends its attempt.
 pub(crate) async fn with_payload(
     source: Option<&PayloadSource>,
     job: Assignment,
@@ -77,7 +78,7 @@ pub(super) async fn load(source: Option<&PayloadSource>, job: &Assignment) -> Re
     loaded.inspect_err(|fault| tracing::warn!(job = %job.spec.id, ?fault, "the payload of a job cannot be loaded"))
 }
 
-/// How an attempt ends whose payload is not here.
+/// Returns the report that ends an attempt whose payload could not be loaded.
 pub(super) fn not_here(job: &Assignment, fault: PayloadFault) -> AttemptReport {
     let error = |message: String| JobError {
         class: "PayloadNotHere".into(),

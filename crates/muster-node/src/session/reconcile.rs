@@ -13,11 +13,13 @@ use super::types::{Stop, StopReason};
 use crate::consensus::read;
 use crate::context::Context;
 
-/// Jobs looked at under one lock of the state.
+/// Maximum number of jobs scanned per acquisition of the state lock.
 const SCAN: usize = 2_000;
 
-/// Closes sessions that the state does not have, hands out leases that their workers do not know, stops attempts that
-/// were cancelled or whose lease is gone. Entries applied meanwhile deliver as usual; each lease is handed out once all the same.
+/// Closes sessions that are missing from the state, delivers leases that their workers have not received, and stops
+/// attempts that were cancelled or have lost their lease.
+///
+/// Entries that are applied in the meantime are delivered as usual, and each lease is still delivered only once.
 pub(crate) async fn reconcile(context: &Context) {
     failpoint!("session.reconcile.before");
     let links = context.hub.links();
@@ -26,7 +28,7 @@ pub(crate) async fn reconcile(context: &Context) {
         .filter(|link| link.is_open())
         .map(|link| (link.id, link))
         .collect();
-    // What they held before the scan: what they get during it is not in question.
+    // Record the leases held before the scan, so that leases granted during the scan are not revoked.
     let mut held: HashMap<SessionId, Vec<_>> = links.iter().map(|(id, link)| (*id, link.held())).collect();
     let consensus = context.consensus.as_ref();
     let Some(open) = read(consensus, |core| {

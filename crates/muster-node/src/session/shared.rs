@@ -26,7 +26,7 @@ use crate::metrics;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Departure {
     pub at: Instant,
-    /// The last log entry of which a job had been sent to the worker.
+    /// The highest log index of any lease that had been sent to the worker.
     pub delivered: LogIndex,
 }
 
@@ -34,29 +34,31 @@ pub(crate) struct Departure {
 pub(crate) struct SharedSession {
     pub id: SessionId,
     pub ttl: Duration,
-    /// The largest message that its worker takes.
+    /// The largest message that the worker accepts.
     message_bytes_max: usize,
     payloads: Option<PayloadSource>,
-    /// Its worker lives in this node.
+    /// True if the worker runs inside this node.
     pub local: bool,
-    /// The actor that drives this session, when it lives.
+    /// The actor that drives this session, if one is running.
     pub actor: Mailbox<SessionMsg>,
     inbox: Mutex<Inbox>,
     outbox: Mutex<Outbox>,
     ready: Notify,
-    /// One permit per report between `send` and the taking of its acknowledgement.
+    /// Each report holds one permit from `send` until the stream takes its acknowledgement.
     room: Semaphore,
     room_max: usize,
-    /// Frames that wait for room: as long as there are some, the worker is not silent, the node is slow.
+    /// The number of frames that are waiting for permits. While there are any, the node is slow and the worker does not
+    /// count as silent.
     waiting: AtomicUsize,
     poked: AtomicBool,
     born: Instant,
-    /// Milliseconds after `born`.
+    /// When the worker was last seen, in milliseconds since `born`. The next field uses the same unit for the last
+    /// renewal.
     heard: AtomicU64,
     vouched: AtomicU64,
-    /// True once the log knows the session.
+    /// True once the session has been committed to the log.
     open: AtomicBool,
-    /// When the worker must have gone elsewhere.
+    /// The deadline for the worker to move to another node.
     leave_by: Mutex<Option<Instant>>,
     departure: OnceLock<Departure>,
     end: watch::Sender<Option<SessionEnd>>,
@@ -88,7 +90,7 @@ impl SharedSession {
         }
     }
 
-    /// The same; payloads that are not in the log come from there.
+    /// Sets the source of payloads that are not stored in the log.
     pub(crate) fn fetching_from(mut self, payloads: Option<PayloadSource>) -> Self {
         self.payloads = payloads;
         self
@@ -96,7 +98,8 @@ impl SharedSession {
 
     // ---- the worker's side ----
 
-    /// Takes in a frame; waits while too many reports are unanswered. False when the session is closing or over.
+    /// Queues a frame, waiting while too many reports are unacknowledged. Returns false if the session is closing or
+    /// has ended.
     pub(crate) async fn send(&self, mut input: SessionInput) -> bool {
         self.touch();
         self.find_jobs(&mut input.reports);
@@ -128,7 +131,7 @@ impl SharedSession {
         if !self.inbox.lock().take(input) {
             return false;
         }
-        // Given back when the acknowledgement is taken.
+        // The permits are returned when the acknowledgements are taken.
         permits.forget();
         if says_something {
             self.poke();
@@ -136,7 +139,7 @@ impl SharedSession {
         true
     }
 
-    /// Waits for the next output. `None` when the session is over and all is taken. Safe to cancel.
+    /// Waits for the next output. Returns `None` once the session has ended and the outbox is empty. Cancel safe.
     pub(crate) async fn next(self: &Arc<Self>) -> Option<SessionOutput> {
         loop {
             let ready = self.ready.notified();
@@ -163,7 +166,7 @@ impl SharedSession {
         }
     }
 
-    /// Fetches the payload of a job and has it handed out.
+    /// Downloads a job's payload and queues the job for delivery.
     async fn fetch(self: Arc<Self>, job: Assignment) {
         match load(self.payloads.as_ref(), &job).await {
             Ok(data) => {
@@ -179,7 +182,7 @@ impl SharedSession {
         self.ready.notify_one();
     }
 
-    /// A report that does not tell its job tells its lease.
+    /// Fills in the job id of each report that specifies only its lease.
     fn find_jobs(&self, reports: &mut [AttemptReport]) {
         for report in reports.iter_mut().filter(|report| report.job == JobId(0)) {
             if let Some(held) = self.outbox.lock().held().get(&report.lease) {
@@ -188,7 +191,8 @@ impl SharedSession {
         }
     }
 
-    /// Ends the attempts of jobs that the worker cannot take. It gets their slots back, since it does not know that they were taken.
+    /// Fails the attempts of jobs that are too large for the worker. Their slots are credited back, because the worker
+    /// does not know that they were used.
     fn refuse(&self, jobs: &[Assignment]) {
         let reports = jobs.iter().map(|job| too_large(job, self.message_bytes_max));
         let slots = jobs.iter().map(|job| u64::from(job.spec.options.slots)).sum();
@@ -200,7 +204,7 @@ impl SharedSession {
         self.poke();
     }
 
-    /// Asks for the end of the session; what is reported is made durable first.
+    /// Requests that the session be closed. Pending reports are committed first.
     pub(crate) fn ask_close(&self, end: SessionEnd) {
         self.departure();
         self.inbox.lock().close(end);
@@ -215,8 +219,8 @@ impl SharedSession {
         })
     }
 
-    /// Asks the worker to go elsewhere; it gets no more jobs here. One that stays is closed at `by`. The first time
-    /// counts.
+    /// Asks the worker to move to another node, and stops assigning jobs to it. If the worker stays, its session is
+    /// closed at `by`. Later calls only replace the deadline.
     pub(crate) fn ask_leave(&self, by: Instant) {
         if self.leave_by.lock().replace(by).is_some() {
             return;
@@ -227,12 +231,13 @@ impl SharedSession {
         self.poke();
     }
 
-    /// When a worker that was asked to leave must have gone.
+    /// Returns the deadline of a worker that was asked to leave.
     pub(crate) fn leave_by(&self) -> Option<Instant> {
         *self.leave_by.lock()
     }
 
-    /// Like [`SharedSession::ask_close`], but leaves the proposal to the caller. Returns the reason that counts: the first.
+    /// Like [`SharedSession::ask_close`], but leaves the proposal to the caller. Returns the effective reason, which is
+    /// the first one requested.
     pub(crate) fn close_as(&self, end: SessionEnd) -> SessionEnd {
         let mut inbox = self.inbox.lock();
         inbox.close(end);
@@ -245,7 +250,7 @@ impl SharedSession {
 
     fn poke(&self) {
         if !self.poked.swap(true, Ordering::AcqRel) && !self.actor.cast(SessionMsg::Drive) {
-            // No actor now: the next one looks for work when it starts.
+            // No actor is running; the next one checks for work when it starts.
             self.poked.store(false, Ordering::Release);
         }
     }
@@ -267,7 +272,7 @@ impl SharedSession {
         }
     }
 
-    /// The replicated state has no such session (any more).
+    /// Ends the session because it does not exist in the replicated state.
     pub(crate) fn closed_by_state(&self) {
         let asked = self.inbox.lock().closing();
         self.finish(asked.unwrap_or(SessionEnd::Lost));
@@ -276,7 +281,8 @@ impl SharedSession {
 
     // ---- the actor's side ----
 
-    /// Called before looking for work, so that what comes during the look pokes again.
+    /// Clears the wake-up flag. Call this before checking for work, so that input that arrives during the check wakes
+    /// the actor again.
     pub(crate) fn unpoke(&self) {
         self.poked.store(false, Ordering::Release);
     }
@@ -285,13 +291,13 @@ impl SharedSession {
         self.inbox.lock().next(batch_max)
     }
 
-    /// A flight is through: answers go to the worker.
+    /// Completes a batch of reports and queues the acknowledgements for the worker.
     pub(crate) fn landed(&self, number: u64, replies: &[muster_core::ReportReply]) {
         failpoint!("report.answer.before");
         let Some(flight) = self.inbox.lock().landed(number) else {
             return;
         };
-        // The core answers each result; should one be missing, the worker must not wait for ever.
+        // The core replies to every report. If a reply is missing anyway, the worker must not wait forever.
         let replies = replies
             .iter()
             .copied()
@@ -321,7 +327,7 @@ impl SharedSession {
         self.inbox.lock().recover();
     }
 
-    /// The session is over: nothing is let in or delivered any more; what waits in the outbox can still be taken.
+    /// Ends the session. Nothing more is accepted or delivered, but the outbox can still be drained.
     pub(crate) fn finish(&self, end: SessionEnd) {
         self.end.send_if_modified(|current| {
             let first = current.is_none();
@@ -357,7 +363,7 @@ impl SharedSession {
 
     // ---- reconciliation ----
 
-    /// Leases the worker holds and has not reported, as of now, in order.
+    /// Returns the leases that the worker holds and has not reported, in sorted order.
     pub(crate) fn held(&self) -> Vec<(LeaseId, Held)> {
         let reported: std::collections::HashSet<_> = self.inbox.lock().reported().collect();
         let outbox = self.outbox.lock();
@@ -368,18 +374,19 @@ impl SharedSession {
         held
     }
 
-    /// Whether jobs wait for an earlier one whose payload is being fetched.
+    /// Sets whether jobs wait for an earlier job whose payload is being downloaded.
     pub(crate) fn keep_order(&self, in_order: bool) {
         self.outbox.lock().keep_order(in_order);
     }
 
-    /// An attempt said something under a lease that is lost. The worker may have got it through another session.
+    /// Stops an attempt that sent a note under a lost lease. The worker may have received that lease through another
+    /// session.
     pub(crate) fn lease_lost(&self, job: JobId, lease: LeaseId) {
         self.outbox.lock().tell_lost(job, lease);
         self.ready.notify_one();
     }
 
-    /// A stop for each of these leases that the worker still holds.
+    /// Queues a stop for each of these leases that the worker still holds.
     pub(crate) fn revoke(&self, leases: Vec<(LeaseId, Held)>) {
         let stops = leases
             .into_iter()
@@ -395,7 +402,7 @@ impl SharedSession {
         });
     }
 
-    // ---- signs of life ----
+    // ---- heartbeats and renewal ----
 
     fn touch(&self) {
         self.heard.store(self.age(Instant::now()), Ordering::Release);
@@ -405,7 +412,7 @@ impl SharedSession {
         now.saturating_duration_since(self.born).as_millis() as u64
     }
 
-    /// When the worker has been silent for too long.
+    /// Returns the time at which the worker will have been silent for its TTL.
     pub(crate) fn silent_at(&self) -> Instant {
         if self.waiting.load(Ordering::Acquire) > 0 {
             self.touch();
@@ -413,7 +420,7 @@ impl SharedSession {
         self.born + Duration::from_millis(self.heard.load(Ordering::Acquire)) + self.ttl
     }
 
-    /// When the leader should next hear of this session.
+    /// Returns when the session should next be renewed with the leader.
     pub(crate) fn vouch_at(&self) -> Instant {
         self.born + Duration::from_millis(self.vouched.load(Ordering::Acquire)) + self.ttl / 3
     }
@@ -423,7 +430,7 @@ impl SharedSession {
     }
 }
 
-/// Counts a frame that waits, also when its sender is dropped meanwhile.
+/// A guard that counts a waiting frame, and stays correct if the waiting future is dropped.
 struct Waiting<'a>(&'a AtomicUsize);
 
 impl<'a> Waiting<'a> {

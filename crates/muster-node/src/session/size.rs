@@ -3,12 +3,12 @@
 
 use muster_core::{Assignment, AttemptOutcome, AttemptReport, EventWait, JobError, ParentEnd};
 
-/// What the ids, numbers and times of a job take at most, with the framing of all its fields.
+/// An upper bound on the size of a job's ids, numbers and timestamps, including the framing of all its fields.
 const FIXED: usize = 320;
-/// The framing of one more pair or key.
+/// The framing overhead of one repeated element, such as a metadata pair or a limit key.
 const FRAMING: usize = 16;
 
-/// What a job takes in a message to its worker: never less than it does.
+/// Returns an upper bound on the size of a job in a message to its worker.
 pub fn message_bytes(job: &Assignment) -> usize {
     let spec = &*job.spec;
     let names = [&spec.tenant, &spec.queue, &spec.kind, &spec.payload.content_type];
@@ -29,20 +29,20 @@ pub fn message_bytes(job: &Assignment) -> usize {
     FIXED + batch + event + names + pairs + keys + ordering + data + steps.sum::<usize>() + parents
 }
 
-/// Of the event that it waited for, if that came.
+/// Returns the size of the event that the job waited for, if it arrived.
 fn event_bytes(wait: &EventWait) -> Option<usize> {
     let event = wait.event.as_ref()?;
     Some(3 * FRAMING + wait.name.len() + event.payload.content_type.len() + event.bytes())
 }
 
-/// Of a parent in its workflow: names, result and error, and an id of 36 characters.
+/// Returns the size of a workflow parent: its names, result and error, and a 36-character id.
 fn parent_bytes(end: &ParentEnd) -> usize {
     let error = end.error.as_ref();
     let error = error.map_or(0, |error| FRAMING + error.class.len() + error.message.len());
     3 * FRAMING + 36 + end.name.len() + end.kind.len() + end.result.len() + error
 }
 
-/// How an attempt ends whose job is larger than the messages of its worker may be.
+/// Returns the report that fails an attempt whose job exceeds its worker's message size limit.
 pub(super) fn too_large(job: &Assignment, bytes_max: usize) -> AttemptReport {
     let message = format!(
         "the job needs a message of {} bytes, but its worker accepts at most {bytes_max}; raise the worker's \
@@ -58,7 +58,7 @@ pub(super) fn too_large(job: &Assignment, bytes_max: usize) -> AttemptReport {
                 message: message.into(),
                 details: "".into(),
             },
-            // The next attempt may go to a worker that takes it.
+            // The next attempt may go to a worker with a higher limit.
             retryable: true,
             retry_after: 0,
         },

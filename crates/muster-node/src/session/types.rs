@@ -2,99 +2,101 @@
 
 use muster_core::{Assignment, AttemptReport, JobId, LeaseId, Millis, Name, Note, ReportReply, WorkerClass};
 
-/// How a worker introduces itself.
+/// The parameters with which a worker opens a session.
 #[derive(Clone, Debug)]
 pub struct SessionHello {
-    /// For people.
+    /// The worker's display name.
     pub name: Name,
-    /// What it takes.
+    /// The jobs that the worker accepts, and its labels and slots.
     pub class: WorkerClass,
-    /// Silence that loses the session, in milliseconds; 1,000–600,000.
+    /// How long the worker can be silent before the session is lost, in milliseconds; 1,000–600,000.
     pub ttl: Millis,
-    /// The largest message that it takes, in bytes. An attempt of a larger job fails without being sent.
+    /// The largest message that the worker accepts, in bytes. An attempt of a larger job fails without being sent.
     pub message_bytes_max: usize,
     /// Whether the worker confirms the start of every suspect.
     pub confirms_starts: bool,
 }
 
-/// What a worker has to say. An empty one is a sign of life.
+/// A frame from the worker. An empty frame is a heartbeat.
 #[derive(Clone, Debug, Default)]
 pub struct SessionInput {
-    /// Ended attempts. The job of one with the id 0 is found by its lease.
+    /// The outcomes of finished attempts. If a report's job id is 0, the job is looked up by its lease.
     pub reports: Vec<AttemptReport>,
-    /// Further jobs there is room for.
+    /// The number of additional free slots.
     pub credits: u32,
-    /// No more jobs.
+    /// Requests that the session receive no more jobs.
     pub quiet: bool,
-    /// All is reported: close in order. Nothing after it is heard.
+    /// Requests a graceful close after the last report. Later frames are rejected.
     pub bye: bool,
-    /// What running jobs say of themselves.
+    /// Notes from running attempts.
     pub notes: Vec<Note>,
 }
 
-/// What the node has to say to a worker; the worker takes in the jobs before the stops.
+/// A frame from the node to a worker. The worker must process the jobs before the stops.
 #[derive(Clone, Debug, Default)]
 pub struct SessionOutput {
     /// Jobs to run.
     pub jobs: Vec<Assignment>,
-    /// What became of reports.
+    /// Acknowledgements of reports.
     pub acks: Vec<ReportAck>,
     /// Attempts to stop.
     pub stops: Vec<Stop>,
-    /// The node is drained: go on at another, and leave this session when its jobs are done.
+    /// The node is drained. The worker should connect to another node, and close this session when its jobs have
+    /// finished.
     pub leave: bool,
-    /// An operator drains the worker: it gets no more jobs.
+    /// An operator has drained the worker, so it receives no more jobs.
     pub drained: bool,
 }
 
 impl SessionOutput {
-    /// True when there is nothing to say.
+    /// Returns true if there is nothing to send.
     pub fn is_empty(&self) -> bool {
         self.jobs.is_empty() && self.acks.is_empty() && self.stops.is_empty() && !self.leave && !self.drained
     }
 }
 
-/// Answer to one report.
+/// The acknowledgement of one report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReportAck {
     /// The job.
     pub job: JobId,
-    /// The attempt.
+    /// The lease of the attempt.
     pub lease: LeaseId,
-    /// What became of it, durable.
+    /// The committed result of the report.
     pub reply: ReportReply,
 }
 
-/// An attempt to stop.
+/// A request to stop an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stop {
     /// The job.
     pub job: JobId,
-    /// The attempt.
+    /// The lease of the attempt.
     pub lease: LeaseId,
-    /// Why.
+    /// The reason for stopping.
     pub reason: StopReason,
 }
 
-/// Why an attempt is to stop.
+/// The reason for stopping an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopReason {
-    /// A client asked for it; the worker reports `Cancelled`.
+    /// A client requested cancellation. The worker reports `Cancelled`.
     Cancel,
-    /// The lease is gone; no report is wanted.
+    /// The lease is lost. No report is expected.
     LeaseLost,
 }
 
 /// Why a session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionEnd {
-    /// The worker said bye and all it reported is durable.
+    /// The worker sent `bye`, and all its reports are committed.
     Bye,
-    /// Silent for too long, its stream broke, or the leader gave it up: its leases are reclaimed.
+    /// The worker was silent for too long, its stream broke, or the leader expired the session. Its leases are
+    /// reclaimed.
     Lost,
-    /// The node stops; the worker should connect to another.
+    /// The node is stopping. The worker should connect to another node.
     Shutdown,
-    /// The node is drained and the worker did not leave in time; it should connect to another.
+    /// The node is drained and the worker did not leave in time. The worker should connect to another node.
     Drained,
     /// The session's actor crashed too often; its leases were taken back without counting the attempts.
     Failed,

@@ -20,7 +20,7 @@ const YEAR: u64 = 365 * 24 * HOUR;
 struct Member {
     node: Node,
     raft: Raft,
-    /// How far its clock is ahead.
+    /// How far the member's clock is ahead, in milliseconds.
     ahead: Arc<AtomicU64>,
     _folder: TempDir,
 }
@@ -86,7 +86,7 @@ async fn a_leader_whose_clock_jumps_starts_ends_and_repeats_no_job() {
     other.enqueue(expires).await;
 
     wrong.ahead.store(YEAR, Ordering::Relaxed);
-    // Every entry is stamped, until another node leads.
+    // Keep the leader stamping entries until another node takes over.
     let mut id = 10;
     let until = Instant::now() + PATIENCE;
     while wrong.leads() {

@@ -22,7 +22,7 @@ pub(super) async fn find(node: &Node, part: Part) -> Option<ActorCell> {
         .flatten()
 }
 
-/// Makes the actor of a part panic and waits for its successor.
+/// Makes an actor panic and waits for it to be restarted.
 async fn crash(node: &Node, part: Part, panic: impl Message) {
     let first = find(node, part).await.unwrap();
     first.send_message(panic).unwrap();
@@ -76,14 +76,14 @@ async fn a_session_survives_its_actor() {
     let mut session = open(&node, 10_000, 2).await;
     stand.enqueue(spec(1, "work"));
     let first = output(&mut session).await.jobs.remove(0);
-    // A report is under way when the actor goes.
+    // A report is in flight when the actor crashes.
     stand.cut.store(true, Ordering::SeqCst);
     succeed(&session, &first, 1).await;
     let link = node.context().hub.link(session.id).unwrap();
     let actor = link.actor.actor().unwrap();
     actor.cast(SessionMsg::Panic).unwrap();
     eventually("the actor is gone", || actor.get_status() == ActorStatus::Stopped).await;
-    // A job comes meanwhile, and the worker gets it.
+    // A job arrives in the meantime and is still delivered.
     stand.enqueue(spec(2, "work"));
     let second = output(&mut session).await.jobs.remove(0);
     stand.cut.store(false, Ordering::SeqCst);

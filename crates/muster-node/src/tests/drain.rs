@@ -31,7 +31,7 @@ async fn a_worker_is_asked_to_leave_and_its_job_goes_on() {
     assert!(output(&mut session).await.leave);
     let refused = node.open_session(hello()).await;
     assert!(matches!(refused, Err(Error::Drained)), "{refused:?}");
-    // No new job comes, although there is room for one.
+    // No new job is delivered, although a slot is free.
     eventually("the session is quiet", || {
         stand.with(|core| core.sessions().iter().all(|view| view.row.quiet))
     })

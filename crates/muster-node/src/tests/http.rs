@@ -14,10 +14,10 @@ use crate::testing::{FakeConsensus, eventually, options, spec, start_with};
 use crate::{HandlerRegistry, HttpWorkerOptions, Node, Secret, signature};
 
 const SECRET: &str = "topsecret";
-/// With this header of an answer the connection stays open, until a request comes.
+/// If a response has this header, the server keeps the connection open and closes it when the next request arrives.
 const HANG_UP: &str = "x-then: hang up";
 
-/// Answers each request, or closes the connection if the answer is empty; keeps what it got.
+/// A test server that records each request and responds to it, or closes the connection if the response is empty.
 struct Server {
     address: std::net::SocketAddr,
     requests: Arc<Mutex<Vec<Request>>>,
@@ -79,7 +79,7 @@ async fn serve(
                 kept.lock().extend(next);
             }
         }
-        // Never answers.
+        // Never respond.
         None => std::future::pending().await,
     }
 }
@@ -139,7 +139,7 @@ async fn start(worker: HttpWorkerOptions) -> (Node, Arc<FakeConsensus>) {
     start_with(options, HandlerRegistry::default()).await
 }
 
-/// Runs one job to its end against a worker.
+/// Runs one job to completion on the given worker.
 pub(super) async fn call(worker: HttpWorkerOptions, max_attempts: u32) -> Arc<JobRow> {
     let (node, stand) = start(worker).await;
     let mut job = spec(1, "call");

@@ -19,7 +19,7 @@ fn fixture(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(name)
 }
 
-/// Answers every request with 200; returns its port.
+/// Starts an HTTPS server that responds to every request with 200, and returns its port.
 async fn endpoint() -> (u16, OwnedTask) {
     let certificate = CertificateDer::from_pem_file(fixture("endpoint.pem")).unwrap();
     let key = PrivateKeyDer::from_pem_file(fixture("endpoint.key")).unwrap();

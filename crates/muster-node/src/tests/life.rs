@@ -6,7 +6,7 @@ use muster_core::{AttemptOutcome, AttemptReport, Command, JobState, ReportReply}
 use crate::testing::{PATIENCE, eventually, open, output, spec, start};
 use crate::{JobChange, SessionEnd, SessionHandle, SessionInput, StopReason};
 
-/// Reports success of a job.
+/// Reports that a job succeeded.
 pub(super) async fn succeed(session: &SessionHandle, job: &muster_core::Assignment, credits: u32) {
     let report = AttemptReport {
         job: job.spec.id,
@@ -71,7 +71,7 @@ async fn a_job_too_large_for_its_worker_fails_with_the_reason_and_takes_nothing_
     large.payload.data = vec![0; 64 << 10].into();
     let mut watch = node.watch_job(large.id);
     stand.enqueue(large);
-    // The session answers its frames as it goes; its worker gets the next job when the large one has given its slot back.
+    // The oversized job fails while the session's output is read. The worker gets the next job once that slot is freed.
     let next = stand.enqueue(spec(3, "work"));
     assert_eq!(output(&mut session).await.jobs[0].spec.id, next);
     succeed(&session, &held[0], 1).await;

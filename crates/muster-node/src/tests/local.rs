@@ -27,7 +27,7 @@ pub(super) async fn ended(mut watch: JobWatch) -> Arc<JobRow> {
     tokio::time::timeout(PATIENCE, end).await.unwrap()
 }
 
-/// Enqueues a job and waits for its end.
+/// Enqueues a job and waits for it to finish.
 pub(super) async fn run(node: &Node, stand: &FakeConsensus, job: muster_core::JobSpec) -> Arc<JobRow> {
     let watch = node.watch_job(job.id);
     stand.enqueue(job);

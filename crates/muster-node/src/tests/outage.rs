@@ -41,7 +41,7 @@ async fn a_worker_does_not_notice_a_change_of_leader() {
     }
     let accepted = ReportReply::Accepted(JobState::Succeeded);
     assert!(acks.iter().all(|ack| ack.reply == accepted), "{acks:?}");
-    // The credits arrived as well, once.
+    // The credits were also applied, exactly once.
     let credits = stand.with(|core| core.sessions()[0].row.credit_total);
     assert_eq!(credits, 8);
     node.shutdown().await;
@@ -86,7 +86,7 @@ async fn after_a_snapshot_sessions_are_reconciled() {
     let mut kept = open(&node, 10_000, 2).await;
     let revoked = stand.enqueue(spec(1, "work"));
     let first = output(&mut kept).await.jobs.remove(0);
-    // What the node does not hear: a session closed, a lease ended, another granted.
+    // The node misses three events: a session closes, one lease ends and another is granted.
     stand.deaf.store(true, Ordering::SeqCst);
     stand.apply(Command::CloseSession { session: gone.id });
     stand.apply(Command::Report {
@@ -136,7 +136,7 @@ async fn reports_are_let_in_as_far_as_there_is_room() {
     };
     sender.send(reports(0, 10)).await.unwrap();
     let more = tokio::spawn(async move {
-        // More than there will ever be room for goes in parts.
+        // A frame that exceeds the whole limit is accepted in parts.
         sender.send(reports(10, 25)).await.unwrap();
         sender
     });

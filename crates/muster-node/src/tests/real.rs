@@ -38,7 +38,7 @@ async fn a_job_goes_through_log_and_disk() {
     succeed(&session, &job, 1).await;
     let acks = output(&mut session).await.acks;
     assert_eq!(acks[0].reply, ReportReply::Accepted(JobState::Succeeded));
-    // The checkpointer has written or will have: the row is read from history either way.
+    // The job is readable from the history whether or not the checkpointer has written it yet.
     let history = node.raft().store().state().history_job(job.spec.id).unwrap();
     assert_eq!(history.map(|row| row.state), Some(JobState::Succeeded));
     tokio::time::timeout(Duration::from_secs(5), node.shutdown())

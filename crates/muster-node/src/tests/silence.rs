@@ -58,7 +58,7 @@ async fn signs_of_life_keep_a_session() {
     }
     assert_eq!(stand.sessions(), [session.id]);
     assert_eq!(session.end(), None);
-    // The log was told, a few times.
+    // A renewal was recorded in the log.
     let row = stand.with(|core| core.sessions()[0].row.clone());
     assert!(row.vouched_at > row.opened_at);
     node.shutdown().await;

@@ -18,9 +18,9 @@ use tokio::sync::mpsc;
 pub use self::options::TracingOptions;
 use self::otlp::{JobTrace, TraceContext};
 
-/// The most finished jobs that wait to be exported.
+/// Maximum number of finished jobs waiting to be exported.
 const QUEUE_MAX: usize = 4_096;
-/// The most jobs in one request.
+/// Maximum number of jobs in one request.
 const BATCH_MAX: usize = 128;
 /// The pause after a batch that was not full.
 const BATCH_PAUSE: Duration = Duration::from_millis(100);

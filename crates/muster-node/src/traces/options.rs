@@ -23,7 +23,7 @@ pub struct TracingOptions {
     /// The `service.name` of the spans. Default `"muster"`.
     #[serde(default = "default_service_name")]
     pub service_name: String,
-    /// The timeout of one request. Default `"10s"`, not 0.
+    /// The timeout of one request. Default `"10s"`; must not be 0.
     #[serde(default = "default_timeout", with = "duration")]
     pub timeout: Duration,
     /// A PEM file of additional CA certificates. Default: none.
@@ -39,7 +39,7 @@ fn default_timeout() -> Duration {
 }
 
 impl TracingOptions {
-    /// Checks all values except the file.
+    /// Validates all options except the `ca` file.
     pub fn validate(&self) -> Result<(), String> {
         if self.service_name.is_empty() {
             return Err("service_name is \"\"; expected at least one character".to_owned());
@@ -51,7 +51,7 @@ impl TracingOptions {
         self.header_map().map(drop)
     }
 
-    /// Checks the file that the options name.
+    /// Checks that the `ca` file, if any, can be loaded.
     pub fn check_files(&self) -> Result<(), String> {
         let Some(file) = &self.ca else { return Ok(()) };
         let authorities = muster_tls::web_authorities(file);

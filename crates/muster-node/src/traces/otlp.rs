@@ -77,7 +77,7 @@ impl JobTrace {
         }
     }
 
-    /// The id of the span at `position`, where the job's own span is at 0. Every node derives the same ids.
+    /// Returns the id of the span at `position`, where the job's own span is at 0. Every node derives the same ids.
     fn span_id(&self, position: usize) -> u64 {
         // SDKs use this id as the parent of their spans when a debug job has no trace context.
         if position == 0 && self.context.parent.is_none() && self.id.0 as u64 != 0 {
@@ -192,7 +192,7 @@ fn integer(key: &str, value: u32) -> Value {
     json!({ "key": key, "value": { "intValue": value.to_string() } })
 }
 
-/// An `ExportTraceServiceRequest` with the spans of `jobs`.
+/// Builds an `ExportTraceServiceRequest` with the spans of `jobs`.
 pub(super) fn request(service: &str, node: NodeId, jobs: &[JobTrace]) -> Value {
     let resource = [
         text("service.name", service),

@@ -27,7 +27,7 @@ pub(super) enum Activity {
     Omitted(u32),
 }
 
-/// The periods from the job's acceptance to its end, in order.
+/// Returns the periods from the job's acceptance to its end, in order.
 pub(super) fn periods(row: &JobRow) -> Vec<Period> {
     let attempts = attempts(row);
     let count = attempts.len();
@@ -86,7 +86,8 @@ fn attempts(row: &JobRow) -> Vec<Period> {
     recorded.collect()
 }
 
-/// Why a job could not start at first, and until when. An event or the last dependency sets `available_at` when it releases the job.
+/// Returns why the job could not start at first, and until when. An event or the last dependency sets `available_at`
+/// when it releases the job.
 fn initial_hold(row: &JobRow) -> (&'static str, Timestamp) {
     let spec = &row.spec;
     match spec.wait() {

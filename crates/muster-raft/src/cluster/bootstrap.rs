@@ -26,36 +26,37 @@ use crate::error::Error;
 use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::{ASK, Channels, Hello, Lane, MemberStatus, hello};
 
-/// Wait between rounds of questions.
+/// The delay between rounds of requests to the other members.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Rounds between two log lines about members that are missing.
+/// The number of rounds between log messages about missing members.
 const REMIND_EVERY: u32 = 50;
 
-/// What is known at the start and what the members are asked through.
+/// Determines a node's cluster at startup by querying the other members.
 pub(crate) struct Starter<'a> {
     pub(crate) options: &'a RaftOptions,
     pub(crate) store: &'a Store,
     pub(crate) channels: &'a Channels,
-    /// The cluster of this node; the peer server sets it when another node binds this one.
+    /// This node's cluster id. The peer server sets it when another node binds this node to a cluster.
     pub(crate) cluster: &'a watch::Sender<Option<u128>>,
-    /// Where the cluster knew this node when its state was last saved, if it did.
+    /// This node's addresses in the membership of its last checkpoint, if it was a member then.
     pub(crate) known_at: Option<MemberConfig>,
 }
 
-/// Where this node belongs.
+/// The cluster that this node belongs to, as determined at startup.
 pub(crate) struct Belongs {
     pub(crate) cluster: u128,
-    /// It is one of the cluster's first nodes, so it may be the one that begins it.
+    /// True if this node is one of the cluster's initial members, and so may have to initialise Raft.
     pub(crate) founder: bool,
-    /// Its address was compared with what the cluster knows.
+    /// True if this node's configured addresses have been checked against the membership.
     pub(crate) placed: bool,
 }
 
 impl Starter<'_> {
-    /// The cluster of this node: from its identity, by its token, or found out. Returns when known.
+    /// Determines this node's cluster from its stored identity, its join token or the other members. Waits until the
+    /// cluster is known.
     pub(crate) async fn identify(&self) -> Result<Belongs, Error> {
         let node = self.options.node;
-        // A log that is being refilled is empty because it was put aside.
+        // During a refill, an empty log does not indicate a new node, because the corrupt log was moved aside.
         let empty = self.store.log().bounds().last.is_none() && !self.store.refilling();
         if let Some(identity) = self.store.identity() {
             if identity.node != node {
@@ -96,7 +97,7 @@ impl Starter<'_> {
         Ok(())
     }
 
-    /// A node that was here before.
+    /// Checks with the other members that a node with a stored identity may rejoin its cluster.
     async fn return_to(&self, identity: Identity, empty: bool) -> Result<Belongs, Error> {
         let mut belongs = Belongs {
             cluster: identity.cluster,
@@ -132,7 +133,7 @@ impl Starter<'_> {
                     witness.check(identity.node, answer.node, self.store)?;
                 }
             }
-            // What a node of the cluster that this one took the place of says of its members is over.
+            // Ignore responses from the predecessor cluster, whose membership is obsolete.
             answers.retain(|answer| answer.cluster.is_none_or(|theirs| theirs == identity.cluster));
             belongs.placed = self.check_standing(identity.cluster, &answers)?;
             let known = |answer: &Hello| matches!(answer.standing, Some(MemberStatus::Belongs { .. }));
@@ -143,7 +144,7 @@ impl Starter<'_> {
                 self.wait(&mut round, &answers).await;
                 continue;
             }
-            // Its token may have been taken or not: that is for the members to say.
+            // Only the members know whether this node's join token was accepted.
             if answers
                 .iter()
                 .any(|answer| answer.standing == Some(MemberStatus::Unknown))
@@ -154,8 +155,8 @@ impl Starter<'_> {
         }
     }
 
-    /// Takes over data of an earlier release once a majority runs this program: until then the earlier one can still open it. False: too
-    /// few answer yet.
+    /// Migrates the data of an earlier release once a majority runs this version. Until then, the earlier version can
+    /// still open the data. Returns false if too few nodes have responded.
     async fn take_over(&self, answers: &[Hello]) -> Result<bool, Error> {
         let from = self.store.format();
         if from == FORMAT {
@@ -178,7 +179,8 @@ impl Starter<'_> {
         Ok(true)
     }
 
-    /// Refuses a node that left, and one that is not where the cluster thinks it is. False: nobody knows where it is.
+    /// Fails if this node was removed or its addresses differ from the membership. Returns false if neither the peers
+    /// nor the checkpoint have addresses for this node.
     fn check_standing(&self, cluster: u128, answers: &[Hello]) -> Result<bool, Error> {
         let own = self.options.own();
         let mut places = Vec::new();
@@ -202,11 +204,11 @@ impl Starter<'_> {
                 Some(MemberStatus::Unknown) | None => {}
             }
         }
-        // What is said now counts more than what was saved.
+        // Current responses take precedence over the saved membership.
         if places.is_empty() {
             places.extend(self.known_at.clone());
         }
-        // A member that lags may not have heard of a move yet.
+        // One match is enough, because a lagging member may not have applied an address change yet.
         let checked = places.iter().map(|place| check_place(self.options, place));
         match checked.reduce(Result::or) {
             Some(checked) => checked.map(|()| true),
@@ -214,7 +216,7 @@ impl Starter<'_> {
         }
     }
 
-    /// Shows the token until it is taken.
+    /// Presents the join token to the members until one of them accepts it.
     async fn join(&self, token: &JoinToken, instance: u128) -> Result<(), Error> {
         let own = self.options.own();
         let others: Vec<_> = self.others().map(|member| member.id).collect();
@@ -223,8 +225,8 @@ impl Starter<'_> {
         join::join(self.channels, token, &own, instance, &others).await
     }
 
-    /// Waits until all others are bound. True: this node is to initialise raft. False: that is not its task, or it
-    /// was done before.
+    /// Waits until all other members have stored the cluster id, and returns true if this node must initialise Raft.
+    /// Returns false if another node is responsible or Raft is already initialised.
     pub(crate) async fn prepare_initialise(&self, cluster: u128) -> Result<bool, Error> {
         if !self.lowest() {
             return Ok(false);
@@ -248,8 +250,8 @@ impl Starter<'_> {
         let mut round = 0;
         loop {
             let answers = self.ask_founders().await?;
-            // Asked first, looked second: a node is bound before any other is initialised, so one that is bound now
-            // was not wiped, whatever the answers say.
+            // Check the binding after collecting the responses. Every node is bound before any node is initialised, so
+            // a node that is bound now was not wiped, even if a response shows an initialised peer.
             if let Some(cluster) = *bound.borrow_and_update() {
                 return Ok(cluster);
             }
@@ -272,7 +274,8 @@ impl Starter<'_> {
         self.options.members.iter().all(|member| member.id >= self.options.node)
     }
 
-    /// All others answered, with the same list of members.
+    /// Returns true if all other members have responded. Fails if one of them is configured with a different member
+    /// list.
     fn complete(&self, answers: &[Hello]) -> Result<bool, Error> {
         let ours = self.configured();
         for answer in answers {
@@ -299,7 +302,7 @@ impl Starter<'_> {
         };
         let cluster = answer.cluster.unwrap_or_default();
         self.check_standing(cluster, answers)?;
-        // A node that voted but has no log yet: the membership will be its configuration.
+        // If the peer has voted but has no log yet, its configured members will become the membership.
         let members = if answer.members.is_empty() {
             &answer.configured
         } else {
@@ -363,16 +366,17 @@ impl Starter<'_> {
         futures::future::join_all(known.map(|other| hello(self.channels, node, other))).await
     }
 
-    /// Asks the configured nodes, all of which must be where they are configured before there is a cluster.
+    /// Queries the configured nodes. Until the cluster exists, it is an error if a different node responds at a
+    /// configured address.
     async fn ask_founders(&self) -> Result<Vec<Hello>, Error> {
         let answers = self.ask().await.into_iter();
         answers.filter_map(Result::transpose).collect()
     }
 
-    /// Asks the configured nodes and the members of which it knows. The configuration may be older than the membership:
-    /// where it says a node is, there may be another by now.
+    /// Queries the configured nodes and all known members. Unusable responses are skipped, because the configuration
+    /// may be outdated and list an address that now belongs to another node.
     ///
-    /// An error: this node's data is of an earlier release, and another node still runs that program.
+    /// Fails if this node's data is from an earlier release and another node still runs that release.
     async fn ask_all(&self, format: u32) -> Result<Vec<Hello>, Error> {
         let mut found = Vec::new();
         for answer in self.ask().await {
@@ -387,7 +391,7 @@ impl Starter<'_> {
         Ok(found)
     }
 
-    /// True when every other member has written the cluster down.
+    /// Sends the cluster id to every other member, and returns true if all of them have stored it.
     async fn bind_all(&self, cluster: u128) -> bool {
         let bound = futures::future::join_all(self.others().map(|member| self.bind(member.id, cluster))).await;
         bound.into_iter().all(|bound| bound)
@@ -413,7 +417,7 @@ impl Starter<'_> {
     }
 }
 
-/// Refuses a node that is configured at another place than this one.
+/// Fails if this node's configured addresses differ from those in `known`, unless the `moved` option is set.
 pub(crate) fn check_place(options: &RaftOptions, known: &MemberConfig) -> Result<(), Error> {
     let own = options.own();
     if options.moved || (known.peer == own.peer && known.api == own.api) {
@@ -428,18 +432,18 @@ pub(crate) fn check_place(options: &RaftOptions, known: &MemberConfig) -> Result
     })
 }
 
-/// An id that an interrupted try left behind, or a new one.
+/// Returns the cluster id that an interrupted bootstrap left on a peer, or else a new random id.
 fn choose(answers: &[Hello]) -> u128 {
     let found = answers.iter().find_map(|answer| answer.cluster);
     found.unwrap_or_else(rand::random)
 }
 
-/// The lowest id that was never used, as far as the answers tell.
+/// Returns the next unused node id according to the responses.
 fn next_node(answers: &[Hello]) -> NodeId {
     answers.iter().map(|answer| answer.next_node).max().unwrap_or_default()
 }
 
-/// Ids of the configured members, sorted.
+/// Returns the sorted ids of the configured members.
 pub(crate) fn configured(options: &RaftOptions) -> Vec<NodeId> {
     let mut ids: Vec<_> = options.members.iter().map(|member| member.id).collect();
     ids.sort_unstable();

@@ -19,25 +19,26 @@ use crate::error::Error;
 use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::{Channels, Lane, Running};
 
-/// One question to one member.
+/// The timeout of one request to a member.
 const ASK: Duration = Duration::from_secs(5);
-/// Wait between rounds.
+/// The delay between rounds of requests.
 const PAUSE: Duration = Duration::from_millis(300);
-/// Time between two log lines about what is waited for.
+/// The interval between log messages while waiting.
 const REMIND: Duration = Duration::from_secs(5);
-/// After so long every member has heard of a token.
+/// The time allowed for a new token to reach every member. Rejections are retried until then.
 const LAG: Duration = Duration::from_secs(3);
-/// Days that the first certificate of a node is good.
+/// The validity period of a node's first certificate, in days.
 const DAYS: u32 = 365;
 
-/// Has a member sign a certificate for the new node of these options and its key. Waits until one of the configured members answers that can.
+/// Obtains a signed certificate for a new node's `public_key`. Waits until a configured member signs it, and fails if
+/// all of them reject the request.
 pub async fn enrol(options: &RaftOptions, token: &JoinToken, public_key: &[u8]) -> Result<Signed, Error> {
     let own = options.own();
     let authority = token
         .authority
         .ok_or_else(|| no_certificate(own.id, "its join token does not identify a certificate authority"))?;
     let config = first_contact(authority).map_err(|error| no_certificate(own.id, error))?;
-    // Whichever member it is, the authority vouches for it.
+    // The server name is a placeholder, because any member with a certificate from the token's CA is trusted.
     let anybody = ServerName::try_from("muster.internal").map_err(|error| no_certificate(own.id, error))?;
     let connect: Connect = Arc::new(move |_, endpoint| {
         let (config, anybody) = (Arc::clone(&config), anybody.clone());
@@ -86,7 +87,7 @@ pub async fn enrol(options: &RaftOptions, token: &JoinToken, public_key: &[u8]) 
     }
 }
 
-/// Has one of the members sign the next certificate of a member, for the key that it has made.
+/// Obtains a renewed certificate for this member's `public_key` from the first of `members` that can sign it.
 pub(crate) async fn renew(options: &RaftOptions, members: &[MemberConfig], public_key: &[u8]) -> Result<Signed, Error> {
     let own = options.own();
     let channels = Channels::outside(own.id, members, connect(options.tls.clone()));
@@ -107,7 +108,8 @@ fn no_certificate(node: NodeId, reason: impl ToString) -> Error {
     }
 }
 
-/// The outer error: it did not answer.
+/// Requests a certificate from one member. The outer error means that the member did not respond, and the inner error
+/// that it rejected the request.
 async fn ask(
     channels: &Channels,
     secret: &[u8],
@@ -140,13 +142,14 @@ async fn ask(
     }
 }
 
-/// What a certificate is to say.
+/// The subject and validity period of a certificate to be signed.
 pub(crate) struct Terms {
     pub(crate) holder: Subject,
     pub(crate) days: u32,
 }
 
-/// Judges a request for a certificate; an error says why there is none. `caller`: the certificate that came with the connection.
+/// Authorises a certificate request and returns the terms of the certificate, or the reason for rejecting the request.
+/// `caller` is the client certificate of the connection.
 pub(crate) fn terms(
     running: &Running,
     tls: &Tls,
@@ -166,7 +169,7 @@ pub(crate) fn terms(
     if state.core.node(node).is_none_or(|row| row.state != NodeState::Member) {
         return Err(format!("node {node} is not a member"));
     }
-    // The next one is like the one before.
+    // A renewed certificate has the same hosts and validity period as the previous one.
     let old = caller.map_or_else(|| Err(String::new()), Certificate::parse)?;
     let days = old.life().as_secs() / (24 * 60 * 60);
     let hosts = old.hosts();
@@ -176,7 +179,8 @@ pub(crate) fn terms(
     })
 }
 
-/// Where a new node is reached, if its token is good. The token's word counts more than the node's own.
+/// Returns the hosts for a new node's certificate, or `None` if its join token is invalid. Addresses stored with the
+/// token take precedence over those in the request.
 fn hosts(running: &Running, request: &wire::EnrolRequest) -> Option<Vec<String>> {
     let (hash, now) = (hash(&request.secret), running.clock.now());
     let state = running.membership.state.lock();

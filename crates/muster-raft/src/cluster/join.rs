@@ -16,32 +16,34 @@ use crate::error::Error;
 use crate::options::MemberConfig;
 use crate::peer::{Channels, Lane, hello};
 
-/// Begin of every token; the number is that of its form.
+/// The prefix of every token. The number is the version of the token format.
 const PREFIX: &str = "muster-join-1";
-/// One question to one member; it proposes the join within this time.
+/// The timeout of one request to a member, including the member's proposal of the join.
 const ASK: Duration = Duration::from_secs(8);
-/// Wait between rounds.
+/// The delay between rounds of requests.
 const PAUSE: Duration = Duration::from_millis(300);
-/// Time between two log lines about what is waited for.
+/// The interval between log messages while waiting.
 const REMIND: Duration = Duration::from_secs(5);
 
-/// The permission for one new node to join one cluster, once.
+/// A single-use token that allows one new node to join one cluster.
 ///
-/// Its text, `muster-join-1.CLUSTER.NODE.SECRET`, is a secret: who has it can join in the node's place. The cluster keeps a
-/// hash of it only. If nodes speak TLS, `.AUTHORITY` follows: by that the new node knows the members from the first contact on.
+/// The text form, `muster-join-1.CLUSTER.NODE.SECRET`, must be kept secret, because anyone who has it can join as that
+/// node. The cluster stores only a hash of the secret. If the nodes use TLS, the token ends with `.AUTHORITY`, which
+/// lets the new node authenticate the members from the first connection.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
-    /// The cluster.
+    /// The id of the cluster to join.
     pub cluster: u128,
     /// The node that may join.
     pub node: NodeId,
     pub(crate) secret: [u8; 32],
-    /// Who vouches for the members, as [`crate::Raft::authority`] tells. Not set by [`Self::mint`].
+    /// The fingerprint of the cluster's certificate authority, from [`crate::Raft::authority`]. [`Self::mint`] leaves
+    /// it unset.
     pub authority: Option<muster_tls::Digest>,
 }
 
 impl JoinToken {
-    /// A new one, with a secret from the operating system's randomness.
+    /// Creates a token with a random secret.
     pub fn mint(cluster: u128, node: NodeId) -> Self {
         Self {
             cluster,
@@ -51,7 +53,7 @@ impl JoinToken {
         }
     }
 
-    /// What the cluster keeps.
+    /// Returns the hash of the secret, which the cluster stores.
     pub fn hash(&self) -> [u8; 32] {
         hash(&self.secret)
     }
@@ -61,7 +63,7 @@ pub(crate) fn hash(secret: &[u8]) -> [u8; 32] {
     Sha256::digest(secret).into()
 }
 
-/// With the secret.
+/// Formats the complete token, including the secret.
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{PREFIX}.{:032x}.{}.", self.cluster, self.node)?;
@@ -73,14 +75,14 @@ impl fmt::Display for JoinToken {
     }
 }
 
-/// Without the secret, so that it stays out of logs.
+/// Omits the secret, so that it does not appear in logs.
 impl fmt::Debug for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{PREFIX}.{:032x}.{}.…", self.cluster, self.node)
     }
 }
 
-/// A text that is no token. Says what is wrong and never shows the secret.
+/// The error for a string that is not a valid token. The message describes the problem and never contains the secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid join token: {0}; expected {PREFIX}.CLUSTER.NODE.SECRET, as printed by `muster cluster token create`")]
 pub struct BadToken(&'static str);
@@ -116,7 +118,7 @@ impl FromStr for JoinToken {
     }
 }
 
-/// 64 digits.
+/// Parses exactly 64 hexadecimal digits.
 fn bytes(text: &str) -> Option<[u8; 32]> {
     let digits = text.as_bytes().chunks_exact(2);
     let bytes: Option<Vec<u8>> = digits
@@ -125,8 +127,8 @@ fn bytes(text: &str) -> Option<[u8; 32]> {
     bytes.filter(|_| text.len() == 64)?.try_into().ok()
 }
 
-/// Shows the token to one member after the other until one has taken it. Waits while another change is under way, and
-/// while no member can be reached.
+/// Presents the token to each member in turn until one accepts it. Keeps retrying while another membership change is in
+/// progress or no member is reachable.
 pub(crate) async fn join(
     channels: &Channels,
     token: &JoinToken,
@@ -138,7 +140,7 @@ pub(crate) async fn join(
     let mut said_at: Option<Instant> = None;
     loop {
         for member in members {
-            // A member of another cluster is told apart from a bad token.
+            // Check the member's cluster id first, to distinguish a wrong cluster from an invalid token.
             if let Ok(Some(answer)) = hello(channels, own.id, *member).await
                 && let Some(theirs) = answer.cluster.filter(|theirs| *theirs != token.cluster)
             {

@@ -28,17 +28,18 @@ use crate::options::RaftOptions;
 use crate::peer::{Channels, Lane};
 use crate::types::{LogId, OpenRaft, TypeConfig, Vote};
 
-/// One question to one node.
+/// The timeout of one request to a node.
 const ASK: Duration = Duration::from_secs(1);
-/// Wait between rounds of questions.
+/// The delay between rounds of requests.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Between two looks at how far the log has come.
+/// The interval between checks of the local log's progress.
 const LOOK: Duration = Duration::from_millis(20);
-/// Between two log lines about what is waited for.
+/// The interval between log messages while waiting.
 const REMIND: Duration = Duration::from_secs(5);
 
-/// Where the log of this node ends, if it leads. The end is read after the lead was confirmed by raft's own task, and is of
-/// the leader's own term: so it is at or above all that this leader ever sent to anyone.
+/// Returns the id of this node's last log entry if it is the leader. The log is read after Raft's own task has
+/// confirmed the leadership, and the entry must be of the leader's term. It is therefore at or after every entry that
+/// this leader has ever sent.
 pub(crate) async fn log_end(raft: &OpenRaft, store: &Store) -> Result<Option<LogId>, Fatal<TypeConfig>> {
     let vote: Vote = raft.with_raft_state(|state| *state.vote_ref()).await?;
     let last = store.log().bounds().last.map(convert::log_id);
@@ -63,9 +64,11 @@ async fn ask(channels: &Channels, node: NodeId) -> Result<LogId, String> {
     last.ok_or_else(|| "its response is empty".to_owned())
 }
 
-/// Waits until one of the other nodes leads, for a node whose damaged data has not been touched yet: if too many nodes are
-/// damaged, nothing must be thrown away. `reason` says what is damaged. `noted`: where the members were when the node last
-/// knew ([`muster_store::DamagedStore::members`]); they are asked beside the configured ones. Returns the leader.
+/// Waits until another node is the leader, and returns its id. Call this before discarding corrupt data, which must be
+/// preserved if too many nodes are corrupt.
+///
+/// `reason` describes the corruption. `noted` holds the members' last saved addresses
+/// ([`muster_store::DamagedStore::members`]), which are queried in addition to the configured ones.
 pub async fn wait_for_leader(
     options: &RaftOptions,
     cluster: u128,
@@ -107,14 +110,15 @@ pub async fn wait_for_leader(
     }
 }
 
-/// One that may lead.
+/// A peer that may be the leader.
 struct Other {
     node: NodeId,
     address: String,
     channels: Channels,
 }
 
-/// Whom to ask: the configured nodes, and the members that were noted where those are elsewhere. Either may be out of date.
+/// Returns the peers to query: the configured nodes, and the saved members whose addresses differ from the
+/// configuration. Either source may be out of date.
 fn others(options: &RaftOptions, cluster: u128, noted: BTreeMap<NodeId, String>) -> Vec<Other> {
     let own = options.node;
     let configured = options.members.iter().map(|member| (member.id, member.peer.clone()));
@@ -136,7 +140,7 @@ fn others(options: &RaftOptions, cluster: u128, noted: BTreeMap<NodeId, String>)
     asked(configured, by_configuration).chain(by_note).collect()
 }
 
-/// Watches over the refill of a node that runs.
+/// The background task that detects when the refill of a running node is complete.
 pub(crate) struct Refill {
     pub(crate) node: NodeId,
     pub(crate) raft: OpenRaft,
@@ -176,7 +180,7 @@ impl Refill {
         );
     }
 
-    /// Returns when the log holds all that this node may ever have acknowledged.
+    /// Waits until the log contains every entry that this node may ever have acknowledged.
     async fn caught_up(&self) -> LogId {
         let mut reminded = Instant::now();
         loop {
@@ -212,7 +216,8 @@ impl Refill {
         }
     }
 
-    /// Waits until the log reaches `end`. False: it is under another leader by now, whose log need not contain `end`.
+    /// Waits until the log reaches `end`. Returns false if the leader changes, because the new leader's log may not
+    /// contain `end`.
     async fn reach(&self, end: LogId) -> bool {
         let mut reminded = Instant::now();
         loop {
@@ -232,12 +237,12 @@ impl Refill {
         }
     }
 
-    /// Whether the entry at `end` is in the log, or in the state below it. Two logs with the same entry are the same up to
-    /// there.
+    /// Returns true if the entry `end` is in the log, or has been purged and is included in the state. By Raft's log
+    /// matching property, all earlier entries then match too.
     fn holds(&self, end: LogId) -> bool {
         let log = self.store.log();
         let covered = log.bounds().purged.is_some_and(|purged| purged.index >= end.index);
-        // Damage that this meets ends the node by itself.
+        // The error can be ignored, because the store stops the node if this read finds corruption.
         covered || log.position_at(end.index).ok().flatten().map(convert::log_id) == Some(end)
     }
 }

@@ -20,23 +20,23 @@ use crate::error::Error;
 use crate::time::housekeeping;
 use crate::types::{LogId, OpenRaft, Vote};
 
-/// What a node must have.
+/// A vote and log position that a node is known to have reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SeenPosition {
     pub(crate) vote: Vote,
-    /// Under that very vote.
+    /// The last entry that the node acknowledged under this vote.
     pub(crate) log: Option<LogId>,
 }
 
-/// Between two looks at what others have acknowledged.
+/// The interval between samples of the other nodes' positions.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// What a node has seen of the others since it was started. Cheap to clone.
+/// The latest position that this node has observed for each peer since it started. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct SeenPositions(Arc<Mutex<BTreeMap<NodeId, SeenPosition>>>);
 
 impl SeenPositions {
-    /// What is known of a node, also what became known just now.
+    /// Updates the position of `node` from the current Raft metrics, and returns the latest one observed.
     pub(crate) fn of(&self, raft: &OpenRaft, node: NodeId) -> Option<SeenPosition> {
         if let Some(witness) = SeenPosition::of(raft, node) {
             self.note(node, witness);
@@ -53,7 +53,7 @@ impl SeenPositions {
         }
     }
 
-    /// Remembers what a leader knows: it goes with its lead.
+    /// Samples the peers' positions periodically, because openraft discards them when this node loses leadership.
     pub(crate) async fn watch(self, raft: OpenRaft, stop: CancellationToken) {
         let mut look = housekeeping::every(LOOK);
         loop {
@@ -70,7 +70,8 @@ impl SeenPositions {
 }
 
 impl SeenPosition {
-    /// What this node sees of another: as its leader, what it acknowledged; as its follower, that it led.
+    /// Returns the position of node `of` from the current Raft metrics. A leader knows the last entry that the node
+    /// acknowledged, and a follower knows only its leader's vote.
     fn of(raft: &OpenRaft, of: NodeId) -> Option<Self> {
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -90,7 +91,7 @@ impl SeenPosition {
         })
     }
 
-    /// Compares it with what is on disk. A log that is being refilled is short by right.
+    /// Fails if the vote or log on disk is behind this position. A log that is being refilled is allowed to be shorter.
     pub(crate) fn check(self, node: NodeId, peer: NodeId, store: &Store) -> Result<(), Error> {
         let vote = store.log().vote()?.map(convert::vote_from_bytes).transpose();
         let vote = vote.map_err(|error| Error::Damaged(error.to_string()))?;

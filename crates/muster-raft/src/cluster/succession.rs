@@ -17,7 +17,7 @@ use crate::types::OpenRaft;
 /// How often a running node asks the members which cluster they belong to.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// Who asks.
+/// The id, cluster and predecessor cluster of this node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ours {
     pub(crate) node: NodeId,
@@ -26,7 +26,7 @@ pub(crate) struct Ours {
 }
 
 impl Ours {
-    /// What the word of another node means for this one: an error if it must not go on.
+    /// Compares a peer's cluster with this node's. Fails if the peer belongs to a successor or to an unrelated cluster.
     pub(crate) fn judge(&self, peer: NodeId, theirs: u128, their_predecessor: Option<u128>) -> Result<(), Error> {
         if theirs == self.cluster {
             return Ok(());
@@ -79,7 +79,8 @@ pub(crate) async fn watch_succession(
                 continue;
             };
             let Some(theirs) = answer.cluster else { continue };
-            // Another cluster at a member's address is no reason to stop what works.
+            // Only a successor is fatal. An unrelated cluster at a member's address is no reason to stop a working
+            // node.
             if let Err(error @ Error::Superseded { .. }) = ours.judge(*member, theirs, answer.predecessor) {
                 tracing::error!(%error, "fatal error; the process must exit");
                 fatal.send_replace(Some(error));

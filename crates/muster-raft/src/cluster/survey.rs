@@ -14,27 +14,29 @@ use crate::environment::connect;
 use crate::options::MemberConfig;
 use crate::peer::{Channels, Lane};
 
-/// One question.
+/// The timeout of one request.
 const ASK: Duration = Duration::from_secs(1);
-/// Wait before a node that did not answer is asked again.
+/// The delay before retrying a node that did not respond.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// What a node says of itself.
+/// A node's description of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAnswer {
-    /// Its id.
+    /// The node's id.
     pub node: NodeId,
-    /// Its cluster, if it belongs to one.
+    /// The node's cluster id, if it belongs to a cluster.
     pub cluster: Option<u128>,
-    /// Last entry of its log.
+    /// The last entry in the node's log.
     pub last_log: Option<LogPosition>,
-    /// The leader it knows.
+    /// The leader known to the node.
     pub leader: Option<NodeId>,
 }
 
-/// Asks each of these nodes until it answers or `patience` is over; `None`: it did not answer.
+/// Queries each of `members` until it responds or `timeout` has elapsed. The result is `None` for a node that did not
+/// respond.
 ///
-/// `from` is the node in whose name is asked, with its certificates. Call within a tokio runtime.
+/// The requests are sent on behalf of node `from`, with its certificates. This function must be called within a Tokio
+/// runtime.
 pub async fn survey(
     from: NodeId,
     members: &[MemberConfig],

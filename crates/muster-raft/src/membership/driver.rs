@@ -17,11 +17,11 @@ use super::{Membership, Parts};
 use crate::status::silence::answered;
 use crate::types::{Address, LogId};
 
-/// Between two looks while something is waited for.
+/// The interval between checks while a change is waiting.
 const LOOK: Duration = Duration::from_millis(100);
-/// Pause after a step that failed.
+/// The delay after a failed step.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Longest wait for one step; another look may find another one.
+/// The timeout of one step. The next check may then select a different step.
 const STEP: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(parts: Parts, stop: CancellationToken) {
@@ -45,12 +45,12 @@ pub(super) async fn run(parts: Parts, stop: CancellationToken) {
     }
 }
 
-/// What a leader remembers from look to look.
+/// The state that the leader keeps between checks.
 struct LeaderState {
     parts: Parts,
-    /// The change under way, and when it was first seen.
+    /// The id of the change in progress, and the time at which this leader first saw it.
     seen: Option<(LogIndex, Instant)>,
-    /// When the node that is about to join was last heard.
+    /// The time at which the joining node last responded.
     heard_at: Instant,
 }
 
@@ -128,7 +128,8 @@ impl LeaderState {
             .filter(|(_, answers)| *answers)
             .map(|(id, _)| id)
             .collect();
-        // A node that gets a snapshot answers nothing while it installs it, however long that takes.
+        // Treat a node that is receiving a snapshot as alive, because it does not respond during the installation,
+        // however long that takes.
         let sending = parts.channels.sending();
         let lives = |node: NodeId| answering.contains(&node) || sending.contains(&node);
         if change.as_ref().is_some_and(|row| lives(row.change.node())) {
@@ -157,7 +158,7 @@ impl LeaderState {
         (view, *stored.log_id())
     }
 
-    /// Tells people, here and through the status.
+    /// Publishes the current step in the status, and logs it if it has changed.
     fn say(&self, view: &View, step: &MembershipAction) {
         let change = view.change.as_ref().map(|row| row.change.to_string());
         let stage = match step {
@@ -171,7 +172,7 @@ impl LeaderState {
             MembershipAction::End(ChangeOutcome::Undone { reason }) => Some(format!("rolled back: {reason}")),
         };
         let new = self.parts.stage.send_if_modified(|known| {
-            // A number that shrinks is worth showing, not logging.
+            // The text after a comma is a progress detail, whose changes are published but not logged.
             let begin = |text: &Option<String>| text.as_ref().map(|text| text.split(',').next().map(str::to_owned));
             let new = begin(known) != begin(&stage);
             known.clone_from(&stage);
@@ -187,7 +188,7 @@ impl LeaderState {
         match step {
             MembershipAction::Idle | MembershipAction::Wait(_) => Ok(()),
             MembershipAction::Change { change, retain } => {
-                // Decided on this membership and no other.
+                // Apply the change only if the membership has not changed since the step was selected.
                 let same = Precondition::LastMembershipLogId {
                     last_membership_log_id: membership,
                 };

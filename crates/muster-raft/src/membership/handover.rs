@@ -9,29 +9,29 @@ use super::{Membership, Parts};
 use crate::status::leadership::Lead;
 use crate::status::silence::answered;
 
-/// What came of asking for another leader.
+/// The outcome of a leadership transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HandOver {
-    /// The node asked for leads.
+    /// The target is now the leader.
     Done,
-    /// There is no such member.
+    /// The target is not a member.
     UnknownNode,
-    /// It has no vote.
+    /// The target is a learner.
     Learner,
-    /// It leads already.
+    /// The target was already the leader.
     LeadsAlready,
-    /// It is drained.
+    /// The target is drained.
     Drained,
-    /// It does not answer, so it could not take the lead.
+    /// The target is not responding.
     Unreachable,
-    /// It did not take the lead in time; another node may lead now, or still.
+    /// The target did not become the leader in time. The previous leader or a third node may be the leader now.
     NotTaken {
-        /// Who leads, if that is known.
+        /// The current leader, if known.
         leader: Option<NodeId>,
     },
 }
 
-/// On the leader: has `to` take the lead. Returns when it has, or did not.
+/// On the leader, transfers leadership to `to` and waits for the outcome.
 pub(crate) async fn hand_over(parts: &Parts, to: NodeId) -> HandOver {
     let me = parts.options.node;
     let membership = {
@@ -52,7 +52,7 @@ pub(crate) async fn hand_over(parts: &Parts, to: NodeId) -> HandOver {
         let state = parts.state.lock();
         [to, me].map(|node| state.core.node(node).is_some_and(|row| row.drained))
     };
-    // A drained leader may have nobody else.
+    // A drained leader may transfer to another drained node, because there may be no alternative.
     if to_drained && !drained {
         return HandOver::Drained;
     }
@@ -62,7 +62,7 @@ pub(crate) async fn hand_over(parts: &Parts, to: NodeId) -> HandOver {
     }
     tracing::info!(node = me, to, "transferring leadership");
     let mut lead = parts.lead.clone();
-    // The other one catches up, is asked, and stands for election; if it does not, the rest elect.
+    // Allow time for the target to catch up and win an election or, if it fails, for the other nodes to elect a leader.
     let deadline = Instant::now() + parts.options.election_max * 3;
     failpoint!("hand_over.trigger.before");
     if parts.raft.trigger().transfer_leader(to).await.is_err() {
@@ -88,8 +88,9 @@ pub(crate) async fn hand_over(parts: &Parts, to: NodeId) -> HandOver {
     }
 }
 
-/// For a node that stops, or should not lead: of the voters that `may` lead instead and answer, has the one take the lead that has most
-/// of the log. `None`: this node does not lead, or there is nobody to hand over to.
+/// Transfers leadership to the most up-to-date voter that is responsive, not drained and accepted by `is_eligible`.
+/// This is for a node that is shutting down or should not be the leader. Returns `None` if this node is not the leader
+/// or there is no such voter.
 pub(crate) async fn leave_lead(parts: &Parts, may: impl Fn(NodeId) -> bool) -> Option<HandOver> {
     if !matches!(*parts.lead.borrow(), Lead::Me { .. }) {
         return None;

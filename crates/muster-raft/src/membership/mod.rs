@@ -35,24 +35,24 @@ use crate::status::role::Role;
 use crate::storage::AppliedState;
 use crate::types::{Address, OpenRaft, StoredMembership};
 
-/// The membership as Raft has it on this node: the one in force, which may not be committed yet.
+/// The effective Raft membership on this node, which may not be committed yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
-    /// Log index of the entry that holds it.
+    /// The log index of the membership entry.
     pub index: u64,
-    /// Sets of voters: one; two while a change is half-way.
+    /// The voter sets: normally one, and two in a joint membership.
     pub voters: Vec<BTreeSet<NodeId>>,
-    /// All members by id, learners too.
+    /// All members, including learners, sorted by id.
     pub members: Vec<MemberConfig>,
 }
 
 impl Membership {
-    /// It lies between two memberships.
+    /// Returns true if this is a joint membership, the intermediate state of a change.
     pub fn is_joint(&self) -> bool {
         self.voters.len() > 1
     }
 
-    /// Whether a node votes.
+    /// Returns true if `node` belongs to any voter set.
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.voters.iter().any(|voters| voters.contains(&node))
     }
@@ -73,7 +73,7 @@ impl From<&StoredMembership> for Membership {
     }
 }
 
-/// What the tasks of this module work with.
+/// The shared context of the membership tasks.
 #[derive(Clone)]
 pub(crate) struct Parts {
     pub(crate) options: RaftOptions,
@@ -84,12 +84,12 @@ pub(crate) struct Parts {
     pub(crate) submitter: Submitter,
     pub(crate) role: watch::Receiver<Role>,
     pub(crate) lead: watch::Receiver<Lead>,
-    /// Changes when what is replicated about nodes does.
+    /// Notified whenever the replicated node records or the planned membership change are updated.
     pub(crate) changed: watch::Receiver<u64>,
     pub(crate) contact: Contact,
     pub(crate) cluster: u128,
     pub(crate) fatal: Arc<watch::Sender<Option<Error>>>,
-    /// What the change under way waits for, on the leader.
+    /// On the leader, a description of the current step of the change in progress.
     pub(crate) stage: Arc<watch::Sender<Option<String>>>,
 }
 
@@ -99,13 +99,13 @@ pub(crate) fn spawn(parts: &Parts, stop: &CancellationToken) {
     tokio::spawn(follow(parts.clone(), stop.clone()));
 }
 
-/// Tells the connections where the members are, and notes it on the disk.
+/// Passes the members' addresses to the peer channels and saves them to disk whenever the membership changes.
 async fn follow(parts: Parts, stop: CancellationToken) {
     let mut server = parts.raft.server_metrics();
     loop {
         let members = addresses(&server.borrow_and_update().membership_config);
         parts.channels.set_members(members.clone());
-        // While the node is being refilled, its log is at memberships that are long over.
+        // During a refill, the log may contain only obsolete memberships, which must not overwrite the saved addresses.
         if !parts.store.refilling() {
             note(&parts.store, members).await;
         }
@@ -121,7 +121,7 @@ fn addresses(stored: &StoredMembership) -> BTreeMap<NodeId, String> {
     nodes.map(|(id, address)| (*id, address.peer.clone())).collect()
 }
 
-/// Notes on the disk where the members are now.
+/// Saves the members' current addresses to disk.
 pub(crate) async fn note_members(raft: &OpenRaft, store: &Store) {
     let members = addresses(&raft.server_metrics().borrow_watched().membership_config);
     note(store, members).await;
@@ -142,8 +142,8 @@ async fn note(store: &Store, members: BTreeMap<NodeId, String>) {
     }
 }
 
-/// Time without any word of a leader after which a node asks whether it still belongs, or takes what it would not take
-/// otherwise.
+/// Returns the time without leader contact after which a node checks whether it was removed, and stands for election
+/// even if it is drained.
 fn long_silence(options: &RaftOptions) -> Duration {
     options.election_max * 4
 }

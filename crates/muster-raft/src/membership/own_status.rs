@@ -13,11 +13,12 @@ use crate::error::Error;
 use crate::peer::{MemberStatus, hello};
 use crate::status::leadership::Lead;
 
-/// How often a node looks.
+/// The interval between checks.
 const LOOK: Duration = Duration::from_millis(250);
-/// Between two rounds of questions of a node that hears nothing.
+/// The interval at which a node without leader contact asks its peers whether it was removed.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// A leader that removed itself goes on for this long at most: the others must hear that its going is committed.
+/// The longest time that a leader keeps running after it has removed itself, so that the other nodes learn that the
+/// removal is committed.
 const FAREWELL: Duration = Duration::from_secs(2);
 
 /// The conditions that decide whether this node may start an election.
@@ -106,14 +107,15 @@ pub(super) async fn run(parts: Parts, stop: CancellationToken) {
     }
 }
 
-/// Waits while this node still leads and others need to hear that it goes.
+/// Waits briefly while this node is still the leader, so that the other nodes learn of its removal.
 async fn farewell(parts: &Parts) {
     let mut lead = parts.lead.clone();
     let over = lead.wait_for(|lead| !matches!(lead, Lead::Me { .. }));
     let _late = tokio::time::timeout(FAREWELL, over).await;
 }
 
-/// Asks the members. A node that left does not hear of it in its log: nobody sends to it any more.
+/// Asks the other members whether this node was removed, and returns the log index of the removal and the next unused
+/// node id. A removed node may never see the removal in its own log, because replication to it stops.
 async fn removed_by_word(parts: &Parts) -> Option<(u64, u64)> {
     let members = parts.channels.known();
     let me = parts.options.node;

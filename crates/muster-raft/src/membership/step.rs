@@ -8,64 +8,64 @@ use openraft::ChangeMembers;
 
 use crate::types::Address;
 
-/// A node is caught up when it lacks no more entries than this: a pipeline of a busy leader.
+/// A node counts as caught up if it lags by at most this many entries, about as many as a busy leader has in flight.
 const LAG_MAX: LogIndex = 100;
-/// Longest wait for the worker sessions of a node that leaves. It closes them itself before.
+/// The longest wait for the worker sessions on a departing node to close. The node normally closes them sooner.
 const SESSIONS_WAIT: Duration = Duration::from_mins(1);
-/// A new node that is silent for so long is given up.
+/// The change is aborted if the new node does not respond for this long.
 const SILENCE_MAX: Duration = Duration::from_mins(10);
 
-/// What a leader sees.
+/// The leader's view of the cluster, from which the next step is selected.
 #[derive(Clone, Debug, Default)]
 pub(super) struct View {
     pub(super) me: NodeId,
-    /// Sets of voters of the membership in force.
+    /// The voter sets of the effective membership.
     pub(super) voters: Vec<BTreeSet<NodeId>>,
     /// All members.
     pub(super) nodes: BTreeMap<NodeId, Address>,
-    /// The membership in force is committed.
+    /// True if the effective membership is committed.
     pub(super) committed: bool,
-    /// What is to change.
+    /// The planned change, if any.
     pub(super) change: Option<ChangeRow>,
-    /// Where a node that is about to join is.
+    /// The addresses of the joining node.
     pub(super) joining: Option<Address>,
     /// Members that are drained.
     pub(super) drained: BTreeSet<NodeId>,
-    /// Worker sessions on the node that leaves.
+    /// The number of worker sessions on the departing node.
     pub(super) sessions: usize,
-    /// Last entry of this leader.
+    /// The index of the leader's last entry.
     pub(super) last_log: LogIndex,
-    /// The log of this leader begins after this entry.
+    /// The index of the last entry purged from the leader's log.
     pub(super) purged: LogIndex,
-    /// Last entry known to be on each member.
+    /// The index of the last entry known to be replicated to each member.
     pub(super) matched: BTreeMap<NodeId, LogIndex>,
-    /// Members that answered lately.
+    /// Members that responded recently.
     pub(super) answering: BTreeSet<NodeId>,
-    /// For how long this leader has been seeing this change.
+    /// The time since this leader first saw the change.
     pub(super) since: Duration,
-    /// For how long the new node has not answered this leader.
+    /// The time since the new node last responded to this leader.
     pub(super) silence: Duration,
 }
 
-/// What to do.
+/// The next step of a membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum MembershipAction {
-    /// Nothing is to change.
+    /// No change is in progress.
     Idle,
-    /// Look again soon; in words what is waited for.
+    /// Check again soon. The text describes the condition to wait for.
     Wait(String),
-    /// Propose this membership. `retain`: voters that leave stay as learners.
+    /// Propose this membership change. If `retain` is true, removed voters remain as learners.
     Change {
         change: ChangeMembers<NodeId, Address>,
         retain: bool,
     },
-    /// Have another voter lead.
+    /// Transfer leadership to this voter.
     HandOver(NodeId),
-    /// Drain a node that leaves.
+    /// Drain this departing node.
     Drain(NodeId),
-    /// Give the change up.
+    /// Abort the change for this reason.
     Abort(String),
-    /// The change is through.
+    /// Finish the change with this outcome.
     End(ChangeOutcome),
 }
 
@@ -77,7 +77,7 @@ fn change(change: ChangeMembers<NodeId, Address>, retain: bool) -> MembershipAct
     MembershipAction::Change { change, retain }
 }
 
-/// By the reason of whoever gave the change up, or another.
+/// Returns the step that finishes a change as undone, with the recorded abort reason or else `otherwise`.
 fn undone(row: &ChangeRow, otherwise: &str) -> MembershipAction {
     let reason = if row.reason.is_empty() {
         otherwise.into()
@@ -97,7 +97,7 @@ pub(super) fn next(view: &View) -> MembershipAction {
     }
     let leaves = view.change.as_ref().and_then(|row| row.change.leaves());
     if view.voters.len() > 1 {
-        // Half-way: on to the new one, whoever began it. Nothing is added.
+        // Complete a joint membership, whichever leader started it. The empty set adds no voters.
         return change(ChangeMembers::AddVoterIds(BTreeSet::new()), leaves.is_none());
     }
     let Some(row) = &view.change else {
@@ -152,7 +152,8 @@ pub(super) fn next(view: &View) -> MembershipAction {
     }
 }
 
-/// Without a change a leader has one thing to do: if it is drained, to leave the lead to another.
+/// Returns the next step when no change is planned. A drained leader transfers leadership, and any other leader is
+/// idle.
 fn idle(view: &View) -> MembershipAction {
     if !view.drained.contains(&view.me) {
         return MembershipAction::Idle;
@@ -190,7 +191,7 @@ impl View {
     fn replace(&self, row: &ChangeRow, old: NodeId, new: NodeId) -> MembershipAction {
         if self.votes(new) {
             return if self.nodes.contains_key(&old) {
-                // Kept as a learner by whoever completed the change.
+                // The leader that completed the joint membership kept the old node as a learner.
                 change(ChangeMembers::RemoveNodes(only(old)), false)
             } else {
                 MembershipAction::End(ChangeOutcome::Done)
@@ -200,10 +201,10 @@ impl View {
             return step;
         }
         if !self.votes(old) {
-            // It left by itself: then the new one is simply added.
+            // The old node is no longer a voter, so only the promotion of the new node remains.
             return change(ChangeMembers::AddVoterIds(only(new)), false);
         }
-        // Now that the new one is there, the old one lets go.
+        // The new node has caught up, so drain the old node, unless no undrained voter would remain.
         let mut others = self.voters.iter().flatten().filter(|node| **node != old);
         if !self.drained.contains(&old) && others.any(|node| !self.drained.contains(node)) {
             return MembershipAction::Drain(old);
@@ -217,7 +218,8 @@ impl View {
             .unwrap_or_else(|| change(ChangeMembers::Batch(swap), false))
     }
 
-    /// Makes a new node a learner, or takes it out again when it is given up.
+    /// Returns the step that adds a new node as a learner, or removes it again if the change is aborted. Returns `None`
+    /// if the change can proceed.
     fn enter(&self, row: &ChangeRow, node: NodeId) -> Option<MembershipAction> {
         match (self.nodes.contains_key(&node), row.aborted) {
             (false, true) => Some(undone(row, "aborted")),
@@ -233,7 +235,7 @@ impl View {
         }
     }
 
-    /// `None`: the node has caught up.
+    /// Returns a step that waits for `node` to catch up, or `None` if it has.
     fn caught_up(&self, node: NodeId) -> Option<MembershipAction> {
         if !self.answering.contains(&node) {
             return Some(wait(format!("for node {node} to respond")));
@@ -242,7 +244,8 @@ impl View {
         if lag <= LAG_MAX {
             return None;
         }
-        // Indexes do not count what is missing: a cluster that was recovered begins far above 0.
+        // If the node needs a snapshot, the index difference is misleading, because a recovered cluster's log starts
+        // far above 0.
         let what = if self.last_log - lag < self.purged {
             "sending a snapshot first".to_owned()
         } else {
@@ -251,7 +254,8 @@ impl View {
         Some(wait(format!("for node {node} to catch up, {what}")))
     }
 
-    /// `None`: the node does not lead, or nobody else could.
+    /// Returns the step that transfers leadership away from `node` or waits for a successor. Returns `None` if `node`
+    /// is not the leader.
     fn hand_over_from(&self, node: NodeId) -> Option<MembershipAction> {
         if node != self.me {
             return None;
@@ -262,7 +266,8 @@ impl View {
         })
     }
 
-    /// The best voter to lead next: one that answers and has almost everything, rather an undrained one.
+    /// Returns the best voter to become the next leader. It must be responsive and caught up, and an undrained voter is
+    /// preferred.
     fn successor(&self, leaves: Option<NodeId>) -> Option<NodeId> {
         let voters = self.voters.iter().flatten().copied();
         let able = voters.filter(|node| {
@@ -271,7 +276,8 @@ impl View {
         able.max_by_key(|node| (!self.drained.contains(node), self.matched.get(node).copied()))
     }
 
-    /// `None`: no worker session is left on the node, or it is not worth waiting for them.
+    /// Returns a step that waits for the worker sessions on `node` to close. Returns `None` if none remain, the node is
+    /// unresponsive or the wait has timed out.
     fn sessions_left(&self, node: NodeId) -> Option<MembershipAction> {
         let worthwhile = self.sessions > 0 && self.since < SESSIONS_WAIT && self.answering.contains(&node);
         worthwhile.then(|| wait(format!("for {} worker sessions to leave node {node}", self.sessions)))

@@ -13,7 +13,7 @@ fn ids(nodes: &[NodeId]) -> BTreeSet<NodeId> {
     nodes.iter().copied().collect()
 }
 
-/// A leader that is node 1 of three voters, all of which answer and have everything.
+/// Returns the view of node 1 as the leader of three voters, all of which are responsive and up to date.
 fn view() -> View {
     View {
         me: 1,
@@ -43,7 +43,7 @@ fn with(change: MembershipChange) -> View {
     }
 }
 
-/// Node 4 is a learner that answers and lacks so many entries.
+/// Adds node 4 as a responsive learner that lags by `lag` entries.
 fn learner(view: &mut View, lag: LogIndex) {
     view.nodes.insert(4, address(4));
     view.matched.insert(4, 1_000 - lag);

@@ -12,7 +12,7 @@ use muster_core::NodeId;
 use muster_proto::peer::AppendRequest;
 use tokio::sync::watch;
 
-/// When a request was sent: in which term, and after how many rounds of reads had started.
+/// Identifies when a request was sent: the term, and the number of read rounds that had started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Stamp {
     term: u64,

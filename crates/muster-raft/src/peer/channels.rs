@@ -17,23 +17,24 @@ use crate::peer::acknowledgements::Acknowledgements;
 use crate::peer::{GROUP, MESSAGE_BYTES_MAX, WINDOW};
 use crate::types::Address;
 
-/// What a connection is for. Each has its own, so that a heartbeat or a vote never queues behind megabytes of log.
+/// The type of traffic on a connection. Each lane has its own connection, so that heartbeats and votes never queue
+/// behind megabytes of log entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Lane {
     /// Log entries.
     Log,
-    /// Heartbeats, votes, short questions.
+    /// Heartbeats, votes and other short requests.
     Control,
     /// Snapshots.
     Bulk,
-    /// Commands for the leader.
+    /// Commands forwarded to the leader.
     Commands,
 }
 
 pub(crate) type Client = PeerClient<Channel>;
 
-/// Connections of this node, made on first use and kept; a broken one reconnects with the next call. Cheap to clone.
-/// To be used on the raft thread's runtime.
+/// This node's connections to its peers. A connection is opened on first use and then reused, and a broken connection
+/// is reopened by the next call. Cheap to clone. Use it only on the Raft thread's runtime.
 #[derive(Clone)]
 pub(crate) struct Channels(Arc<Inner>);
 
@@ -41,21 +42,21 @@ struct Inner {
     node: NodeId,
     connect: Connect,
     cluster: OnceLock<u128>,
-    /// Nodes that are reached in another way than at their own addresses.
+    /// Address overrides, which take precedence over the nodes' own addresses.
     dial: BTreeMap<NodeId, String>,
-    /// Where the membership in force says that nodes are.
+    /// The peer addresses in the effective membership.
     members: RwLock<BTreeMap<NodeId, String>>,
-    /// Where the configuration says so.
+    /// The peer addresses in the configuration.
     configured: BTreeMap<NodeId, String>,
-    /// Where they were when this node last knew, if it is being refilled.
+    /// The last saved peer addresses. Set only while this node is being refilled.
     noted: OnceLock<BTreeMap<NodeId, String>>,
     open: Mutex<HashMap<(NodeId, String, Lane), Channel>>,
-    /// Members to which a snapshot is under way.
+    /// The members to which a snapshot is being sent.
     sending: Mutex<BTreeSet<NodeId>>,
     acknowledgements: Acknowledgements,
 }
 
-/// A snapshot is under way to a member, until this is dropped.
+/// A guard that marks a snapshot transfer to a member as in progress until it is dropped.
 pub(crate) struct Sending {
     to: NodeId,
     channels: Channels,
@@ -67,7 +68,7 @@ impl Drop for Sending {
     }
 }
 
-/// An address that is none.
+/// The error for a missing or invalid peer address.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("node {node} has no usable peer address ({address:?}): {reason}")]
 pub(crate) struct BadAddress {
@@ -89,7 +90,7 @@ impl Channels {
         let configured: BTreeMap<_, _> = configured.collect();
         let mut dial = options.dial.clone();
         if options.moved {
-            // The membership still names the places that all have left.
+            // After a move, the membership still lists the old addresses.
             for (node, peer) in &configured {
                 dial.entry(*node).or_insert_with(|| peer.clone());
             }
@@ -97,12 +98,12 @@ impl Channels {
         Self::make(options.node, dial, configured, connect)
     }
 
-    /// The append requests that the other nodes have accepted.
+    /// Returns the record of the append requests that the other nodes have accepted.
     pub(crate) fn acknowledgements(&self) -> &Acknowledgements {
         &self.0.acknowledgements
     }
 
-    /// Of one that is not a node itself and asks in the name of `from`.
+    /// Creates channels for a caller that is not a running node and sends requests on behalf of node `from`.
     pub(crate) fn outside(from: NodeId, members: &[MemberConfig], connect: Connect) -> Self {
         let members = members.iter().map(|member| (member.id, member.peer.clone()));
         Self::make(from, BTreeMap::new(), members.collect(), connect)
@@ -128,7 +129,7 @@ impl Channels {
         }))
     }
 
-    /// Notes that a snapshot is under way to a member.
+    /// Marks a snapshot transfer to `to` as in progress until the returned guard is dropped.
     pub(crate) fn begin_sending(&self, to: NodeId) -> Sending {
         self.0.sending.lock().insert(to);
         Sending {
@@ -137,13 +138,14 @@ impl Channels {
         }
     }
 
-    /// Members to which a snapshot is under way: sent, read or installed. They answer no heartbeat while they install it, and are
-    /// not dead.
+    /// Returns the members that are receiving, checking or installing a snapshot. They are alive, although they do not
+    /// respond to heartbeats during the installation.
     pub(crate) fn sending(&self) -> BTreeSet<NodeId> {
         self.0.sending.lock().clone()
     }
 
-    /// Where the members are by the membership in force. Connections to places where nobody is any more are dropped.
+    /// Sets the peer addresses of the effective membership, and drops connections to addresses that are no longer in
+    /// use.
     pub(crate) fn set_members(&self, members: BTreeMap<NodeId, String>) {
         let inner = &self.0;
         let known = members
@@ -156,25 +158,25 @@ impl Channels {
         *inner.members.write() = members;
     }
 
-    /// Sets where the members were when a node that is being refilled last knew; once. Its log may be at a membership that is
-    /// long over, or be empty, and those whom it names may all have left.
+    /// Sets the last saved peer addresses of a node that is being refilled. Only the first call has an effect. Such a
+    /// node's log may be empty, or contain an obsolete membership whose nodes have all left.
     pub(crate) fn note(&self, members: BTreeMap<NodeId, String>) {
         let _already = self.0.noted.set(members);
     }
 
-    /// Nodes that could be asked: members, configured ones, and those noted.
+    /// Returns all nodes that have a known address in the membership, the configuration or the saved addresses.
     pub(crate) fn known(&self) -> BTreeSet<NodeId> {
         let members = self.0.members.read();
         let other = self.0.configured.keys().chain(self.0.noted().keys());
         members.keys().chain(other).copied().collect()
     }
 
-    /// Sets the cluster that all messages name; once.
+    /// Sets the cluster id for all outgoing messages. Only the first call has an effect.
     pub(crate) fn bind(&self, cluster: u128) {
         let _already = self.0.cluster.set(cluster);
     }
 
-    /// The header of a message to `to`.
+    /// Returns the header for a message to `to`.
     pub(crate) fn header(&self, to: NodeId) -> wire::Header {
         wire::Header {
             cluster: Some(convert::cluster_out(self.0.cluster.get().copied().unwrap_or_default())),
@@ -184,8 +186,9 @@ impl Channels {
         }
     }
 
-    /// A client for a node. The membership says where it is; the configuration only where to ask first, before there is
-    /// one. `logged`: as openraft has it, which may know of a change a moment earlier.
+    /// Returns a client for `node`. The address in the membership takes precedence over the configured one, which is
+    /// only for the first contact. `logged` is the address known to openraft, which may learn of a change slightly
+    /// earlier.
     pub(crate) fn client(&self, node: NodeId, logged: Option<&Address>, lane: Lane) -> Result<Client, BadAddress> {
         let inner = &self.0;
         let member = inner.members.read().get(&node).cloned();

@@ -37,10 +37,10 @@ use crate::types::{Address, LogId, TypeConfig, Vote};
 type RpcError = RPCError<TypeConfig>;
 type AppendResult = Result<Option<LogId>, StreamAppendError<TypeConfig>>;
 
-/// Least time a message gets, however short openraft's own limit is: a busy two-core machine needs it.
+/// The minimum timeout of a request, even if openraft's own limit is shorter. A busy two-core machine needs this long.
 const DEADLINE_MIN: Duration = Duration::from_millis(300);
 
-/// Makes a [`Peer`] for each other member.
+/// Creates a [`Peer`] for each other member.
 pub(crate) struct Network {
     pub(crate) channels: Channels,
     pub(crate) store: Store,
@@ -77,7 +77,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// One other member, for one kind of traffic.
+/// The client for one type of traffic to one member.
 pub(crate) struct Peer {
     channels: Channels,
     store: Store,
@@ -85,11 +85,12 @@ pub(crate) struct Peer {
     target: NodeId,
     node: Address,
     lane: Lane,
-    /// For heartbeats: a stream that answered the last one.
+    /// The heartbeat stream, if the last heartbeat on it succeeded.
     beats: Option<Beats>,
 }
 
-/// A stream for one heartbeat after the other. A call for each would cost both sides several times as much.
+/// A stream that carries successive heartbeats. A separate call for each heartbeat would cost both sides several times
+/// as much.
 struct Beats {
     requests: mpsc::Sender<wire::AppendRequest>,
     replies: Streaming<wire::AppendReply>,
@@ -102,10 +103,11 @@ impl Peer {
             .map_err(|err: BadAddress| unreachable(&err))
     }
 
-    /// Sends a heartbeat and waits for its answer.
+    /// Sends a heartbeat and waits for the response.
     async fn beat(&mut self, client: Client, beat: wire::AppendRequest) -> Result<AppendResult, RpcError> {
-        // Taken out until the answer is there. When openraft gives up waiting, the stream goes with it: else a late
-        // answer would pass for that to the next heartbeat, and prove a majority that may be gone by then.
+        // Take ownership of the stream until the response arrives, so that the stream is dropped if openraft cancels
+        // the wait. Otherwise, a late response would be attributed to the next heartbeat and could confirm a majority
+        // that no longer exists.
         let kept = self.beats.take().filter(|beats| !beats.requests.is_closed());
         let mut beats = if let Some(beats) = kept {
             beats
@@ -114,19 +116,19 @@ impl Peer {
             let replies = open(client, ReceiverStream::new(received)).await?;
             Beats { requests, replies }
         };
-        // If the stream has ended, so have the replies, which tell why.
+        // If the stream has closed, the reply stream reports the cause.
         let _ended = beats.requests.try_send(beat);
         let reply = beats.replies.message().await.transpose();
         let result = answered(reply.unwrap_or_else(|| Err(Status::unavailable("the heartbeat stream closed"))))?;
-        // With any other answer the member ends the stream.
+        // After any other response, the member closes the stream.
         if result.is_ok() {
             self.beats = Some(beats);
         }
         Ok(result)
     }
 
-    /// A receiver found this node's snapshot damaged: on its way, or here. Damage that is found here ends this node, so that
-    /// its next start refills it.
+    /// Verifies the local data after a peer has rejected this node's snapshot as corrupt, which can also happen in
+    /// transit. Local corruption stops this node, so that it is refilled on its next start.
     async fn suspect(&self, status: &Status) {
         tracing::warn!(to = self.target, %status, "a peer rejected this node's snapshot; verifying the local data");
         let store = self.store.clone();
@@ -169,8 +171,9 @@ fn status(injected: Injected) -> Status {
     Status::unavailable(injected.to_string())
 }
 
-/// Openraft backs off from an unreachable node and repeats at once after a network error. A node that refuses us (other
-/// cluster, not started) is as good as unreachable.
+/// Converts a gRPC status to an openraft error. openraft backs off from an unreachable node, but retries immediately
+/// after a network error. A node that rejects the request, because it is in another cluster or still starting, counts
+/// as unreachable.
 fn rpc_error(status: &Status) -> RpcError {
     match status.code() {
         Code::Cancelled | Code::DeadlineExceeded => RPCError::Network(NetworkError::new(status)),
@@ -187,7 +190,8 @@ fn vote_response(reply: wire::VoteReply) -> Result<VoteResponse<TypeConfig>, Rpc
     ))
 }
 
-/// Opens a stream of log entries or heartbeats. It lives as long as its connection. Openraft waits for heartbeats by itself.
+/// Opens a stream for log entries or heartbeats. The stream has no deadline and lasts as long as its connection.
+/// openraft applies its own timeout to heartbeats.
 async fn open(
     mut client: Client,
     requests: impl Stream<Item = wire::AppendRequest> + Send + 'static,
@@ -309,13 +313,14 @@ impl NetStreamAppend<TypeConfig> for Peer {
         let client = self.client(self.lane);
         Box::pin(async move {
             let client = client?;
-            // Openraft waits between tries by holding the first request back, so that is asked for before anything is
-            // opened: else one failed opening would follow the other without a pause for as long as the peer is down.
+            // openraft implements its backoff by delaying the first request, so wait for that request before opening
+            // the stream. Otherwise, failed attempts would follow each other without a pause for as long as the peer is
+            // down.
             let Some(first) = requests.next().await else {
                 return Ok(stream::empty().boxed());
             };
             let (follower, acknowledgements) = (self.target, self.channels.acknowledgements().clone());
-            // Of heartbeats there is one at a time.
+            // Heartbeats are sent one at a time.
             if self.lane == Lane::Control {
                 let stamp = acknowledgements.stamp(&first);
                 let result = self.beat(client, first).await?;
@@ -384,7 +389,7 @@ impl NetSnapshot<TypeConfig> for Peer {
                 .await?
                 .into_inner()
                 .offset;
-            // It answered, so it lives; for a while it will not answer anything else.
+            // The member has just responded, so it is alive, but it will not respond to other requests for a while.
             let _under_way = self.channels.begin_sending(self.target);
             tracing::info!(
                 to = self.target,

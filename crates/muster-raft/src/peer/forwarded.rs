@@ -18,12 +18,12 @@ use crate::peer::server::Running;
 use crate::proposer::{Call, CallResult, Full, ProposalStatus, new_jobs};
 use crate::status::leadership::Lead;
 
-/// Groups of one node that may wait here; it sends fewer at a time.
+/// The capacity of the reply channel of one stream. A follower has fewer groups than this in flight.
 const DEPTH: usize = 64;
-/// Longest a group waits here. The callers' own deadlines are kept where they called.
+/// The longest time that a forwarded group waits on the leader. The follower enforces the callers' own deadlines.
 const DEADLINE: Duration = Duration::from_mins(1);
 
-/// Answers each request of the stream, in any order.
+/// Responds to each request on the stream, in any order.
 pub(super) fn serve(
     running: Running,
     mut requests: Streaming<wire::ProposeRequest>,
@@ -36,7 +36,7 @@ pub(super) fn serve(
                 request = requests.message() => request,
                 () = replies.closed() => return,
             };
-            // An error here is the other side's end of the stream; it knows.
+            // An error means that the follower has closed or lost the stream, so there is no need to notify it.
             let Ok(Some(request)) = request else { return };
             let from = request.header.as_ref().map_or(0, |header| header.from);
             if let Err(status) = check(request.header) {
@@ -49,7 +49,7 @@ pub(super) fn serve(
                 Ok(answer) => {
                     let replies = replies.clone();
                     tokio::spawn(async move {
-                        // A dropped call means the proposer ended with the group in its hands.
+                        // A dropped call means that the proposer stopped while it held the group.
                         let result = answer.await.unwrap_or(Err(ProposeError::Stopped));
                         failpoint!("peer.propose.before_answer");
                         let _gone = replies.send(Ok(reply(id, result))).await;
@@ -99,8 +99,9 @@ fn submit(running: &Running, from: NodeId, batch: &[u8]) -> Result<oneshot::Rece
     Ok(answer)
 }
 
-/// Bytes of new jobs of the tenant that brings most. The others in the group do not pay for it, and it does not pay less for being
-/// forwarded together with them.
+/// Returns the largest number of bytes of new jobs that any one tenant has in `commands`. Using this as the group's
+/// cost means that small tenants do not pay for a large one, and the large one pays no less for being forwarded with
+/// them.
 fn most_of_one_tenant(commands: &[Command]) -> usize {
     let mut tenants: HashMap<&Name, usize> = HashMap::new();
     for (tenant, command) in new_jobs(commands) {

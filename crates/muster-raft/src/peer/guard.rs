@@ -14,20 +14,21 @@ use tonic::server::NamedService;
 
 use crate::peer::Running;
 
-/// A new node has no certificate yet and shows its token instead.
+/// This RPC is exempt from the certificate check, because a new node has no certificate yet and presents its token
+/// instead.
 const ENROL: &str = "/muster.peer.v2.Peer/Enrol";
-/// A node that was removed learns it here.
+/// This RPC is open to removed nodes, because it is how they learn of their removal.
 const HELLO: &str = "/muster.peer.v2.Peer/Hello";
 
-/// What came with the connection of a call.
+/// The client certificate of a request's connection, if any.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller(pub(crate) Option<CertificateDer<'static>>);
 
-/// A service for nodes of this cluster alone.
+/// Middleware that admits only the nodes of this cluster.
 #[derive(Clone)]
 pub(crate) struct Guard<S> {
     pub(crate) service: S,
-    /// `None`: the port is on loopback, where nobody is asked.
+    /// `None` if the port is on loopback, where callers are not authenticated.
     pub(crate) tls: Option<Tls>,
     pub(crate) running: Arc<OnceLock<Running>>,
 }
@@ -45,7 +46,7 @@ impl<S> Guard<S> {
         let Some(running) = self.running.get().filter(|_| path != HELLO) else {
             return Ok(());
         };
-        // Its certificate is good until it expires.
+        // A removed node's certificate remains valid until it expires, so also check the membership.
         let state = running.membership.state.lock();
         if state.core.node(node).is_some_and(|row| row.state == NodeState::Removed) {
             return Err(Status::permission_denied(format!(

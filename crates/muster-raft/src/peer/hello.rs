@@ -11,35 +11,35 @@ use crate::convert;
 use crate::error::Error;
 use crate::peer::{Channels, Lane};
 
-/// One question to one node.
+/// The timeout of one request to a node.
 pub(crate) const ASK: Duration = Duration::from_secs(1);
 
-/// What a node says of itself, and of the one that asks.
+/// A peer's response, which describes the peer and what it knows about the calling node.
 #[derive(Clone, Debug)]
 pub(crate) struct Hello {
     pub(crate) node: NodeId,
     pub(crate) cluster: Option<u128>,
-    /// The cluster that its cluster took the place of.
+    /// The cluster that the peer's cluster replaced, if any.
     pub(crate) predecessor: Option<u128>,
     pub(crate) initialised: bool,
     pub(crate) members: Vec<NodeId>,
     pub(crate) configured: Vec<NodeId>,
-    /// `None`: it does not take part itself, so it cannot say.
+    /// The calling node's status, or `None` if the peer is still starting and cannot report it.
     pub(crate) standing: Option<MemberStatus>,
-    /// The lowest id above all that were ever used; 0: not known.
+    /// The next unused node id, or 0 if it is unknown.
     pub(crate) next_node: NodeId,
-    /// What it has seen of the one that asks.
+    /// The latest vote and log position that the peer has seen from the calling node.
     pub(crate) witness: Option<SeenPosition>,
 }
 
-/// What a member's applied state says of a node.
+/// A node's status according to a member's applied state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MemberStatus {
-    /// Nothing.
+    /// The state has no record of the node.
     Unknown,
-    /// It is a member, or about to become one, and is to be found there.
+    /// The node is a member, or is joining, with these addresses.
     Belongs { peer: String, api: String },
-    /// It was a member until this log index.
+    /// The node was removed at this log index.
     Removed { index: u64 },
 }
 
@@ -77,8 +77,8 @@ impl MemberStatus {
     }
 }
 
-/// `None` when it does not answer; an error when another node answers in its place, or the program of an earlier release, or when it refuses
-/// this node's certificate.
+/// Sends a `Hello` request to node `to`, and returns `None` if it does not respond. Fails if a different node responds,
+/// if the peer runs an earlier release, or if it rejects this node's certificate.
 pub(crate) async fn hello(channels: &Channels, from: NodeId, to: NodeId) -> Result<Option<Hello>, Error> {
     let Ok(mut client) = channels.client(to, None, Lane::Control) else {
         return Ok(None);

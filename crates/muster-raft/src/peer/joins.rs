@@ -17,10 +17,10 @@ use crate::peer::{Channels, Lane};
 use crate::status::silence::answered;
 use crate::types::LogId;
 
-/// Time for the proposal of a join; the new node asks again.
+/// The timeout for proposing a join. The new node retries after a timeout.
 const PROPOSE: Duration = Duration::from_secs(5);
 
-/// Proposes the join of the node that asks.
+/// Proposes the calling node's request to join.
 pub(super) async fn join(
     parts: &Parts,
     node: NodeId,
@@ -28,7 +28,7 @@ pub(super) async fn join(
 ) -> Result<wire::join_reply::Outcome, Status> {
     use wire::join_reply::{Accepted, Outcome};
     for (field, address) in [("peer", &request.peer), ("api", &request.api)] {
-        // Not shown when it is none: it may be anything.
+        // The error omits the invalid address, because it is arbitrary input.
         if address.parse::<Address>().is_err() {
             return Err(Status::invalid_argument(format!(
                 "{field} is not a valid host and port"
@@ -56,12 +56,12 @@ pub(super) async fn join(
             }
         }
         Ok(other) => Outcome::Wait(format!("unexpected reply {other:?}")),
-        // Repeating it is safe.
+        // Retrying a join is safe.
         Err(error) => Outcome::Wait(error.to_string()),
     })
 }
 
-/// What this leader knows of the members.
+/// Returns the members' replication progress as seen by this leader.
 pub(crate) fn own_progress(parts: &Parts) -> Progress {
     let metrics = parts.raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -93,7 +93,7 @@ pub(super) fn progress(parts: &Parts) -> wire::ProgressReply {
     }
 }
 
-/// Asks another node, which should be the leader, what it knows of the members.
+/// Requests the members' replication progress from `leader`.
 pub(crate) async fn ask_progress(channels: &Channels, leader: NodeId, limit: Duration) -> Result<Progress, String> {
     let mut client = channels
         .client(leader, None, Lane::Control)
@@ -123,7 +123,7 @@ pub(crate) async fn ask_progress(channels: &Channels, leader: NodeId, limit: Dur
     })
 }
 
-/// Asks another node, which should be the leader, to hand over.
+/// Asks `leader` to transfer leadership to `to_node`.
 pub(crate) async fn ask_hand_over(
     channels: &Channels,
     leader: NodeId,

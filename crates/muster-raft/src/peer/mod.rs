@@ -24,15 +24,16 @@ pub(crate) use joins::{ask_hand_over, ask_progress, own_progress};
 pub(crate) use pacing::Followers;
 pub(crate) use server::{PeerServer, Running, session_out};
 
-/// Largest message between nodes: one entry with the largest command, and some room.
+/// The maximum size of a message between nodes: an entry with the largest command, plus a margin.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 32 << 20;
 
-/// Bytes of a message that may be on their way before the other side says that it took some. What is asked meanwhile waits behind no
-/// more than that, however large the message and whatever lies in between.
+/// The HTTP/2 flow control window: the bytes that may be in flight before the receiver acknowledges any. A concurrent
+/// request waits behind at most this much data, regardless of the message size or of any buffers on the path.
 pub(crate) const WINDOW: u32 = 1 << 20;
 
-/// Silence after which a connection that another node made is given up. It is asked whether it lives after a third of it.
+/// The idle time after which an incoming peer connection is closed. A keepalive ping is sent after a third of this
+/// time.
 pub(crate) const SILENCE: Duration = Duration::from_secs(6);
 
-/// The one Raft group of today.
+/// The id of the only Raft group.
 pub(crate) const GROUP: u32 = 1;

@@ -28,14 +28,14 @@ use tokio::time::Instant;
 /// How long a commit index waits for an entry, and how long entries wait to be merged. The latter is also the most that a
 /// stalled follower can add to the latency of an entry.
 const DELAY: Duration = Duration::from_millis(10);
-/// How long no entries are merged after one did not commit without the follower that it was held back from.
+/// How long merging is suspended after an entry failed to commit while it was held back from a follower.
 const BACKOFF: Duration = Duration::from_millis(250);
 /// The backoff doubles up to this limit while the follower stays necessary, as when two of five nodes are down.
 const BACKOFF_MAX: Duration = Duration::from_secs(16);
 /// Larger requests are sent immediately, because merging them would save little.
 const MERGED_BYTES_MAX: usize = 256 << 10;
 
-/// How quickly the followers respond. All replication streams of a node share it.
+/// The response times of the followers, shared by all replication streams of a node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Followers(Arc<Mutex<FollowerTimes>>);
 
@@ -64,7 +64,8 @@ impl Followers {
         by_node.insert(follower, ResponseTime { mean, measured_at });
     }
 
-    /// Returns until when entries may be held back from `follower`, if it is the slowest and another follower is fast.
+    /// Returns the time until which entries may be held back from `follower`, if it is the slowest and another follower
+    /// is fast.
     fn begin_hold(&self, follower: NodeId) -> Option<Instant> {
         let (mut times, now) = (self.0.lock(), Instant::now());
         let own = times.by_node.get(&follower)?.mean;

@@ -39,10 +39,10 @@ use crate::storage::SnapshotData;
 use crate::time::clock::ReplicatedClock;
 use crate::types::{LogId, OpenRaft, SnapshotMeta, TypeConfig};
 
-/// A read index that another node waits for; its own deadline is shorter.
+/// The deadline of a read index request from another node. The caller's own deadline is shorter.
 const READ_DEADLINE: Duration = Duration::from_secs(5);
 
-/// What a node that takes part can answer with.
+/// The parts of a running node that the peer server needs to handle requests.
 #[derive(Clone)]
 pub(crate) struct Running {
     pub(crate) cluster: u128,
@@ -58,12 +58,12 @@ pub(crate) struct Running {
     pub(crate) witnesses: SeenPositions,
     pub(crate) facts: Facts,
     pub(crate) clock: Arc<ReplicatedClock>,
-    /// Told of each try to hand over the lead: see `tick_driver.rs`.
+    /// Notified of each leadership transfer request; see `tick_driver.rs`.
     pub(crate) handover: Arc<Notify>,
 }
 
-/// The service for other nodes. Cheap to clone. Answers `Hello` and `Bootstrap` from the start, all else once the node
-/// takes part.
+/// The gRPC service for other nodes. Cheap to clone. It serves `Hello` and `Bootstrap` from startup, and all other
+/// calls once the node is running.
 #[derive(Clone)]
 pub(crate) struct PeerServer {
     pub(crate) node: NodeId,
@@ -72,9 +72,9 @@ pub(crate) struct PeerServer {
     /// The cluster this node belongs to.
     pub(crate) cluster: Arc<watch::Sender<Option<u128>>>,
     pub(crate) running: Arc<OnceLock<Running>>,
-    /// Held while a snapshot arrives.
+    /// Held while a snapshot is being received.
     pub(crate) receiving: Arc<tokio::sync::Mutex<()>>,
-    /// Touched by what a leader sends.
+    /// Updated whenever a message from a leader arrives.
     pub(crate) contact: Contact,
     pub(crate) tls: Option<Tls>,
 }
@@ -86,14 +86,15 @@ impl PeerServer {
             .ok_or_else(|| Status::unavailable(format!("node {} is starting", self.node)))
     }
 
-    /// Lets a message in only if it is meant for this node of this cluster.
+    /// Admits a message only if it is addressed to this node in this cluster. Returns the running node and the sender's
+    /// id.
     fn admit(&self, header: Option<wire::Header>) -> Result<(&Running, NodeId), Status> {
         let running = self.running()?;
         check_header(self.node, running.cluster, header).map(|from| (running, from))
     }
 
-    /// The same for a message on elections, which a node that is being refilled stays out of: it may have lost entries
-    /// that its vote would help to lose for good.
+    /// Like `admit`, but for election messages, which a node rejects while it is being refilled. Such a node may have
+    /// lost acknowledged entries, and its vote could elect a leader that lacks them too, losing them permanently.
     fn admit_voting(&self, header: Option<wire::Header>) -> Result<&Running, Status> {
         let (running, _) = self.admit(header)?;
         if self.store.refilling() {
@@ -105,7 +106,7 @@ impl PeerServer {
         Ok(running)
     }
 
-    /// Binds this node to a cluster; the identity is synced on return.
+    /// Binds this node to a cluster, and returns after the identity has been synced to disk.
     async fn bind(&self, cluster: u128) -> Result<(), Status> {
         let (store, identity) = (self.store.clone(), Identity::new(cluster, self.node));
         let saved = blocking(move || store.set_identity(identity)).await;
@@ -122,14 +123,16 @@ impl PeerServer {
         Err(Status::unavailable(format!("node {} is not the leader", self.node)))
     }
 
-    /// Whose turn it is to send a snapshot. A stream that broke may not have noticed it yet.
+    /// Acquires the lock for receiving a snapshot, or fails if another transfer holds it. That may be a broken stream
+    /// whose failure has not been detected yet.
     fn turn(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, Status> {
         self.receiving
             .try_lock()
             .map_err(|_| Status::unavailable("another snapshot is being received"))
     }
 
-    /// Looks at all of a received snapshot before raft hears of it: a sender may hold damaged data without knowing it.
+    /// Verifies a received snapshot completely before it is passed to Raft, because the sender may have undetected
+    /// corruption.
     async fn check_snapshot(&self, path: PathBuf) -> Result<(), Status> {
         let store = self.store.clone();
         let begun = Instant::now();
@@ -229,7 +232,7 @@ fn append_request(request: wire::AppendRequest) -> Result<AppendEntriesRequest<T
     })
 }
 
-/// What every request of a stream is held against.
+/// The context for validating each request of an append stream.
 struct Check {
     node: NodeId,
     cluster: u128,
@@ -237,7 +240,7 @@ struct Check {
     room: Arc<dyn Fn() -> SpaceLevel + Send + Sync>,
 }
 
-/// A node without room accepts nothing that its disk could not take.
+/// Fails if the disk is full, so that the node accepts no data that it cannot store.
 fn refuse_without_room(node: NodeId, room: SpaceLevel) -> Result<(), Status> {
     if room == SpaceLevel::Out {
         return Err(Status::resource_exhausted(format!("the disk of node {node} is full")));
@@ -245,7 +248,7 @@ fn refuse_without_room(node: NodeId, room: SpaceLevel) -> Result<(), Status> {
     Ok(())
 }
 
-/// The requests of a stream up to the first that is not in order; why it is not goes into `refusal`.
+/// Returns the stream's requests up to the first invalid one, and stores the error for that request in `refusal`.
 fn checked(
     requests: Streaming<wire::AppendRequest>,
     check: Check,
@@ -257,7 +260,7 @@ fn checked(
             check_header(check.node, check.cluster, request.header)?;
             check.contact.touch();
             failpoint!("peer.append.received", stopped);
-            // Heartbeats need no room, and the leader must go on being known.
+            // Accept heartbeats even on a full disk. They need no space, and this node must keep track of the leader.
             if !request.entries.is_empty() {
                 refuse_without_room(check.node, (check.room)())?;
             }
@@ -416,7 +419,7 @@ impl Peer for PeerServer {
             .ok_or_else(|| Status::invalid_argument("the snapshot has no header"))?;
         let (running, from) = self.admit(head.header)?;
         let failed = |err: muster_store::Error| Status::internal(err.to_string());
-        // What has arrived already takes its room.
+        // The bytes already received need no additional space.
         let missing = head.bytes.saturating_sub(head.offset);
         refuse_without_room(self.node, self.store.room_for(missing))?;
         let _turn = self.turn()?;
@@ -460,7 +463,7 @@ impl Peer for PeerServer {
         let request = request.into_inner();
         let (_, from) = self.admit(request.header)?;
         failpoint!("peer.snapshot_offset.received", stopped);
-        // Asking makes room by removing what another sender left, which must not be under way.
+        // `receiving_path` frees space by deleting other senders' partial files, so no transfer may be in progress.
         let _turn = self.turn()?;
         let path = self.store.state().receiving_path(from, request.id);
         let path = path.map_err(|err| Status::internal(err.to_string()))?;

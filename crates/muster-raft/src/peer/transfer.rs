@@ -15,13 +15,13 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-/// Bytes of one part.
+/// The size of one part in bytes.
 const PART_BYTES: usize = 1 << 20;
-/// Parts read ahead of the network.
+/// The number of parts that are read ahead of the network.
 const PARTS_AHEAD: usize = 4;
 
-/// The packed form from `head.offset` on, as messages. Ends early when it cannot be read; the receiver notices the
-/// missing last part.
+/// Streams the packed snapshot as messages, starting at `head.offset`. After a read error, the stream ends early, which
+/// the receiver detects from the missing last part.
 pub(crate) fn parts(
     snapshot: Arc<PinnedSnapshot>,
     head: wire::SnapshotHead,
@@ -45,11 +45,11 @@ pub(crate) fn parts(
     ReceiverStream::new(receiver)
 }
 
-/// Cuts what is written into parts.
+/// A writer that splits its input into parts.
 struct PartWriter {
-    /// Bytes that the receiver has already.
+    /// The number of bytes to skip, because the receiver already has them.
     skip: u64,
-    /// Goes with the first part.
+    /// The header, which is sent with the first part.
     head: Option<wire::SnapshotHead>,
     buffer: BytesMut,
     sender: mpsc::Sender<wire::SnapshotPart>,
@@ -89,13 +89,13 @@ impl Write for PartWriter {
     }
 }
 
-/// How much of a snapshot has been received so far.
+/// Returns the number of bytes of a snapshot that have been received so far.
 pub(crate) async fn received_bytes(path: &Path) -> u64 {
     tokio::fs::metadata(path).await.map_or(0, |found| found.len())
 }
 
-/// Appends parts to a file that has `offset` bytes. What arrived before a failure stays, for a later attempt. Returns the
-/// file's length.
+/// Appends parts to a file whose length must be `offset`, and returns its new length. Parts that arrived before a
+/// failure are retained, so that a later attempt can resume.
 pub(crate) async fn receive<S>(mut parts: S, path: &Path, offset: u64, first: wire::SnapshotPart) -> Result<u64, Status>
 where
     S: Stream<Item = Result<wire::SnapshotPart, Status>> + Unpin,
@@ -133,7 +133,7 @@ where
     }
 }
 
-/// Whole: a part that is written in half would shift what follows it.
+/// Writes and flushes a whole part, because an incomplete write would shift all later data.
 async fn append(file: &mut tokio::fs::File, data: &Bytes) -> io::Result<()> {
     file.write_all(data).await?;
     file.flush().await
@@ -155,7 +155,7 @@ mod tests {
         }
     }
 
-    /// A state whose snapshot takes several parts.
+    /// Returns a pinned snapshot that is large enough to need several parts.
     fn pinned(store: &Store) -> Arc<PinnedSnapshot> {
         let mut noise = vec![0; 7 << 19];
         StdRng::seed_from_u64(1).fill_bytes(&mut noise);

@@ -11,23 +11,23 @@ use crate::proposer::Line;
 use crate::proposer::call::{Full, brings_jobs, new_jobs};
 use crate::resources::shares::{Shares, beyond_share};
 
-/// What new jobs may take of a bound: an eighth is left.
+/// Returns the part of a limit that new jobs may use. One eighth is reserved for other commands.
 pub(crate) fn for_jobs(max: usize) -> usize {
     max - max / 8
 }
 
-/// Counts commands and bytes that wait for their reply on this node.
+/// Counts the commands and bytes that are waiting for a reply on this node.
 #[derive(Debug)]
 pub(crate) struct Admission {
     commands: AtomicUsize,
     bytes: AtomicUsize,
     commands_max: usize,
     bytes_max: usize,
-    /// Commands and bytes by line of new jobs.
+    /// The commands and bytes of new jobs in each line.
     shares: Shares<2>,
 }
 
-/// Room taken by one call; given back on drop.
+/// The capacity that one call holds. It is released on drop.
 #[derive(Debug)]
 pub(crate) struct Permit {
     admission: Arc<Admission>,
@@ -47,14 +47,15 @@ impl Admission {
         }
     }
 
-    /// Where a call with these commands waits.
+    /// Returns the line in which a call with these commands waits.
     pub(crate) fn line_of(&self, commands: &[Command]) -> Line {
-        // All new jobs of a call are of one tenant.
+        // All new jobs in a call belong to the same tenant.
         let tenant = new_jobs(commands).next();
         tenant.map_or(Line::Others, |(tenant, _)| Line::Jobs(self.shares.holder(tenant)))
     }
 
-    /// Where commands wait that a node forwards for its callers; it has put them in turn already.
+    /// Returns the line for commands that `node` forwards. One line per node is enough, because that node has already
+    /// ordered its tenants' calls fairly.
     pub(crate) fn line_of_node(&self, node: NodeId, commands: &[Command]) -> Line {
         if brings_jobs(commands) {
             Line::Jobs(self.shares.holder(node))
@@ -63,7 +64,7 @@ impl Admission {
         }
     }
 
-    /// Takes room, or says what is full.
+    /// Reserves capacity for a call, or returns the limit that the call would exceed.
     pub(crate) fn admit(self: &Arc<Self>, commands: usize, bytes: usize, line: Line) -> Result<Permit, Full> {
         let had_commands = self.commands.fetch_add(commands, Ordering::Relaxed);
         let had_bytes = self.bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -71,7 +72,7 @@ impl Admission {
             Line::Others => ([0; 2], |max| max),
             Line::Jobs(holder) => (self.shares.add(holder, [commands, bytes]), for_jobs),
         };
-        // Over a bound it is dropped, which takes the additions back.
+        // If a limit is exceeded, dropping the permit undoes the additions.
         let permit = Permit {
             admission: self.clone(),
             commands,
@@ -138,7 +139,7 @@ mod tests {
 
     #[test]
     fn a_line_that_holds_most_leaves_room_for_the_others() {
-        // Of the 7,000 bytes and of the 700 commands that new jobs may take it gets four fifths.
+        // One line gets four fifths of the 7,000 bytes or 700 commands that new jobs may use.
         for (commands_max, bytes, expected, what) in [(8_000, 10, 560, Waits::Bytes), (800, 1, 560, Waits::Commands)] {
             let admission = Arc::new(Admission::new(commands_max, 8_000));
             let admit = |line| admission.admit(1, bytes, line);

@@ -21,18 +21,18 @@ pub(super) const NOT_ACCEPTED: &str = "no leader accepted the command before the
 /// The error of a call whose deadline passed after it was handed over.
 pub(super) const NOT_CONFIRMED: &str = "the deadline passed before the cluster confirmed the command";
 
-/// Why new jobs are not taken.
+/// The reason why new jobs are rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Full {
     /// The disks of a majority are full.
     Disk,
-    /// Live jobs take so many bytes of memory, of those that they may.
+    /// Live jobs use `used` bytes of memory out of `limit`.
     Memory { used: u64, limit: u64 },
-    /// So much waits already, of what may.
+    /// The waiting commands have reached the node's limit.
     Waiting { what: Waits, value: u64, limit: u64 },
-    /// So much of one tenant waits already, of what may while others need room.
+    /// One tenant's waiting commands have reached its share of the node's limit.
     Share { what: Waits, value: u64, limit: u64 },
-    /// The first command waits longer than it may.
+    /// The first call in the line has waited longer than `lag_max`.
     Late { waited: Duration, lag_max: Duration },
 }
 
@@ -70,19 +70,20 @@ impl Full {
     }
 }
 
-/// The commands that bring new jobs, each with the tenant whose jobs they are.
+/// Returns the commands that add new jobs, each with the tenant of those jobs.
 pub(crate) fn new_jobs(commands: &[Command]) -> impl Iterator<Item = (&Name, &Command)> {
     commands
         .iter()
         .filter_map(|command| command.new_jobs().first().map(|job| (&job.tenant, command)))
 }
 
-/// Whether commands bring new jobs.
+/// Returns true if any of the commands adds new jobs.
 pub(crate) fn brings_jobs(commands: &[Command]) -> bool {
     new_jobs(commands).next().is_some()
 }
 
-/// What the caller may conclude when its deadline passes. Shared between the caller and the proposer.
+/// Tracks whether a call's commands may have taken effect, which determines the error when its deadline passes. The
+/// caller and the proposer share it.
 #[derive(Debug, Default)]
 pub(crate) struct ProposalStatus(AtomicU8);
 
@@ -98,63 +99,67 @@ impl ProposalStatus {
             .is_ok()
     }
 
-    /// The commands are about to leave this proposer. False: the caller has given up, they must not.
+    /// Marks the commands as handed over to Raft or to the leader. Returns false if the caller has withdrawn them, in
+    /// which case they must not be sent.
     pub(crate) fn hand_over(&self) -> bool {
         self.step(WAITING, HANDED_OVER) || self.0.load(Ordering::Acquire) != WITHDRAWN
     }
 
-    /// They came back, certainly without effect. Earlier uncertainty stays.
+    /// Records that the commands were returned without taking effect. Uncertainty from an earlier attempt remains.
     pub(crate) fn take_back(&self) {
         self.step(HANDED_OVER, WAITING);
     }
 
-    /// Nobody knows what became of them.
+    /// Records that the outcome of the commands is unknown.
     pub(crate) fn doubt(&self) {
         self.step(HANDED_OVER, UNCERTAIN);
     }
 
-    /// The caller gives up. True: they certainly never take effect.
+    /// Withdraws the commands when the caller gives up. Returns true if they are guaranteed never to take effect.
     pub(crate) fn withdraw(&self) -> bool {
         self.step(WAITING, WITHDRAWN)
     }
 
-    /// True when nothing was handed over, or all of it came back.
+    /// Returns true if the commands cannot have taken effect: they were never handed over, or every attempt was
+    /// returned without effect.
     pub(crate) fn certain(&self) -> bool {
         matches!(self.0.load(Ordering::Acquire), WAITING | WITHDRAWN)
     }
 }
 
-/// Commands of one caller.
+/// The commands of one caller.
 #[derive(Debug)]
 pub(crate) struct Call {
-    /// In order. Empty while they are part of an entry.
+    /// The commands, in order. Empty while the call is part of a group.
     pub(crate) commands: Vec<Command>,
-    /// Where it waits.
+    /// The line in which the call waits.
     pub(crate) line: Line,
-    /// Number of commands, also while they are part of an entry.
+    /// The number of commands, which stays valid while `commands` is empty.
     pub(crate) count: usize,
-    /// Estimated size.
+    /// The estimated encoded size of the commands.
     pub(crate) bytes: usize,
-    /// What its line pays: the bytes of the tenant that brings most. A group that another node forwards has the jobs of many.
+    /// The bytes charged to the call's line. For a forwarded group, which can contain the jobs of many tenants, this
+    /// counts only the largest tenant.
     pub(crate) cost: usize,
     pub(crate) fate: Arc<ProposalStatus>,
     pub(crate) reply: oneshot::Sender<CallResult>,
-    /// When it began to wait here.
+    /// The time at which the call started waiting on this node.
     pub(crate) since: Instant,
-    /// Nobody waits beyond this.
+    /// The time at which the caller stops waiting.
     pub(crate) deadline: Instant,
-    /// Came from another node, which took this one for the leader: never forwarded again.
+    /// True if the call came from another node that regards this node as the leader. Such a call is never forwarded
+    /// again.
     pub(crate) forwarded: bool,
     pub(crate) _permit: Permit,
 }
 
 impl Call {
-    /// Ends the call; a caller that went away is not an error.
+    /// Completes the call with `result`. It is not an error if the caller is gone.
     pub(crate) fn end(self, result: CallResult) {
         let _gone = self.reply.send(result);
     }
 
-    /// Ends the call without a reply, with what is certain about it.
+    /// Fails the call with `NotDone` if it cannot have taken effect, and otherwise with `Unknown`.
     pub(crate) fn fail(self, reason: &str) {
         let reason = reason.to_owned();
         let error = if self.fate.certain() {
@@ -165,7 +170,7 @@ impl Call {
         self.end(Err(error));
     }
 
-    /// Ends a call whose deadline has passed while it was waiting.
+    /// Fails a call whose deadline passed while it was waiting.
     pub(crate) fn expire(self) {
         let reason = if self.fate.certain() {
             NOT_ACCEPTED
@@ -175,7 +180,7 @@ impl Call {
         self.fail(reason);
     }
 
-    /// Ends the call because the leader takes no new jobs.
+    /// Fails the call because the leader is not accepting new jobs.
     pub(crate) fn refuse(self, full: Full) {
         if self.fate.certain() {
             self.end(Err(full.error()));
@@ -184,22 +189,22 @@ impl Call {
         }
     }
 
-    /// It brings new jobs.
+    /// Returns true if the call adds new jobs.
     pub(crate) fn brings_jobs(&self) -> bool {
         self.line != Line::Others
     }
 
-    /// True when nobody waits any more.
+    /// Returns true if the caller is no longer waiting.
     pub(crate) fn abandoned(&self) -> bool {
         self.reply.is_closed()
     }
 }
 
-/// Commands of several calls that travel together, with what is needed to give them back.
+/// Several calls whose commands are proposed or forwarded together. The group can be split into its calls again.
 #[derive(Debug, Default)]
 pub(crate) struct Group {
     pub(crate) calls: Vec<Call>,
-    /// Elsewhere while they are part of an entry.
+    /// The commands of all calls. While an entry is in flight, they are held in `Proposed` instead.
     pub(crate) commands: Vec<Command>,
 }
 
@@ -209,12 +214,13 @@ impl Group {
         self.calls.push(call);
     }
 
-    /// It brings new jobs. Those that go to the leader bring either nothing else or none.
+    /// Returns true if the group adds new jobs. Checking the first call is enough, because a forwarded group never
+    /// mixes calls that add jobs with other calls.
     pub(crate) fn brings_jobs(&self) -> bool {
         self.calls.first().is_some_and(Call::brings_jobs)
     }
 
-    /// The calls with their commands, as they were.
+    /// Splits the group into its original calls, each with its own commands.
     pub(crate) fn split(self) -> Vec<Call> {
         let Self { mut calls, commands } = self;
         let mut commands = commands.into_iter();
@@ -224,7 +230,7 @@ impl Group {
         calls
     }
 
-    /// Hands each call its replies. False when their number is wrong.
+    /// Distributes the replies to the calls. If the number of replies is wrong, fails all calls and returns false.
     pub(crate) fn answer(self, replies: Vec<Reply>) -> bool {
         if replies.len() != self.calls.iter().map(|call| call.count).sum::<usize>() {
             for call in self.calls {
@@ -248,7 +254,7 @@ pub(crate) mod testing {
     use super::*;
     use crate::proposer::Admission;
 
-    /// A new job with a payload of so many bytes.
+    /// Returns a command that enqueues a job with a payload of the given size.
     pub(crate) fn enqueue(tenant: &str, bytes: usize) -> Command {
         let spec = JobSpec {
             id: JobId(1),
@@ -275,7 +281,7 @@ pub(crate) mod testing {
         Command::Enqueue(spec.into())
     }
 
-    /// A call that waits in this line, and what its caller hears.
+    /// Returns a call for `line` and the receiver of its result.
     pub(crate) fn call(line: Line, bytes: usize) -> (Call, oneshot::Receiver<CallResult>) {
         let (reply, answer) = oneshot::channel();
         let command = match line {

@@ -12,20 +12,21 @@ use crate::resources::memory::Memory;
 use crate::status::leadership::Lead;
 use crate::status::silence::without_majority;
 
-/// A leader of which nothing was applied for so long is not slow, it is cut off: its clients find out by its silence.
+/// A leader that has applied no entry for this long counts as partitioned rather than slow. It does not reject calls as
+/// late, and its clients detect the failure by their timeouts.
 const GOES_ON: Duration = Duration::from_secs(1);
 
-/// What decides about new jobs on the leader.
+/// The disk and memory state that determines whether the leader accepts new jobs.
 #[derive(Clone, Default)]
 pub(crate) struct Capacity {
     pub(crate) room: disk_space::DiskAlarm,
     pub(crate) memory: Memory,
 }
 
-/// Judges calls one after the other, as if those before had been taken.
+/// Checks calls against the capacity in sequence, counting the memory of each call that it accepts.
 struct Judge {
     capacity: Capacity,
-    /// Memory that is left.
+    /// The remaining memory in bytes.
     free: u64,
 }
 
@@ -41,7 +42,7 @@ impl Judge {
         if self.capacity.room.refuses(&call.commands) {
             return Some(Full::Disk);
         }
-        // Of one that may be in the log already nothing is gained by refusing it.
+        // There is no benefit in rejecting a call that may already be in the log.
         if self.free == u64::MAX || !call.brings_jobs() || !call.fate.certain() {
             return None;
         }
@@ -58,18 +59,19 @@ impl Judge {
 }
 
 impl Proposer {
-    /// On the leader: whether no majority has answered for so long that another one may have been elected. What such a leader puts into its log
-    /// may take effect or not; of what waits instead it is certain that it did not.
+    /// On the leader, returns true if no majority has responded for so long that another leader may have been elected.
+    /// An entry that is proposed in this state has an unknown outcome, whereas a call that keeps waiting certainly has
+    /// no effect.
     pub(super) fn is_cut_off(&self) -> bool {
         without_majority(&self.raft).is_some_and(|silence| silence > self.patience())
     }
 
-    /// Silence after which another leader may have been elected.
+    /// Returns the time without contact after which another leader may have been elected.
     pub(super) fn patience(&self) -> Duration {
         2 * self.options.election_max
     }
 
-    /// On the leader: refuses what waits and may not come in.
+    /// On the leader, rejects the waiting calls for which there is not enough disk space or memory.
     pub(super) fn refuse_new_jobs(&mut self) {
         let enough = self.options.waiting_bytes_max as u64;
         if self.capacity.room.is_open() && self.capacity.memory.now().free() > enough {
@@ -94,7 +96,7 @@ impl Proposer {
         }
     }
 
-    /// On the leader: whether what a new call would wait behind has waited too long.
+    /// On the leader, returns the reason to reject a new call if the first call in its line has waited too long.
     pub(super) fn late(&self, line: Line) -> Option<Full> {
         let waited = self.waiting.since(line)?.elapsed();
         let lag_max = self.options.lag_max;
@@ -103,7 +105,7 @@ impl Proposer {
             .then_some(Full::Late { waited, lag_max })
     }
 
-    /// The leader did not take a group.
+    /// Handles a forwarded group that the leader rejected.
     pub(super) fn refused_by_leader(&mut self, group: Group, full: Full) {
         let again = refuse_all(entry::taken_back(group), full);
         if !again.is_empty() {
@@ -113,14 +115,15 @@ impl Proposer {
     }
 }
 
-/// Whether the first call waits too long, on a leader whose last entry was applied `applied` ago. An entry holds its place until it
-/// is applied, so this covers the sync, the majority and the application, whichever is slow.
+/// Returns true if the first call has waited too long on a leader that applied its last entry `applied` ago. An entry
+/// counts as in flight until it is applied, so this detects a slow sync, a slow majority and a slow state machine
+/// alike.
 fn late(waited: Duration, applied: Option<Duration>, lag_max: Duration) -> bool {
     waited > lag_max && applied.is_some_and(|applied| applied < GOES_ON)
 }
 
-/// Refuses calls that travelled together, but for those that go again: of what may be in the log already the caller should hear what
-/// became of it. But full disks last.
+/// Rejects the calls of a group, and returns the ones to retry instead. A call that may already be in the log is
+/// retried so that its caller learns the outcome, unless the disks are full, which is a lasting condition.
 fn refuse_all(calls: Vec<Call>, full: Full) -> Vec<Call> {
     let (again, refused): (Vec<_>, Vec<_>) = calls
         .into_iter()
@@ -131,7 +134,7 @@ fn refuse_all(calls: Vec<Call>, full: Full) -> Vec<Call> {
     again
 }
 
-/// Counts calls that were refused because of load.
+/// Counts a call that was rejected because of overload.
 pub(super) fn count_refused(cause: &'static str) {
     metrics::counter!("muster_overload_refused_total", "cause" => cause).increment(1);
 }

@@ -13,8 +13,8 @@ use crate::proposer::call::{Call, Group};
 use crate::proposer::{Proposed, Signal, linger};
 use crate::types::{Callback, CommandBytes, OpenRaft, TypeConfig};
 
-/// A proposed entry. Whatever happens to it, its calls come back to the proposer or get their replies: also when raft
-/// drops it silently.
+/// A proposed entry. Its calls either receive their replies or return to the proposer, even if Raft drops the entry
+/// without a response.
 struct InFlight {
     group: Option<Group>,
     data: Bytes,
@@ -25,7 +25,7 @@ struct InFlight {
 }
 
 impl InFlight {
-    /// The group with its commands, unless they were applied.
+    /// Takes the group, and restores its commands unless they have been applied.
     fn take(&mut self) -> Option<Group> {
         let mut group = self.group.take()?;
         if let Some(batch) = self.proposed.take(&self.data) {
@@ -51,7 +51,8 @@ impl InFlight {
                 Signal::EntryReturned { calls: doubted(group) }
             }
         };
-        // A closed channel means the proposer has ended; the calls then end with their channels.
+        // A closed channel means that the proposer has stopped. The calls are then dropped, which closes their reply
+        // channels.
         let _ended = self.signals.send(signal);
     }
 }
@@ -74,7 +75,7 @@ pub(super) fn taken_back(group: Group) -> Vec<Call> {
 
 pub(super) fn doubted(group: Group) -> Vec<Call> {
     if group.commands.is_empty() {
-        // They went into the state, and the node failed over it: nobody has them any more.
+        // The state machine consumed the commands and then failed, so they cannot be retried.
         for call in group.calls {
             call.fate.doubt();
             call.fail("the node failed while applying the commands");
@@ -88,7 +89,7 @@ pub(super) fn doubted(group: Group) -> Vec<Call> {
     calls
 }
 
-/// Proposes the group as one entry stamped with `stamp`. False: raft has stopped.
+/// Proposes the group as one entry with timestamp `stamp`. Returns false if Raft has stopped.
 pub(super) async fn propose(
     raft: &OpenRaft,
     group: Group,

@@ -17,13 +17,13 @@ use crate::proposer::Signal;
 use crate::proposer::call::{Call, Group};
 use crate::proposer::entry::doubted;
 
-/// Requests that may wait in a stream; the proposer sends fewer.
+/// The capacity of a stream's request channel. The proposer has fewer groups than this in flight.
 const STREAM_DEPTH: usize = 64;
 
-/// The streams to one leader. Dropping it ends them.
+/// The streams to one leader. Dropping the link closes them.
 pub(super) struct LeaderLink {
     pub(super) leader: NodeId,
-    /// Tells this link's signals from those of an earlier one.
+    /// Distinguishes this link's signals from those of an earlier link.
     pub(super) generation: u64,
     channels: Channels,
     jobs: mpsc::Sender<wire::ProposeRequest>,
@@ -34,7 +34,8 @@ pub(super) struct LeaderLink {
 }
 
 impl LeaderLink {
-    /// Opens the streams in the background; their outcome comes as signals. If one ends, so does the link.
+    /// Opens the streams in the background. Replies and failures arrive as signals. If either stream closes, the whole
+    /// link is closed.
     pub(super) fn open(channels: &Channels, leader: NodeId, generation: u64, signals: UnboundedSender<Signal>) -> Self {
         let end = CancellationToken::new();
         let stream = || {
@@ -64,7 +65,7 @@ impl LeaderLink {
         }
     }
 
-    /// Groups on their way that do or do not bring new jobs.
+    /// Returns the number of groups in flight that add new jobs or, if `jobs` is false, that do not.
     pub(super) fn depth(&self, jobs: bool) -> usize {
         self.in_flight
             .values()
@@ -72,7 +73,7 @@ impl LeaderLink {
             .count()
     }
 
-    /// Sends a group. Gives it back when it cannot be encoded or the stream is full or closed.
+    /// Sends a group. Returns it as the error if it cannot be encoded, or if the stream is full or closed.
     pub(super) fn send(&mut self, group: Group) -> Result<(), Group> {
         let mut group = group;
         let batch = CommandBatch {
@@ -99,12 +100,12 @@ impl LeaderLink {
         Ok(())
     }
 
-    /// The group that a reply belongs to.
+    /// Removes and returns the in-flight group with this id.
     pub(super) fn take(&mut self, id: u64) -> Option<Group> {
         self.in_flight.remove(&id)
     }
 
-    /// Ends the link; all that was on its way is uncertain.
+    /// Closes the link and returns the calls that were in flight, marked as uncertain.
     pub(super) fn close(mut self) -> Vec<Call> {
         let mut groups: Vec<_> = self.in_flight.drain().collect();
         groups.sort_unstable_by_key(|(id, _)| *id);

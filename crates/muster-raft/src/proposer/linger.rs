@@ -16,10 +16,10 @@ const WAIT_MAX: Duration = Duration::from_millis(1);
 const ITEMS_MIN: usize = 4;
 /// With this many items, the fixed cost of an entry no longer matters.
 const ITEMS_ENOUGH: usize = 256;
-/// The most entries without a wait after a wait has timed out.
+/// The maximum number of entries for which the wait is skipped after a wait has timed out.
 const SKIPPED_MAX: u32 = 256;
 
-/// The number of jobs and reports in the commands. Any other command counts as one item.
+/// Returns the number of jobs and reports in the commands. Any other command counts as one item.
 pub(super) fn items(commands: &[Command]) -> usize {
     let count = |command: &Command| match command {
         Command::Report { results, .. } => results.len(),
@@ -65,7 +65,7 @@ impl Linger {
         }
     }
 
-    /// The time until which the next entry should wait, or `None` to propose it now.
+    /// Returns the time until which the next entry should wait, or `None` to propose it now.
     pub(super) fn wait_until(&mut self, now: Instant) -> Option<Instant> {
         let deadline = self.deadline?;
         if now >= deadline {

@@ -49,18 +49,19 @@ use crate::storage::AppliedState;
 use crate::time::clock::ReplicatedClock;
 use crate::types::OpenRaft;
 
-/// Entries that may be in flight however small they are, and groups of one sort on their way to the leader.
+/// The number of entries that may be in flight regardless of their size. The same limit applies to each stream of
+/// forwarded groups.
 const SMALL_IN_FLIGHT: usize = 2;
-/// Commands from which a further one is worth its sync.
+/// The number of waiting commands at which an additional entry in flight is worth its sync.
 const WORTHWHILE: usize = 256;
-/// Groups of one sort on their way to the leader at most.
+/// The maximum number of forwarded groups in flight on each stream.
 const FORWARDS_MAX: usize = 8;
-/// Wait before a refused group is tried again, when the leader has not changed meanwhile.
+/// The delay before a rejected group is retried, unless the leader changes first.
 const PAUSE: Duration = Duration::from_millis(20);
-/// How often calls that nobody waits for are swept out.
+/// The interval at which abandoned calls are removed from the queue.
 const SWEEP: Duration = Duration::from_millis(250);
 
-/// What becomes of things in flight.
+/// An event that reports the outcome of an entry or a forwarded group to the proposer.
 pub(crate) enum Signal {
     EntryApplied { items: usize },
     EntryReturned { calls: Vec<Call> },
@@ -68,7 +69,7 @@ pub(crate) enum Signal {
     LinkEnded { generation: u64 },
 }
 
-/// Gathers calls; one per node, on the raft thread.
+/// The task that batches calls and proposes or forwards them. Each node runs one on its Raft thread.
 pub(crate) struct Proposer {
     options: RaftOptions,
     raft: OpenRaft,
@@ -90,9 +91,9 @@ pub(crate) struct Proposer {
     proposed: Proposed,
     capacity: Capacity,
     last_budget: Option<MemoryBudget>,
-    /// When an entry of this leader was last applied.
+    /// The time at which an entry proposed by this node was last applied.
     applied_at: Option<Instant>,
-    /// When another leader was last heard.
+    /// The last contact with another leader.
     contact: Contact,
 }
 
@@ -129,7 +130,7 @@ impl Proposer {
         }
     }
 
-    /// Runs until `stop`; the calls that remain then end with their channels.
+    /// Runs until `stop` is cancelled. The remaining calls are then dropped, which closes their reply channels.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let mut arrived = Vec::new();
         loop {
@@ -185,11 +186,11 @@ impl Proposer {
         self.waiting.push(call);
     }
 
-    /// Puts calls that came back in front, in their order.
+    /// Returns calls to the front of their lines, preserving their order.
     fn put_back(&mut self, calls: Vec<Call>) {
         let now = Instant::now();
         for mut call in calls.into_iter().rev() {
-            // What it waited for was something else.
+            // Restart the lag measurement, because the earlier wait was not caused by this queue.
             call.since = now;
             self.waiting.put_back(call);
         }
@@ -205,7 +206,7 @@ impl Proposer {
         self.waiting.forget();
     }
 
-    /// Sends on as much as may be in flight. False: raft has stopped.
+    /// Proposes or forwards as many calls as the in-flight limits allow. Returns false if Raft has stopped.
     async fn advance(&mut self) -> bool {
         self.linger_until = None;
         if self.pause_until.is_some_and(|until| until > Instant::now()) {
@@ -245,7 +246,7 @@ impl Proposer {
             }
             Lead::Other { node, .. } => {
                 self.refuse_forwarded();
-                // Of what is sent to one that may be gone nobody would know what became of it.
+                // Do not forward to a leader that may be gone, because the outcome of the calls would be unknown.
                 if self.contact.silence() <= self.patience() {
                     self.forward(node);
                 }
@@ -258,8 +259,8 @@ impl Proposer {
         true
     }
 
-    /// The memory budget of the next entry. While a large entry is applied on another thread, it reuses the budget of the
-    /// last entry in flight, because waiting for the state would block replication.
+    /// Returns the memory budget of the next entry. While a large entry is being applied on another thread, this reuses
+    /// the budget of the last entry in flight, because waiting for the state would block replication.
     fn memory_budget(&mut self) -> Option<MemoryBudget> {
         let state = match self.entries_in_flight {
             0 => Some(self.state.lock()),
@@ -271,13 +272,15 @@ impl Proposer {
         self.last_budget
     }
 
-    /// Whether one more may be in flight: of small ones fewer may.
+    /// Returns true if another entry or group may be in flight. The lower limit `small` applies while few commands are
+    /// waiting.
     fn room(&self, in_flight: usize, small: usize, max: usize) -> bool {
         let worthwhile = self.waiting.commands() >= WORTHWHILE;
         in_flight < if worthwhile { max } else { small.min(max) }
     }
 
-    /// The next group, within the caps of an entry; `None` when nothing waits. `sort`: only calls that bring new jobs, or only others.
+    /// Takes the next group, within the size limits of an entry, or returns `None` if no call is waiting. `only_jobs`
+    /// restricts the group to calls that add new jobs (`Some(true)`) or to other calls (`Some(false)`).
     fn gather(&mut self, sort: Option<bool>) -> Option<Group> {
         let mut group = Group::default();
         let (mut count, mut bytes, now) = (0, 0, Instant::now());
@@ -307,7 +310,8 @@ impl Proposer {
         (!group.calls.is_empty()).then_some(group)
     }
 
-    /// Calls from nodes that took this one for the leader: they know better where to go next.
+    /// Fails the calls that were forwarded by nodes that mistook this node for the leader. Those nodes find the new
+    /// leader themselves.
     fn refuse_forwarded(&mut self) {
         if !self.waiting.iter().any(|call| call.forwarded) {
             return;
@@ -341,8 +345,9 @@ impl Proposer {
         }
     }
 
-    /// Whether new jobs or other commands go to the leader next; `None` if neither may. They travel apart: the leader refuses the whole of
-    /// a group, and reports neither share the fate of new jobs nor wait for those on their way.
+    /// Returns whether the next group to forward consists of new jobs (`true`) or other commands, or `None` if neither
+    /// can be sent. The two are forwarded separately because the leader rejects a group as a whole, and reports must
+    /// neither be rejected with new jobs nor wait behind them.
     fn next_to_forward(&self) -> Option<bool> {
         let next = self.waiting.next_brings_jobs()?;
         [next, !next].into_iter().find(|jobs| {
@@ -428,7 +433,7 @@ impl Proposer {
     }
 }
 
-/// What callers are told to wait when too much waits already: a few syncs.
+/// The retry delay suggested to callers when too many commands are waiting. It is about the time of a few syncs.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// What they are told when what waits has waited too long already.
+/// The retry delay suggested to callers when commands have waited longer than `lag_max`.
 const RETRY_LATE: Duration = Duration::from_millis(500);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use muster_core::CommandBatch;
 use parking_lot::Mutex;
 
-/// The batches of entries under way. There are as many as entries may be in flight.
+/// The command batches of the entries in flight, one per entry.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Proposed(Arc<Mutex<Vec<(Bytes, CommandBatch)>>>);
 
@@ -15,7 +15,8 @@ impl Proposed {
         self.0.lock().push((data, batch));
     }
 
-    /// The batch that these very bytes were made of: not some that are equal. Whoever asks first gets it.
+    /// Removes and returns the batch from which `data` was encoded. Buffers are matched by address, not by content, and
+    /// only the first caller receives the batch.
     pub(crate) fn take(&self, data: &Bytes) -> Option<CommandBatch> {
         let mut batches = self.0.lock();
         let at = batches.iter().position(|(lent, _)| lent.as_ptr() == data.as_ptr())?;

@@ -13,7 +13,7 @@ use crate::proposer::admission::Permit;
 use crate::proposer::call::{NOT_ACCEPTED, NOT_CONFIRMED};
 use crate::proposer::{Admission, Call, CallResult, Line, ProposalStatus};
 
-/// Hands calls to the proposer and waits for them, on any runtime. Cheap to clone.
+/// Sends calls to the proposer and waits for their results. It can be used on any runtime and is cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Submitter {
     pub(crate) calls: UnboundedSender<Call>,
@@ -23,7 +23,7 @@ pub(crate) struct Submitter {
     command_bytes_max: usize,
 }
 
-/// Commands of one call for which there is room.
+/// The commands of one call, with the capacity reserved for them.
 struct Admitted {
     commands: Vec<Command>,
     bytes: usize,
@@ -31,7 +31,7 @@ struct Admitted {
     permit: Permit,
 }
 
-/// A call on its way.
+/// A call that has been sent to the proposer and awaits its result.
 struct Pending {
     fate: Arc<ProposalStatus>,
     answer: oneshot::Receiver<CallResult>,
@@ -54,7 +54,8 @@ impl Submitter {
             return Ok(Vec::new());
         }
         let parts = self.divide(commands)?;
-        // Room for all before any is sent: an overload must leave none behind.
+        // Reserve capacity for all parts before sending any, so that an overload error means that no command was
+        // proposed.
         let admitted = parts.into_iter().map(|(commands, bytes)| self.admit(commands, bytes));
         let admitted: Vec<Admitted> = admitted.collect::<Result<_, _>>()?;
         let pending = admitted.into_iter().map(|part| self.send(part, deadline));
@@ -68,7 +69,7 @@ impl Submitter {
         combine(futures::future::join_all(pending.into_iter().map(|call| call.wait(deadline))).await)
     }
 
-    /// Proposes commands that have nothing to do with each other, with a result for each.
+    /// Proposes independent commands and returns a result for each.
     pub(crate) async fn submit_each(
         &self,
         commands: Vec<Command>,
@@ -79,7 +80,7 @@ impl Submitter {
             self.admit(vec![command], bytes)
         };
         let admitted: Vec<_> = commands.into_iter().map(admit).collect();
-        // Sent without a pause, so that one entry can take them all.
+        // Send all calls without yielding, so that they can share one entry.
         let pending = admitted.into_iter().map(|call| self.send(call?, deadline));
         let pending: Vec<_> = pending.collect();
         let replies = pending
@@ -122,7 +123,7 @@ impl Submitter {
         Ok(Pending { fate, answer })
     }
 
-    /// Its estimated size, if a command may be so large.
+    /// Returns the command's estimated size, or an error if it exceeds the limit.
     fn size_of(&self, command: &Command) -> Result<usize, ProposeError> {
         let bytes = command.encoded_bytes();
         if bytes > self.command_bytes_max {
@@ -136,7 +137,7 @@ impl Submitter {
         Ok(bytes)
     }
 
-    /// Parts that each fit into one entry, with their sizes.
+    /// Splits the commands into parts that each fit into one entry, and returns the parts with their sizes.
     fn divide(&self, commands: Vec<Command>) -> Result<Vec<(Vec<Command>, usize)>, ProposeError> {
         let mut parts: Vec<(Vec<Command>, usize)> = Vec::with_capacity(1);
         for command in commands {
@@ -160,7 +161,7 @@ impl Pending {
             Err(_) if self.fate.withdraw() => Err(ProposeError::NotDone {
                 reason: NOT_ACCEPTED.to_owned(),
             }),
-            // The reply may have come in the same moment.
+            // The reply may have arrived just as the deadline passed.
             Err(_) => self.answer.try_recv().unwrap_or(Err(ProposeError::Unknown {
                 reason: NOT_CONFIRMED.to_owned(),
             })),
@@ -168,7 +169,8 @@ impl Pending {
     }
 }
 
-/// One answer for several parts: certain only if all parts are.
+/// Combines the results of a call's parts. An error guarantees that there was no effect only if that is true of every
+/// part.
 fn combine(results: Vec<CallResult>) -> Result<Vec<Reply>, ProposeError> {
     let none_done = results.iter().all(|result| {
         matches!(

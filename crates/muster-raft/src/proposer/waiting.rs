@@ -11,51 +11,51 @@ use tokio::time::Instant;
 use super::call::Call;
 use crate::resources::shares::Shareholder;
 
-/// Where a call waits.
+/// The queue in which a call waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Line {
-    /// It brings no new jobs: it ends what is there, or is rare.
+    /// Calls that add no new jobs. They finish existing jobs or are rare.
     Others,
-    /// It brings new jobs, of this tenant or from this node.
+    /// Calls that add new jobs for one tenant, or that one node forwarded.
     Jobs(Shareholder),
 }
 
-/// What lines are served, on one scale for all that share a place.
+/// The virtual time, in bytes, of a set of lines that compete with each other.
 #[derive(Default)]
 struct Clock {
-    /// What the line that was served last had when its turn came.
+    /// The start tag of the call that was served last.
     now: u64,
-    /// The most that any line was served.
+    /// The highest finish tag of any call served.
     most: u64,
 }
 
 impl Clock {
-    /// Serves a line; returns what it has from then on.
+    /// Serves a call with start tag `tag`, and returns the line's next start tag.
     fn serve(&mut self, tag: u64, cost: u64) -> u64 {
         self.now = tag;
         self.most = self.most.max(tag + cost);
         tag + cost
     }
 
-    /// What a line has that was idle: it has saved nothing up.
+    /// Returns the start tag of a line that was idle. A line earns no credit while it is idle.
     fn join(&self, tag: u64) -> u64 {
         tag.max(self.now)
     }
 
-    /// Nobody waits any more, so nobody owes anything to those who come next.
+    /// Advances virtual time when all lines are empty, so that past service does not count against later calls.
     fn rest(&mut self) {
         self.now = self.most;
     }
 }
 
-/// Calls in their order, and what their line was served.
+/// The calls of one line, in order, and the line's start tag.
 #[derive(Default)]
 struct Calls {
     calls: VecDeque<Call>,
     tag: u64,
 }
 
-/// Room for calls or lines that is kept while there are none.
+/// The largest allocation, in calls or lines, that is retained for an empty collection.
 const KEPT: usize = 64;
 
 impl Calls {
@@ -68,19 +68,19 @@ impl Calls {
     }
 }
 
-/// All calls that wait.
+/// All waiting calls.
 #[derive(Default)]
 pub(super) struct Waiting {
     others: Calls,
-    /// Of new jobs: those that have calls, and those that were served more than their turn.
+    /// The lines of new jobs that have calls or whose tag is ahead of virtual time.
     lines: HashMap<Shareholder, Calls>,
-    /// Lines of new jobs that have calls, by tag.
+    /// The non-empty lines of new jobs, ordered by tag.
     turns: BTreeSet<(u64, Shareholder)>,
-    /// What all lines of new jobs together were served, on the scale of `others`.
+    /// The start tag of all new jobs together, which competes with the tag of `others`.
     jobs_tag: u64,
-    /// Of `others` and new jobs.
+    /// The virtual time for scheduling between the two categories of calls: `others` and new jobs.
     sorts: Clock,
-    /// Of the lines of new jobs.
+    /// The virtual time for scheduling among the lines of new jobs.
     tenants: Clock,
     commands: usize,
 }
@@ -90,7 +90,7 @@ impl Waiting {
         self.others.calls.is_empty() && self.turns.is_empty()
     }
 
-    /// Commands of all calls.
+    /// Returns the total number of waiting commands.
     pub(super) fn commands(&self) -> usize {
         self.commands
     }
@@ -100,7 +100,7 @@ impl Waiting {
         self.join(call.line).push_back(call);
     }
 
-    /// In front of its line: it was there before, and has had its turn.
+    /// Returns a call to the front of its line, and refunds the cost that was charged when it was popped.
     pub(super) fn put_back(&mut self, call: Call) {
         self.commands += call.count;
         let (line, bytes, cost) = (call.line, call.bytes, call.cost);
@@ -108,7 +108,7 @@ impl Waiting {
         self.refund(line, bytes, cost);
     }
 
-    /// The calls of a line that is about to have one more.
+    /// Activates a line that is about to receive a call, and returns its queue.
     fn join(&mut self, line: Line) -> &mut VecDeque<Call> {
         let Line::Jobs(holder) = line else {
             if self.others.calls.is_empty() {
@@ -127,7 +127,7 @@ impl Waiting {
         &mut line.calls
     }
 
-    /// Whether the next call brings new jobs; `None` if nothing waits.
+    /// Returns whether the next call adds new jobs, or `None` if no call is waiting.
     pub(super) fn next_brings_jobs(&self) -> Option<bool> {
         match (self.others.calls.is_empty(), self.turns.is_empty()) {
             (true, true) => None,
@@ -136,7 +136,7 @@ impl Waiting {
         }
     }
 
-    /// The next call of those that do or do not bring new jobs.
+    /// Returns the next call that adds new jobs or, if `jobs` is false, the next other call.
     pub(super) fn peek(&self, jobs: bool) -> Option<&Call> {
         if !jobs {
             return self.others.calls.front();
@@ -145,7 +145,7 @@ impl Waiting {
         self.lines.get(holder)?.calls.front()
     }
 
-    /// Takes the call that [`Self::peek`] shows.
+    /// Removes the call that [`Self::peek`] returns, and charges its line.
     pub(super) fn pop(&mut self, jobs: bool) -> Option<Call> {
         let call = if jobs {
             let (tag, holder) = self.turns.pop_first()?;
@@ -167,7 +167,7 @@ impl Waiting {
         Some(call)
     }
 
-    /// A call was taken for nothing: nobody waited for it any more.
+    /// Refunds the cost of a call that was popped but discarded, because its caller was no longer waiting.
     pub(super) fn spare(&mut self, call: &Call) {
         self.refund(call.line, call.bytes, call.cost);
     }
@@ -188,7 +188,7 @@ impl Waiting {
         }
     }
 
-    /// Forgets lines without calls that differ in nothing from new ones.
+    /// Removes the empty lines whose tag is not ahead of virtual time, because they are equivalent to new lines.
     pub(super) fn forget(&mut self) {
         let now = self.tenants.now;
         self.lines.retain(|_, line| !line.calls.is_empty() || line.tag > now);
@@ -208,7 +208,7 @@ impl Waiting {
         }
     }
 
-    /// Since when the first call of a line has waited.
+    /// Returns the time at which the first call of a line started waiting.
     pub(super) fn since(&self, line: Line) -> Option<Instant> {
         let line = match line {
             Line::Others => &self.others,
@@ -222,7 +222,7 @@ impl Waiting {
         self.others.calls.iter().chain(lines.flat_map(|line| &line.calls))
     }
 
-    /// Takes out the calls that `leaves` names; the others keep their places.
+    /// Removes and returns the calls for which `should_remove` is true. The other calls keep their order.
     pub(super) fn take_out(&mut self, mut leaves: impl FnMut(&Call) -> bool) -> Vec<Call> {
         let mut taken = Vec::new();
         let mut sift = |calls: &mut VecDeque<Call>| {
@@ -256,7 +256,7 @@ mod tests {
         testing::call(line, bytes).0
     }
 
-    /// Serves everything; the lines in their turn.
+    /// Pops all calls, and returns their lines in the order in which they were served.
     fn served(waiting: &mut Waiting) -> Vec<Line> {
         let next = || waiting.next_brings_jobs().and_then(|jobs| waiting.pop(jobs));
         std::iter::from_fn(next).map(|call| call.line).collect()
@@ -358,7 +358,7 @@ mod tests {
             waiting.push(call(GREEDY, 1_000));
             waiting.push(call(QUIET, 1_000));
         }
-        // Nobody waits for half of what the first one sent, and another tenth comes back.
+        // Half of the first line's calls are abandoned, and a tenth of all calls are put back.
         let mut order = Vec::new();
         for round in 0..100 {
             let taken = waiting.pop(true).expect("two hundred wait");

@@ -24,17 +24,18 @@ use crate::status::leadership::Lead;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
-/// Between two looks at the disk.
+/// The interval between checks of the free disk space.
 const LOOK: Duration = Duration::from_millis(250);
-/// Between two tries to hand over the lead.
+/// The minimum time between attempts to transfer leadership.
 const HAND_OVER: Duration = Duration::from_secs(3);
-/// So long others must have room before the lead is handed over. Disks of one size fill up together, and what the others say is up
-/// to half a second old: a leader that comes into office as a majority runs full cannot have its first entry accepted.
+/// How long a majority must have had enough space before leadership is transferred. Disks of equal size fill up
+/// together, and peer reports are up to half a second old. A leader that is elected just as a majority runs out of
+/// space cannot commit its first entry.
 const LASTING: Duration = Duration::from_secs(2);
-/// What refused callers are told to wait.
+/// The retry delay suggested to rejected callers.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Which commands this node takes as the leader, by the room on disks. Cheap to clone.
+/// The disk space level that determines which commands the leader accepts. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct DiskAlarm(Arc<AtomicU8>);
 
@@ -43,12 +44,12 @@ impl DiskAlarm {
         self.0.store(room as u8, Ordering::Relaxed);
     }
 
-    /// Whether there is room for all.
+    /// Returns true if there is enough disk space to accept all commands.
     pub(crate) fn is_open(&self) -> bool {
         self.0.load(Ordering::Relaxed) == 0
     }
 
-    /// Whether there is no room for these.
+    /// Returns true if these commands must be rejected for lack of disk space.
     pub(crate) fn refuses(&self, commands: &[Command]) -> bool {
         match self.0.load(Ordering::Relaxed) {
             0 => false,
@@ -58,8 +59,8 @@ impl DiskAlarm {
     }
 }
 
-/// Room of the cluster: the best that a majority of each set of voters has. Nodes of which nothing is known count as having
-/// room: whether they can be reached is raft's to find out.
+/// Returns the best space level that a majority of each voter set has. The caller treats nodes with an unknown level as
+/// having enough space, because detecting unreachable nodes is Raft's responsibility.
 fn cluster_room(voters: &[BTreeSet<NodeId>], room: impl Fn(NodeId) -> SpaceLevel) -> SpaceLevel {
     let of_set = |set: &BTreeSet<NodeId>| {
         let mut rooms: Vec<_> = set.iter().map(|node| room(*node)).collect();
@@ -69,16 +70,17 @@ fn cluster_room(voters: &[BTreeSet<NodeId>], room: impl Fn(NodeId) -> SpaceLevel
     voters.iter().map(of_set).max().unwrap_or_default()
 }
 
-/// When a leader without room hands over.
+/// Decides when a leader that is low on disk space transfers leadership.
 #[derive(Default)]
 struct HandoverTimer {
-    /// Since when others would do better.
+    /// The time since which a majority has had enough space while this node has not.
     better_since: Option<Instant>,
     tried: Option<Instant>,
 }
 
 impl HandoverTimer {
-    /// Whether others would do better now and have for long enough.
+    /// Returns true if a transfer is due: `better` has been true for long enough, and no transfer was attempted
+    /// recently.
     fn over(&mut self, better: bool, now: Instant) -> bool {
         if !better {
             self.better_since = None;
@@ -93,7 +95,7 @@ impl HandoverTimer {
     }
 }
 
-/// Watches over the room of this node and, while it leads, of the cluster.
+/// The background task that monitors this node's disk space and, on the leader, that of the cluster.
 pub(crate) struct DiskWatcher {
     pub(crate) node: NodeId,
     pub(crate) raft: OpenRaft,
@@ -132,7 +134,7 @@ impl DiskWatcher {
                 known = space.room;
             }
             let majority = self.majority_room(space.room);
-            // Without room of its own a leader takes nothing new either, until it has handed over.
+            // A leader that is itself low on space also rejects commands until it has transferred leadership.
             let room = if majority.is_some() {
                 majority.max(Some(space.room))
             } else {
@@ -144,7 +146,8 @@ impl DiskWatcher {
                 report(refused, room);
                 refused = room;
             }
-            // A new leader must have its first entry accepted by a majority, or it could not even serve reads.
+            // Transfer only if a majority has space. A new leader cannot even serve reads until it commits its first
+            // entry.
             let better = known > SpaceLevel::Enough && majority == Some(SpaceLevel::Enough);
             if patience.over(better, Instant::now()) && self.hand_over().await {
                 patience.handed_over(Instant::now());
@@ -172,7 +175,7 @@ impl DiskWatcher {
         }
     }
 
-    /// The room that a majority has. `None` if this node does not lead: then it decides nothing.
+    /// Returns the space level of the majority, or `None` if this node is not the leader.
     fn majority_room(&self, own: SpaceLevel) -> Option<SpaceLevel> {
         if !matches!(*self.lead.borrow(), Lead::Me { .. }) {
             return None;
@@ -188,7 +191,8 @@ impl DiskWatcher {
         Some(cluster_room(membership.membership().get_joint_config(), room))
     }
 
-    /// Hands the lead to the member with room whose log is nearest, if there is one.
+    /// Starts a leadership transfer to the most up-to-date voter with enough space. Returns false if there is no such
+    /// voter.
     async fn hand_over(&self) -> bool {
         let target = {
             let metrics = self.raft.metrics();
@@ -207,7 +211,7 @@ impl DiskWatcher {
             to = target,
             "the disk is nearly full; transferring leadership"
         );
-        // Raft reports what stands against it.
+        // The result is ignored, because Raft reports failures itself.
         let _asked = self.raft.trigger().transfer_leader(target).await;
         true
     }
@@ -245,7 +249,7 @@ mod tests {
             let room = |node: NodeId| rooms[node as usize - 1];
             assert_eq!(cluster_room(&three, room), expected, "{rooms:?}");
         }
-        // In a change of members both sets must have a majority.
+        // In a joint membership, both voter sets need a majority with space.
         let joint = [BTreeSet::from([1, 2, 3]), BTreeSet::from([4, 5, 6])];
         assert_eq!(cluster_room(&joint, |node| if node > 4 { Low } else { Enough }), Low);
         assert_eq!(cluster_room(&[BTreeSet::from([1])], |_| Out), Out);

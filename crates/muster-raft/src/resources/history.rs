@@ -20,14 +20,16 @@ use crate::time::clock::ReplicatedClock;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
-/// Between two looks. What is removed is counted at the next flush of the state, which comes sooner.
+/// The interval between checks. It is longer than the interval between state flushes, after which removed jobs no
+/// longer count towards the size.
 const LOOK: Duration = Duration::from_secs(15);
-/// Milliseconds without an entry after which time is moved on.
+/// The milliseconds without an entry after which the leader proposes one to advance replicated time.
 const IDLE: Millis = 1_000;
-/// For the proposal.
+/// The timeout of a proposal.
 const PROPOSE: Duration = Duration::from_secs(5);
 
-/// Looks at the room that the history takes; the leader has jobs removed when that is too much.
+/// The background task that measures the history's disk usage. On the leader, it trims the history when it exceeds its
+/// limit.
 pub(crate) struct HistoryWatch {
     pub(crate) node: NodeId,
     pub(crate) raft: OpenRaft,
@@ -81,7 +83,8 @@ impl HistoryWatch {
         }
     }
 
-    /// Jobs leave by replicated time, which stands still in a cluster that has nothing to do.
+    /// Returns true if finished jobs are due to expire but replicated time is not advancing, which happens in an idle
+    /// cluster.
     fn waits_for_time(&self) -> bool {
         let now = self.clock.now();
         let stands_still = {
@@ -91,7 +94,7 @@ impl HistoryWatch {
         stands_still && self.store.state().history_leaves_by(now)
     }
 
-    /// The bytes that it may take; `None`: it is not bounded.
+    /// Returns the history's size limit in bytes, or `None` if it is unlimited.
     fn limit(&self) -> Option<u64> {
         let (settings, level) = {
             let state = self.state.lock();

@@ -16,38 +16,38 @@ use crate::status::facts::Facts;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
-/// Between two looks at what the members say.
+/// The interval between checks of the members' reported limits.
 const LOOK: Duration = Duration::from_millis(500);
-/// What refused callers are told to wait.
+/// The retry delay suggested to rejected callers.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// The least bound that can be set: below it a single large call could fill it.
+/// The smallest configurable limit. A single large request could exhaust a lower one.
 pub(crate) const LIMIT_MIN: u64 = 16 << 20;
 
-/// Memory for live jobs. Cheap to clone.
+/// Tracks the memory usage and limit of live jobs. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Memory(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// Bound of this node; 0 = none.
+    /// This node's limit in bytes, or 0 if it has none.
     own: u64,
-    /// The least bound of the members as far as they are heard of; 0 = none.
+    /// The smallest known limit among the members, or 0 if none has a limit.
     limit: AtomicU64,
-    /// What live jobs take here.
+    /// The bytes that live jobs use on this node.
     used: AtomicU64,
 }
 
-/// Memory for live jobs as it stands.
+/// The current memory usage and limit of live jobs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryUse {
-    /// Bytes that live jobs take, about.
+    /// The approximate number of bytes that live jobs use.
     pub used: u64,
-    /// Bytes that they may take on the smallest node; 0 = not bounded.
+    /// The smallest limit among the members in bytes, or 0 if there is no limit.
     pub limit: u64,
 }
 
 impl MemoryUse {
-    /// What is left; `u64::MAX` if nothing bounds it.
+    /// Returns the remaining bytes, or `u64::MAX` if there is no limit.
     pub fn free(self) -> u64 {
         if self.limit == 0 {
             return u64::MAX;
@@ -57,7 +57,7 @@ impl MemoryUse {
 }
 
 impl Memory {
-    /// For a node with this bound; 0: none.
+    /// Creates a tracker for a node whose limit is `own` bytes. 0 means no limit.
     pub(crate) fn new(own: u64) -> Self {
         Self(Arc::new(Inner {
             own,
@@ -66,17 +66,17 @@ impl Memory {
         }))
     }
 
-    /// Bound of this node.
+    /// Returns this node's limit.
     pub(crate) fn own(&self) -> u64 {
         self.0.own
     }
 
-    /// Notes what live jobs take.
+    /// Records the bytes that live jobs use.
     pub(crate) fn set_used(&self, bytes: u64) {
         self.0.used.store(bytes, Ordering::Relaxed);
     }
 
-    /// As it stands.
+    /// Returns the current usage and the cluster's limit.
     pub(crate) fn now(&self) -> MemoryUse {
         MemoryUse {
             used: self.0.used.load(Ordering::Relaxed),
@@ -85,12 +85,12 @@ impl Memory {
     }
 }
 
-/// The least of some bounds, of which 0 is none.
+/// Returns the smallest non-zero limit, or 0 if there is none.
 fn least(bounds: impl IntoIterator<Item = u64>) -> u64 {
     bounds.into_iter().filter(|bound| *bound > 0).min().unwrap_or(0)
 }
 
-/// Hears what the members can hold, and says when it is nearly full.
+/// The background task that derives the cluster's limit from the members' reports and warns when memory is nearly full.
 pub(crate) struct MemoryWatch {
     pub(crate) node: NodeId,
     pub(crate) raft: OpenRaft,
@@ -121,7 +121,7 @@ impl MemoryWatch {
             if let Some(resident) = resident() {
                 resident_gauge.set(resident as f64);
             }
-            // Said once on the way up, and once it is clearly over.
+            // The two thresholds differ, so that usage near one of them does not flood the log.
             let (used, free) = (now.used, now.free());
             if !nearly_full && free < limit / 5 {
                 nearly_full = true;
@@ -140,7 +140,7 @@ impl MemoryWatch {
     }
 }
 
-/// Resident memory of this process, without pages of files: the kernel takes those back when it needs them.
+/// Returns the resident memory of this process in bytes, excluding file-backed pages, which the kernel can reclaim.
 fn resident() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;

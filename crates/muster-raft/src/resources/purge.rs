@@ -20,15 +20,16 @@ use crate::status::silence::answered;
 use crate::time::housekeeping;
 use crate::types::{LogId, OpenRaft};
 
-/// How often the size of the log is looked at.
+/// The interval between checks of the log size.
 const LOOK: Duration = Duration::from_secs(1);
-/// For flushing and linking the state, and for the purge itself.
+/// The timeout of each step: flushing and linking the state, and purging the log.
 const STEP: Duration = Duration::from_mins(1);
-/// The log may exceed `log_keep_bytes` by a fourth before something goes, so that many entries go at once.
+/// The log is purged once it exceeds `log_keep_bytes` by a quarter, so that each purge removes many entries.
 const SLACK: u64 = 4;
-/// A member that answers but lags, or gets a snapshot, holds the log up to so many times `log_keep_bytes`.
+/// A responsive member that lags or is receiving a snapshot delays purging until the log reaches this multiple of
+/// `log_keep_bytes`.
 const PATIENCE: u64 = 4;
-/// With little room on the disk, this part of `log_keep_bytes` is kept.
+/// When disk space is low, `log_keep_bytes` is divided by this number.
 const TIGHT: u64 = 16;
 
 pub(crate) struct Purger {
@@ -36,7 +37,7 @@ pub(crate) struct Purger {
     pub(crate) store: muster_store::Store,
     pub(crate) channels: Channels,
     pub(crate) options: RaftOptions,
-    /// Archived up to here, if there is an archive.
+    /// The last archived log index, if the log is archived.
     pub(crate) archived: Arc<AtomicU64>,
 }
 
@@ -80,7 +81,8 @@ impl Purger {
         }
     }
 
-    /// Gives back the space of what was purged: a second later, when nobody waits for it.
+    /// Frees the disk space of purged entries. This runs at the next check, a second after the purge, so that Raft does
+    /// not wait for it.
     async fn reclaim(&self) {
         let log = self.log().clone();
         if log.is_reclaimable()
@@ -94,7 +96,7 @@ impl Purger {
         self.store.log()
     }
 
-    /// Log that is kept for others; little of it when there is little room.
+    /// Returns the bytes of log to retain for other members. The amount is reduced when disk space is low.
     fn keep_bytes(&self) -> u64 {
         let keep = self.options.log_keep_bytes;
         match self.store.room() {
@@ -103,12 +105,13 @@ impl Purger {
         }
     }
 
-    /// The last entry that can go.
+    /// Returns the index of the last entry that can be purged, if any.
     fn dispensable(&self) -> Option<LogIndex> {
         let keep = self.keep_bytes();
         let point = self.log().purge_point(keep, self.options.log_keep)?;
         let answered = answered(&self.raft, self.options.node, self.options.election_max);
-        // What comes after its snapshot must still be there when it has installed it, or it needs another one.
+        // The entries after a snapshot must still exist when the member has installed it. Otherwise, the member needs
+        // another snapshot.
         let sending = self.channels.sending();
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -121,7 +124,7 @@ impl Purger {
                 }
             }
         }
-        // An archive that cannot be reached must not fill the disk.
+        // Wait for the archive only up to a limit, so that an unreachable archive cannot fill the disk.
         if self.log().bytes() < self.options.log_hold_bytes {
             upto = upto.min(self.archived.load(Ordering::Relaxed));
         }
@@ -129,7 +132,7 @@ impl Purger {
         (upto > purged).then_some(upto)
     }
 
-    /// Sees to it that the state is flushed up to there, then lets openraft purge.
+    /// Ensures that the state is flushed up to `upto`, and then lets openraft purge the log.
     async fn purge(&self, upto: LogIndex) -> Result<(), String> {
         let begun = Instant::now();
         let covered = |id: Option<&LogId>| id.is_some_and(|id| id.index >= upto);
@@ -150,7 +153,7 @@ impl Purger {
         failpoint!("purge.log.before", Injected::into_text);
         let trigger = self.raft.trigger();
         trigger.purge_log(upto).await.map_err(|error| error.to_string())?;
-        // Openraft waits while it sends entries that are to go.
+        // openraft postpones the purge while it is replicating the affected entries.
         self.raft
             .wait(Some(STEP))
             .metrics(|metrics| covered(metrics.purged.as_ref()), "the entries are purged")

@@ -1,4 +1,4 @@
-//! Tracks each holder's share of a common capacity, so that one that floods the node cannot exclude the others.
+//! Tracks each holder's share of a common capacity, so that a holder that floods the node cannot exclude the others.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -6,15 +6,16 @@ use std::hash::{BuildHasher, Hash, RandomState};
 
 use parking_lot::Mutex;
 
-/// How often what is still free one holder may have: dynamic thresholds, as in the buffers of switches (Choudhury and Hahne, 1998).
-/// Alone it gets four fifths of the room, `n` of them `4n/(4n+1)` together, and there is always something left for who holds little.
+/// One holder may use at most this multiple of the remaining free capacity. This is the dynamic threshold scheme for
+/// switch buffers (Choudhury and Hahne, 1998). A single holder gets four fifths of the capacity and `n` holders
+/// together get `4n/(4n+1)`, so some capacity always remains for small holders.
 pub const SHARE: u64 = 4;
 
-/// Somebody who holds something, known by a hash that differs from start to start.
+/// Identifies a holder of capacity by a hash of its name. The hash differs between process starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Shareholder(pub(crate) u64);
 
-/// What everybody holds of `N` sorts of room. Takes memory only for those who hold something.
+/// Tracks each holder's usage of `N` resources. Only holders with non-zero usage take up memory.
 #[derive(Debug)]
 pub struct Shares<const N: usize> {
     held: Mutex<HashMap<Shareholder, [usize; N]>>,
@@ -31,12 +32,12 @@ impl<const N: usize> Default for Shares<N> {
 }
 
 impl<const N: usize> Shares<N> {
-    /// Whoever is called so.
+    /// Returns the holder with this name.
     pub fn holder(&self, name: impl Hash) -> Shareholder {
         Shareholder(self.hasher.hash_one(name))
     }
 
-    /// Adds to what somebody holds; returns what it held before.
+    /// Adds `more` to a holder's usage and returns its previous usage.
     pub fn add(&self, holder: Shareholder, more: [usize; N]) -> [usize; N] {
         let mut held = self.held.lock();
         let now = held.entry(holder).or_insert([0; N]);
@@ -47,7 +48,7 @@ impl<const N: usize> Shares<N> {
         before
     }
 
-    /// Takes off again what was added.
+    /// Subtracts an amount that was previously added from a holder's usage.
     pub fn take_off(&self, holder: Shareholder, less: [usize; N]) {
         let mut held = self.held.lock();
         let Entry::Occupied(mut now) = held.entry(holder) else {
@@ -62,8 +63,8 @@ impl<const N: usize> Shares<N> {
     }
 }
 
-/// Judges one who holds `held` and wants `more` while so much is free: `None` if it may, else how much it may hold. Who holds nothing may
-/// take all.
+/// Checks whether a holder that uses `held` may take `more` while `free` is available. Returns `None` if it may, and
+/// otherwise its maximum permitted usage. A holder with no usage may take any amount.
 pub fn beyond_share(held: usize, more: usize, free: usize) -> Option<usize> {
     let allowed = free.saturating_mul(SHARE as usize);
     (held > 0 && held.saturating_add(more) > allowed).then_some(allowed)

@@ -21,12 +21,13 @@ use crate::storage::AppliedState;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
-/// Hashes that a node remembers.
+/// The number of recent hashes that a node retains.
 const KEPT: usize = 64;
-/// Hashes that it tells: a node that is further behind is compared when it has caught up.
+/// The number of recent hashes that a node sends to its peers. A peer that lags further behind is compared after it
+/// catches up.
 const TOLD: usize = 16;
 
-/// Hashes of this node's state. Cheap to clone.
+/// Recent hashes of this node's state, by log index. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct StateHashes {
     every: u64,
@@ -34,7 +35,7 @@ pub(crate) struct StateHashes {
 }
 
 impl StateHashes {
-    /// For a hash at every so many entries.
+    /// Creates an empty set that records one hash per `every` entries.
     pub(crate) fn new(every: u64) -> Self {
         Self {
             every: every.max(1),
@@ -42,7 +43,7 @@ impl StateHashes {
         }
     }
 
-    /// Called with each entry that was applied.
+    /// Records the state hash after an applied entry, if `index` is a multiple of the interval.
     pub(crate) fn applied(&self, index: LogIndex, hash: Option<u64>) {
         if let Some(hash) = hash.filter(|_| index.is_multiple_of(self.every)) {
             let mut hashes = self.hashes.lock();
@@ -53,11 +54,11 @@ impl StateHashes {
         }
     }
 
-    /// What was noted, and the state as it is now.
+    /// Returns the recorded hashes and the hash of the current state.
     fn with_present(&self, state: &Mutex<AppliedState>) -> BTreeMap<LogIndex, u64> {
         let mut hashes = self.hashes.lock().clone();
         let state = state.lock();
-        // Entries without commands change no hash, so the present one is that of the last entry applied.
+        // Entries without commands do not change the hash, so the current hash is valid for the last applied entry.
         if let (Some(last), Some(hash)) = (state.last, comparable(&state.core)) {
             hashes.insert(last.index, hash);
         }
@@ -65,29 +66,29 @@ impl StateHashes {
     }
 }
 
-/// The hash of a state, if replicas that agree have the same. Programs of the first release hashed otherwise, so until its level is
-/// passed they may differ.
+/// Returns the state hash if it can be compared between replicas. The first release used a different hash function, so
+/// hashes may differ below feature level `SECOND_RELEASE`.
 pub(crate) fn comparable(core: &Core) -> Option<u64> {
     (core.has(Feature::ComparableStateHash)).then_some(core.meta().hash)
 }
 
-/// What a comparison came to.
+/// The result of comparing this node's hashes with those of its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
-    /// No two differ.
+    /// No peer's hash differs from this node's.
     Agree,
-    /// They differ, and there is no majority for one of the hashes, or this node is part of it.
+    /// A peer's hash differs, but no majority contradicts this node.
     Differ {
         index: LogIndex,
         own: u64,
         other: u64,
         node: NodeId,
     },
-    /// A majority has one hash, and this node another.
+    /// A majority agrees on a hash that differs from this node's.
     Wrong { index: LogIndex, own: u64, majority: u64 },
 }
 
-/// Compares hashes of the voters `others` with the own ones.
+/// Compares this node's hashes with those of the other members. Only voters count towards a majority.
 fn compare(
     own: &BTreeMap<LogIndex, u64>,
     others: &BTreeMap<NodeId, BTreeMap<LogIndex, u64>>,
@@ -123,7 +124,7 @@ fn compare(
     differ
 }
 
-/// Tells and compares hashes while the node runs.
+/// The background task that publishes this node's state hashes and compares them with those of its peers.
 pub(crate) struct Agreement {
     pub(crate) node: NodeId,
     pub(crate) raft: OpenRaft,
@@ -194,7 +195,8 @@ impl Agreement {
         compare(own, &others.collect(), membership.membership().get_joint_config())
     }
 
-    /// The node must not be started again as it is: a hash that differs once differs for ever.
+    /// Records the divergence on disk and stops the node. The node must not restart with this state, because a diverged
+    /// hash never converges again.
     fn end(&self, index: LogIndex, own: u64, majority: u64, fatal: &watch::Sender<Option<Error>>) {
         let error = Error::Diverged {
             node: self.node,
@@ -239,7 +241,7 @@ mod tests {
             majority: 7,
         };
         assert_eq!(check(&[(8, 1), (16, 2)], &[(8, 1), (16, 7)], &[(16, 7)]), wrong);
-        // One other only: perhaps it is the other that is wrong.
+        // Without a majority for another hash, it may be the peer that has diverged.
         for (second, third) in [
             (&[(16, 7)][..], &[][..]),
             (&[(16, 7)], &[(16, 2)]),
@@ -259,7 +261,7 @@ mod tests {
                 "{verdict:?}"
             );
         }
-        // A learner has no voice, and hears the voters.
+        // A learner does not count towards a majority, but is compared with the voters.
         let others = BTreeMap::from([(1, hashes(&[(8, 5)])), (2, hashes(&[(8, 5)])), (3, hashes(&[(8, 6)]))]);
         assert!(matches!(
             compare(&hashes(&[(8, 6)]), &others, &three),

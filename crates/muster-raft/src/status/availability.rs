@@ -1,4 +1,4 @@
-//! Since when the leader has been able to commit entries without interruption.
+//! Tracks how long the leader has been able to commit entries without interruption.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ const GAP_MAX: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(crate) struct Availability {
     raft: OpenRaft,
-    /// How long a majority may be silent.
+    /// The time without a response from a majority that counts as an outage.
     timeout: Duration,
     state: Arc<Mutex<State>>,
 }
@@ -37,7 +37,8 @@ impl Availability {
         Self { raft, timeout, state }
     }
 
-    /// When the last outage ended; `None` during one. Each call takes a sample, so the result is current even right after a pause.
+    /// Returns the time at which the last outage ended, or `None` during an outage. Each call takes a sample, so the
+    /// result is current even right after a pause.
     pub(crate) fn since(&self) -> Option<Instant> {
         let has_majority = without_majority(&self.raft).is_none_or(|silence| silence <= self.timeout);
         let mut state = self.state.lock();

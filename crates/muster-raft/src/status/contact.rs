@@ -6,19 +6,20 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// When this node last heard a leader of its cluster. Cheap to clone; clones share it.
+/// The time at which this node last received a message from a leader of its cluster. Cheap to clone; clones share their
+/// state.
 #[derive(Clone, Debug)]
 pub(crate) struct Contact(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     born: Instant,
-    /// Milliseconds after `born`.
+    /// The time of the last contact, in milliseconds after `created_at`.
     heard: AtomicU64,
 }
 
 impl Contact {
-    /// A node that starts has just heard: so it gets the time to be found.
+    /// Creates a tracker that counts startup as a contact, which gives the leader time to reach this node.
     pub(crate) fn new() -> Self {
         Self(Arc::new(Inner {
             born: Instant::now(),
@@ -31,7 +32,7 @@ impl Contact {
         self.0.heard.store(since, Ordering::Relaxed);
     }
 
-    /// For how long nothing was heard.
+    /// Returns the time since the last contact.
     pub(crate) fn silence(&self) -> Duration {
         let heard = Duration::from_millis(self.0.heard.load(Ordering::Relaxed));
         self.0.born.elapsed().saturating_sub(heard)

@@ -19,14 +19,14 @@ use crate::time::clock::ReplicatedClock;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
-/// Between two messages to a node.
+/// The interval between status messages to each peer.
 pub(crate) const EVERY: Duration = Duration::from_millis(500);
-/// Longest wait for an answer.
+/// The timeout of one exchange.
 const ANSWER: Duration = Duration::from_secs(1);
-/// What is older than this may be over.
+/// The age at which a peer's status is considered stale.
 const FRESH: Duration = Duration::from_secs(3);
 
-/// What this node says of itself and has heard from the others. Cheap to clone.
+/// This node's status and the latest status received from each peer. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Facts(Arc<Inner>);
 
@@ -42,7 +42,7 @@ struct ReceivedFacts {
 }
 
 impl Facts {
-    /// For a node that understands levels up to `level_max`.
+    /// Creates the status of a node that supports feature levels up to `level_max`.
     pub(crate) fn new(level_max: u32, clock: Arc<ReplicatedClock>) -> Self {
         let own = wire::NodeFacts {
             level_max,
@@ -56,14 +56,14 @@ impl Facts {
         }))
     }
 
-    /// What this node tells.
+    /// Returns this node's status, with the current wall-clock time.
     pub(crate) fn own(&self) -> wire::NodeFacts {
         let mut own = self.0.own.lock().clone();
         own.clock = self.0.clock.wall();
         own
     }
 
-    /// Notes how much room this node has.
+    /// Updates this node's disk space.
     pub(crate) fn set_space(&self, space: Space) {
         let mut own = self.0.own.lock();
         own.disk_free = space.free;
@@ -76,17 +76,17 @@ impl Facts {
         });
     }
 
-    /// Notes how much memory live jobs may take here.
+    /// Updates this node's memory limit for live jobs.
     pub(crate) fn set_jobs_memory(&self, bytes: u64) {
         self.0.own.lock().jobs_memory = bytes;
     }
 
-    /// Notes hashes of this node's state.
+    /// Updates this node's state hashes.
     pub(crate) fn set_hashes(&self, hashes: Vec<wire::StateHash>) {
         self.0.own.lock().hashes = hashes;
     }
 
-    /// Notes what another node says.
+    /// Records the status received from a peer.
     pub(crate) fn note(&self, from: NodeId, facts: wire::NodeFacts) {
         let heard = ReceivedFacts {
             at: Instant::now(),
@@ -95,19 +95,20 @@ impl Facts {
         self.0.heard.lock().insert(from, heard);
     }
 
-    /// What a node said lately.
+    /// Returns a peer's status, unless it is unknown or stale.
     pub(crate) fn of(&self, node: NodeId) -> Option<wire::NodeFacts> {
         let heard = self.0.heard.lock();
         let heard = heard.get(&node).filter(|heard| heard.at.elapsed() < FRESH)?;
         Some(heard.facts.clone())
     }
 
-    /// How much memory live jobs may take on another node, by its last word: one that is away comes back with its bound.
+    /// Returns a peer's last reported memory limit for live jobs. A stale value still counts, because a node that is
+    /// down is expected to return with the same limit.
     pub(crate) fn jobs_memory(&self, node: NodeId) -> Option<u64> {
         self.0.heard.lock().get(&node).map(|heard| heard.facts.jobs_memory)
     }
 
-    /// Room of another node, as far as it is known.
+    /// Returns a peer's disk space level, unless it is unknown or stale.
     pub(crate) fn room(&self, node: NodeId) -> Option<SpaceLevel> {
         Some(match self.of(node)?.room() {
             wire::Room::Enough => SpaceLevel::Enough,
@@ -116,7 +117,7 @@ impl Facts {
         })
     }
 
-    /// Tells all members and hears from them, until `stop`.
+    /// Exchanges status messages with all members until `stop` is cancelled.
     pub(crate) async fn exchange(self, node: NodeId, raft: OpenRaft, channels: Channels, stop: CancellationToken) {
         let mut tick = housekeeping::every(EVERY);
         let mut server = raft.server_metrics();
@@ -124,7 +125,7 @@ impl Facts {
             let members = server.borrow_and_update().membership_config.clone();
             self.0.clock.set_voters(members.membership().get_joint_config());
             for (other, address) in members.nodes().filter(|(other, _)| **other != node) {
-                // An address that cannot be used is reported by those that need it.
+                // Other users of the connection report an invalid address.
                 let Ok(client) = channels.client(*other, Some(address), Lane::Control) else {
                     continue;
                 };
@@ -136,7 +137,8 @@ impl Facts {
             }
             tokio::select! {
                 _ = tick.tick() => {}
-                // A new leader may wait for what the other clocks show.
+                // Exchange immediately after a change, because a new leader may be waiting for the other nodes' clock
+                // readings.
                 changed = server.changed() => if changed.is_err() { return },
                 () = stop.cancelled() => return,
             }
@@ -147,12 +149,12 @@ impl Facts {
         let mut request = Request::new(message);
         request.set_timeout(ANSWER);
         let asked = Instant::now();
-        // A node that does not answer is reported by those that watch over replication.
+        // Errors are ignored here, because the replication monitor reports unresponsive nodes.
         if let Ok(Ok(reply)) = tokio::time::timeout(ANSWER, client.exchange(request)).await
             && let Some(facts) = reply.into_inner().facts
         {
             if facts.clock != 0 {
-                // About half-way.
+                // Assume that the peer read its clock halfway through the round trip.
                 self.0.clock.read(other, facts.clock, asked + asked.elapsed() / 2);
             }
             self.note(other, facts);

@@ -12,10 +12,10 @@ use muster_core::LogIndex;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Answers kept: the last ones may be ahead of what is applied.
+/// The number of confirmations to retain. Several are needed because the newest may be ahead of the applied index.
 const KEPT: usize = 16;
 
-/// What was asked and answered lately. Cheap to clone; clones share it.
+/// The most recent read indexes that a leader confirmed. Cheap to clone; clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Confirmations(Arc<Mutex<VecDeque<Confirmation>>>);
 
@@ -26,7 +26,8 @@ struct Confirmation {
 }
 
 impl Confirmations {
-    /// A leader answered: all that was acknowledged before `asked_at` is contained in the state at `index`.
+    /// Records a leader's confirmation that the state at `index` includes every write acknowledged before
+    /// `requested_at`.
     pub(crate) fn add(&self, asked_at: Instant, index: LogIndex) {
         let mut kept = self.0.lock();
         if kept.len() >= KEPT {
@@ -35,7 +36,8 @@ impl Confirmations {
         kept.push_back(Confirmation { asked_at, index });
     }
 
-    /// How old the state after `applied` may be at `now`; `None` if that was never confirmed.
+    /// Returns an upper bound on the staleness at `now` of the state at index `applied`, or `None` if no retained
+    /// confirmation covers that state.
     pub(crate) fn age(&self, applied: LogIndex, now: Instant) -> Option<Duration> {
         let kept = self.0.lock();
         let newest = kept

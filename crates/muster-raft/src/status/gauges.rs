@@ -17,7 +17,7 @@ use crate::types::{LogId, OpenRaft};
 
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Where the figures come from.
+/// The data sources of the gauges.
 pub(crate) struct Figures {
     pub(crate) node: NodeId,
     pub(crate) raft: OpenRaft,
@@ -26,7 +26,7 @@ pub(crate) struct Figures {
 }
 
 impl Figures {
-    /// Sets the gauges again and again, until `stop`.
+    /// Updates the gauges periodically until `stop` is cancelled.
     pub(crate) async fn publish(self, stop: CancellationToken) {
         let last = metrics::gauge!("muster_raft_last_log_index");
         let commit = metrics::gauge!("muster_raft_commit_index");

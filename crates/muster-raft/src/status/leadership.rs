@@ -9,30 +9,30 @@ use tokio_util::sync::CancellationToken;
 use crate::status::role::Role;
 use crate::types::{LeaderId, OpenRaft};
 
-/// Where commands go.
+/// The current leader, to which commands are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lead {
     /// No leader is known.
     Nobody {
-        /// Term known.
+        /// The latest known term.
         term: u64,
     },
-    /// This node, as far as it knows.
+    /// This node believes that it is the leader.
     Me {
-        /// Its term.
+        /// The leader's term.
         term: u64,
     },
-    /// Another node.
+    /// Another node is the leader.
     Other {
-        /// That node.
+        /// The leader's id.
         node: NodeId,
-        /// Its term.
+        /// The leader's term.
         term: u64,
     },
 }
 
-/// Follows openraft until it stops. `applied` tells the leader of the last applied entry: this node is a full leader
-/// only after it applied an entry of its own leadership.
+/// Publishes the leader and this node's role until openraft stops. `applied` holds the leader id of the last applied
+/// entry. An elected node becomes `Role::Leader` only after it has applied an entry of its own term.
 pub(crate) async fn watch_leadership(
     node: NodeId,
     raft: OpenRaft,

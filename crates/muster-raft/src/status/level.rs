@@ -11,25 +11,26 @@ use crate::proposer::Submitter;
 use crate::status::facts::Facts;
 use crate::types::OpenRaft;
 
-/// Longest wait for all members of a new cluster to say what they understand.
+/// The longest wait for all members of a new cluster to report their feature levels.
 const HEAR_ALL: Duration = Duration::from_secs(30);
-/// Longest wait for those members of an older cluster that do not say what they understand.
+/// The longest wait for members of an existing cluster that have not reported their feature levels.
 const HEAR_SOME: Duration = Duration::from_secs(5);
-/// Between two looks.
+/// The interval between checks of the reported levels.
 const LOOK: Duration = Duration::from_millis(100);
-/// For the proposal.
+/// The timeout of the proposal.
 const PROPOSE: Duration = Duration::from_secs(5);
 
-/// What a member's program understands.
+/// The version and highest feature level of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberLevel {
-    /// The member.
+    /// The member's id.
     pub node: NodeId,
-    /// Version of its program and the highest level it understands; `None`: it has not been heard of lately.
+    /// The member's version and the highest feature level that it supports, or `None` if it has not reported them
+    /// recently.
     pub understands: Option<(String, u32)>,
 }
 
-/// What all members understand, as this node has heard.
+/// Returns the version and highest feature level that each member reported recently.
 pub(crate) fn member_levels(raft: &OpenRaft, facts: &Facts, own: NodeId) -> Vec<MemberLevel> {
     let membership = raft.server_metrics().borrow_watched().membership_config.clone();
     let understood = |node: NodeId| {
@@ -43,7 +44,8 @@ pub(crate) fn member_levels(raft: &OpenRaft, facts: &Facts, own: NodeId) -> Vec<
     membership.nodes().map(member).collect()
 }
 
-/// A cluster that was made just now has no old data, so it begins with all that its members understand.
+/// Selects the initial feature level. A new cluster has no old data, so it starts at the highest level that all members
+/// support.
 #[derive(Clone)]
 pub(crate) struct NewCluster {
     pub(crate) raft: OpenRaft,
@@ -52,7 +54,8 @@ pub(crate) struct NewCluster {
 }
 
 impl NewCluster {
-    /// Whether no member is known to lack a level. Members that are away get the time to say so.
+    /// Returns true unless a member is known not to support `level`. Waits a limited time for members that have not
+    /// reported their level.
     pub(crate) async fn can_have(&self, level: u32, stop: &CancellationToken) -> bool {
         let end = Instant::now() + HEAR_SOME;
         loop {
@@ -73,7 +76,7 @@ impl NewCluster {
         }
     }
 
-    /// Proposes the highest level that all members understand. If it comes to nothing, an operator can do it.
+    /// Proposes the highest level that all members support. If this fails, an operator can raise the level later.
     pub(crate) async fn raise(self, submitter: Submitter, stop: CancellationToken) {
         let end = Instant::now() + HEAR_ALL;
         let level = loop {

@@ -11,7 +11,7 @@ use crate::sink::ApplySink;
 /// How long a node counts as used after a read or a proposal.
 const USED_FOR: Duration = Duration::from_secs(1);
 
-/// Cheap to clone; clones share their state.
+/// Tracks recent client activity on this node. Cheap to clone; clones share their state.
 #[derive(Clone)]
 pub(crate) struct LocalClients {
     sink: Arc<dyn ApplySink>,
@@ -30,7 +30,7 @@ impl LocalClients {
         *self.last_call.lock() = Some(Instant::now());
     }
 
-    /// Whether a client may be waiting for this node to apply an entry.
+    /// Returns true if a client may be waiting for this node to apply an entry.
     pub(crate) fn are_present(&self) -> bool {
         let last_call = *self.last_call.lock();
         last_call.is_some_and(|at| at.elapsed() < USED_FOR) || self.sink.has_listeners()

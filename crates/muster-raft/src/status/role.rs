@@ -10,37 +10,37 @@ use crate::resources::memory::MemoryUse;
 /// Role of this node in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Follows, or looks for a leader.
+    /// The node follows a leader or is waiting for one to be elected.
     Follower {
-        /// Term known.
+        /// The latest known term.
         term: u64,
-        /// Leader of that term, when known.
+        /// The leader of that term, if known.
         leader: Option<NodeId>,
     },
-    /// Elected, but has not applied an entry of its own term yet: its state may lack what the last leader
-    /// acknowledged.
+    /// The node was elected but has not applied an entry of its own term yet, so its state may lack writes that the
+    /// previous leader acknowledged.
     BecomingLeader {
-        /// Own term.
+        /// The term in which the node was elected.
         term: u64,
     },
-    /// Leads, with a state that holds all that was ever acknowledged. Another leader may already be elected: only a
-    /// proposal or a linearizable read tells.
+    /// The node is the leader, and its state includes all writes that earlier leaders acknowledged. A newer leader may
+    /// already exist, which only a proposal or a linearizable read can reveal.
     Leader {
-        /// Own term.
+        /// The term in which the node was elected.
         term: u64,
     },
 }
 
 impl Role {
-    /// The term, whatever the role.
+    /// Returns the term of any role.
     pub fn term(self) -> u64 {
         match self {
             Self::Follower { term, .. } | Self::BecomingLeader { term } | Self::Leader { term } => term,
         }
     }
 
-    /// Who leads in that term, as far as `node` knows, whose role this is. Term and leader belong together: of two moments they could name an
-    /// old leader for a new term.
+    /// Returns the leader of this role's term, if known. `node` is the node that has this role. Take the term and the
+    /// leader from the same `Role` value, because separate reads could pair an old leader with a new term.
     pub fn leader(self, node: NodeId) -> Option<NodeId> {
         match self {
             Self::Follower { leader, .. } => leader,
@@ -48,18 +48,18 @@ impl Role {
         }
     }
 
-    /// True for [`Role::Leader`].
+    /// Returns true for [`Role::Leader`].
     pub fn is_leader(self) -> bool {
         matches!(self, Self::Leader { .. })
     }
 }
 
-/// Figures of the replicated log on this node.
+/// The status of the replicated log on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RaftStatus {
-    /// This node.
+    /// This node's id.
     pub node: NodeId,
-    /// Cluster; 0 before bootstrap.
+    /// The cluster id, or 0 before bootstrap.
     pub cluster: u128,
     /// Current term.
     pub term: u64,
@@ -69,23 +69,24 @@ pub struct RaftStatus {
     pub last_log_index: LogIndex,
     /// Last entry known to be committed.
     pub commit_index: LogIndex,
-    /// Last entry applied here.
+    /// Last entry applied on this node.
     pub applied_index: LogIndex,
-    /// Last entry of the last snapshot.
+    /// Last entry included in the latest snapshot.
     pub snapshot_index: LogIndex,
-    /// Last entry dropped from the log.
+    /// Last entry purged from the log.
     pub purged_index: LogIndex,
     /// Voting members.
     pub voters: Vec<NodeId>,
-    /// On the leader: last entry known to be on each other node that has answered it.
+    /// On the leader, the last entry known to be replicated to each node that has responded.
     pub matched: Vec<(NodeId, LogIndex)>,
-    /// On the leader: each other node, and whether it answered within the last election timeout.
+    /// On the leader, whether each other node responded within the last election timeout.
     pub answered: BTreeMap<NodeId, bool>,
-    /// This node's data was damaged and is being got anew; until then it neither votes nor leads.
+    /// True while this node's corrupt data is being refilled from its peers. During that time, it neither votes nor
+    /// becomes the leader.
     pub refilling: bool,
-    /// Room on the disk of this node.
+    /// This node's disk space.
     pub space: Space,
-    /// What live jobs take of memory, and what they may.
+    /// The memory usage and limit of live jobs.
     pub memory: MemoryUse,
 }
 

@@ -14,12 +14,13 @@ use crate::status::contact::Contact;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
-/// Silence that no election explains.
+/// A loss of contact that lasts longer than this cannot be explained by an election, and is reported as a loss of
+/// quorum.
 const LONG: Duration = Duration::from_secs(5);
-/// How often members are looked at.
+/// The interval between checks of the members.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// Whether each other member answered within `recent`, as far as this node knows: as the leader.
+/// On the leader, returns whether each other member has responded within `recent`.
 pub(crate) fn answered(raft: &OpenRaft, node: NodeId, recent: Duration) -> BTreeMap<NodeId, bool> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -29,7 +30,8 @@ pub(crate) fn answered(raft: &OpenRaft, node: NodeId, recent: Duration) -> BTree
         .collect()
 }
 
-/// For how long no majority has answered this node as the leader; `None`: it does not lead, or needs no others.
+/// Returns the time since a majority last acknowledged this leader, or `None` if this node is not the leader or is the
+/// only voter.
 pub(crate) fn without_majority(raft: &OpenRaft) -> Option<Duration> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -37,7 +39,9 @@ pub(crate) fn without_majority(raft: &OpenRaft) -> Option<Duration> {
     Some(metrics.last_quorum_acked?.elapsed())
 }
 
-/// `channels` know who gets a snapshot and therefore does not answer, `contact` when a leader was last heard.
+/// Logs changes in the reachability of the members and the quorum until `stop` is cancelled. `channels` identifies the
+/// members that cannot respond because they are receiving a snapshot, and `contact` gives the last contact with a
+/// leader.
 pub(crate) async fn report_silence(
     raft: OpenRaft,
     channels: Channels,

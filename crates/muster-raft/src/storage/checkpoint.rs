@@ -16,30 +16,31 @@ use crate::storage::lock_metrics::StateUser;
 use crate::storage::snapshot::SnapshotData;
 use crate::storage::state::{AppliedState, StateFacts};
 
-/// Rows of jobs that are taken under one lock of the state: about a millisecond.
+/// The number of job rows taken per lock of the state, which takes about a millisecond.
 const PART: usize = 2_000;
-/// Parts of one checkpoint, after which it takes the rest at once however fast jobs change meanwhile.
+/// The maximum number of parts in one checkpoint. The remaining rows are then taken at once, so that the checkpoint
+/// finishes however fast jobs change.
 const PARTS_MAX: usize = 2_000;
 
-/// The whole state as of one log entry, and what it contains.
+/// A pinned snapshot of the whole state at one log entry, with a summary of its contents.
 #[derive(Clone, Debug)]
 pub struct PinnedState {
-    /// The files.
+    /// The snapshot's files.
     pub snapshot: Arc<PinnedSnapshot>,
-    /// What they contain.
+    /// A summary of the snapshot's contents.
     pub facts: StateFacts,
 }
 
-/// Everything that writes the state store goes through here, one at a time: a checkpoint taken before a snapshot was
-/// installed must not be written after it.
+/// Serialises all writes to the state store. A checkpoint that was taken before a snapshot was installed must not be
+/// written after the installation.
 #[derive(Clone)]
 pub(crate) struct CheckpointWriter {
     store: Store,
     state: Arc<Mutex<AppliedState>>,
     turn: Arc<Mutex<()>>,
-    /// How long it held the state at a stretch to take rows.
+    /// Records the duration of each state lock that is held to take rows.
     held_for_rows: Histogram,
-    /// Likewise to move payloads.
+    /// Records the duration of each state lock that is held to page out payloads.
     held_for_paging: Histogram,
 }
 
@@ -54,14 +55,15 @@ impl CheckpointWriter {
         }
     }
 
-    /// Writes what changed since the last time. Blocks on the disk. After an error the changes are lost to this
-    /// process: it must end and replay the log.
+    /// Writes the changes since the last checkpoint, blocking on disk I/O. After an error, the changes are lost to this
+    /// process, which must exit and replay the log.
     pub(crate) fn write(&self) -> Result<CheckpointStats, Error> {
         let _turn = self.turn.lock();
         self.write_in_turn(|_| ()).map(|(stats, ())| stats)
     }
 
-    /// Writes a checkpoint and looks at the very state that it holds.
+    /// Writes a checkpoint, and calls `inspect` on exactly the state that it contains. The caller must hold the write
+    /// lock.
     fn write_in_turn<R>(&self, look: impl FnOnce(&AppliedState) -> R) -> Result<(CheckpointStats, R), Error> {
         failpoint!("checkpoint.take.before", Error::injected);
         let begun = Instant::now();
@@ -77,14 +79,15 @@ impl CheckpointWriter {
         let (checkpoint, applied, seen, crowded) = loop {
             let mut state = self.state.lock();
             let since = Instant::now();
-            // Before the first entry there is no position to write rows at. They are not even taken: what is taken and
-            // not written is lost, and these are rows that nothing may ever change again.
+            // Before the first entry, there is no log position for the checkpoint. The rows must not be taken either:
+            // rows that are taken but not written are lost, and these rows may never change again.
             let Some(applied) = state.last else {
                 return Ok((CheckpointStats::default(), look(&state)));
             };
             let part = (parts < PARTS_MAX).then(|| state.core.take_some(PART)).flatten();
             if let Some(rows) = part {
-                // To the thread that applies, if it waits: else it would wait for all parts.
+                // Hand the lock to the apply thread if it is waiting. Otherwise, that thread would have to wait for all
+                // parts.
                 MutexGuard::unlock_fair(state);
                 held(since);
                 ahead.extend(rows);
@@ -114,7 +117,7 @@ impl CheckpointWriter {
         Ok((stats, seen))
     }
 
-    /// Moves the payloads of jobs whose rows were just written out of memory.
+    /// Pages out the payloads of jobs whose rows have just been written.
     fn page_out(&self, jobs: Vec<Arc<JobRow>>) {
         if jobs.is_empty() {
             return;
@@ -122,7 +125,7 @@ impl CheckpointWriter {
         let paged = self.state.lock().core.paged();
         let moved = self.store.state().pager().take(jobs, paged);
         for part in moved.chunks(PART) {
-            // Made, and the old ones freed, while the thread that applies goes on.
+            // Allocate the new specs, and free the old ones, outside the lock, so that entries can still be applied.
             let moved = part
                 .iter()
                 .map(|(spec, payload)| Arc::new(spec.with_payload_at(payload.clone())));
@@ -137,14 +140,14 @@ impl CheckpointWriter {
         }
     }
 
-    /// Pins the state as it is now. Blocks on the disk.
+    /// Writes a checkpoint and pins it as a snapshot, blocking on disk I/O.
     pub(crate) fn snapshot(&self) -> Result<Arc<PinnedSnapshot>, Error> {
         let _turn = self.turn.lock();
         self.write_in_turn(|_| ())?;
         Ok(self.store.state().pin_snapshot()?)
     }
 
-    /// The same, with what a backup says of it. `None` before the first entry.
+    /// Like `snapshot`, but also returns the summary that a backup records. Returns `None` before the first entry.
     pub(crate) fn pin(&self) -> Result<Option<PinnedState>, Error> {
         let _turn = self.turn.lock();
         let (_, facts) = self.write_in_turn(AppliedState::facts)?;
@@ -153,8 +156,9 @@ impl CheckpointWriter {
         Ok(Some(PinnedState { snapshot, facts }))
     }
 
-    /// Replaces everything by a received snapshot, if node `node` understands its feature level. Blocks on the disk. Readers
-    /// see the old state until the new one is complete, unless both might not fit into `jobs_memory` (0: unlimited). Then they wait.
+    /// Replaces the whole state with a received snapshot, blocking on disk I/O. Fails if the snapshot's feature level
+    /// exceeds `level_max`. Readers see the old state until the new one is complete, unless both might not fit into
+    /// `jobs_memory` (0 means no limit), in which case readers wait.
     pub(crate) fn install(
         &self,
         snapshot: &SnapshotData,
@@ -185,18 +189,18 @@ impl CheckpointWriter {
             **old = AppliedState::default();
         }
         let restored = AppliedState::restore(self.store.state().restore_prepared(&path)?)?;
-        // An older program must not open what comes now.
+        // Record the level first, so that an older version cannot open the new state.
         self.store.raise_level(prepared.level)?;
         let info = self.store.state().install_snapshot(&path)?;
         failpoint!("snapshot.install.before_swap", Error::injected);
         let old = std::mem::replace(&mut *locked.unwrap_or_else(|| self.state.lock()), restored);
-        // Freed when nobody waits for the lock: a state has millions of parts.
+        // Drop the old state after releasing the lock, because it can consist of millions of allocations.
         drop(old);
         tracing::info!(node, applied = info.applied.map(|applied| applied.index), took = ?begun.elapsed(), "snapshot installed");
         Ok(info)
     }
 
-    /// A snapshot that comes from a node of this process.
+    /// Packs a snapshot from a node in this process into a file, as if it had been received.
     fn packed(&self, pinned: &PinnedSnapshot) -> Result<PathBuf, Error> {
         let path = self.store.state().receiving_path(0, pinned.id)?;
         let failed = |error: std::io::Error| Error::Storage(format!("writing {}: {error}", path.display()));

@@ -3,14 +3,14 @@
 
 use metrics::Histogram;
 
-/// All but the thread that applies, as far as they may hold it for longer than it takes to read a number.
+/// The users of the state lock, other than the apply thread, that may hold it for longer than a trivial read.
 #[derive(Clone, Copy)]
 pub(crate) enum StateUser {
-    /// A checkpoint takes the rows that changed.
+    /// A checkpoint that takes the changed rows.
     Checkpoint,
-    /// Payloads have moved out of memory.
+    /// The checkpointer, when it switches jobs to their paged-out payloads.
     Paging,
-    /// A call reads.
+    /// A request that reads the state.
     Reader,
 }
 

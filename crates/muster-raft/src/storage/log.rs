@@ -16,10 +16,10 @@ use crate::blocking::blocking;
 use crate::convert;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
-/// Bytes of entries read from the log in one step: for one message to a peer, and for one step of a replay.
+/// The number of bytes of entries to read at a time, for one message to a peer or one step of a replay.
 const READ_BYTES: usize = 2 << 20;
 
-/// The store's log as openraft wants it. Cheap to clone.
+/// Adapts the store's log to openraft's traits. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct LogAdapter {
     store: Store,
@@ -42,7 +42,8 @@ impl LogAdapter {
             .collect()
     }
 
-    /// Vote changes and truncations wait for a sync; they must not hold up heartbeats, which share this thread.
+    /// Runs `work` on a blocking thread. Vote changes and truncations wait for a sync, and must not delay the
+    /// heartbeats that share the Raft thread.
     async fn blocking<R: Send + 'static>(
         &self,
         work: impl FnOnce(&Store) -> muster_store::Result<R> + Send + 'static,
@@ -73,7 +74,7 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (from, to) = bounds(&range);
-        // Entries that are gone are left out, as openraft wants it here.
+        // openraft expects purged entries to be omitted here.
         let first = self.store.log().bounds().purged.map_or(0, |purged| purged.index + 1);
         let from = from.max(first);
         self.read(from, to, usize::MAX)
@@ -84,7 +85,7 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
         self.read(start, end, READ_BYTES)
     }
 
-    /// Read step by step: after a restart the range to apply may be larger than memory.
+    /// Reads the entries in chunks, because the range to apply after a restart may not fit in memory.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -173,7 +174,8 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         failpoint!("raft.purge.before", io::Error::from);
-        // Raft waits for this, and it waits for no sync: to hand it to another thread would take longer than to do it.
+        // Purge inline. Raft waits for the result and no sync is needed, so switching threads would take longer than
+        // the purge itself.
         let purged = self
             .store
             .log()

@@ -29,21 +29,21 @@ use crate::storage::state::{AppliedState, Decoded};
 use crate::time::clock::ReplicatedClock;
 use crate::types::{LeaderId, LogId, Replies, SnapshotMeta, StoredMembership, TypeConfig};
 
-/// A long replay gives way to heartbeats after this long.
+/// The time after which a long replay yields, so that heartbeats are not delayed.
 const TURN: Duration = Duration::from_millis(2);
 /// Larger entries are applied on a blocking thread, so that the Raft thread can replicate the next entry meanwhile. For
 /// smaller entries, the two context switches would cost more than that gains.
 const INLINE_BYTES_MAX: usize = 32 << 10;
 
-/// Where those who wait for it hear what was applied.
+/// The channels that publish the progress of the state machine.
 pub(crate) struct Watches {
     /// The last applied index.
     pub(crate) applied: watch::Sender<LogIndex>,
     /// Term and node of the leader that proposed the last applied entry.
     pub(crate) lead: watch::Sender<Option<LeaderId>>,
-    /// The index of the first entry of that leader that was applied here.
+    /// The index of the first entry from that leader that this node applied.
     pub(crate) term_start: Arc<AtomicU64>,
-    /// Counts changes of what is replicated about nodes.
+    /// Counts the updates to the replicated node records and the planned membership change.
     pub(crate) changed: watch::Sender<u64>,
 }
 
@@ -51,12 +51,12 @@ pub(crate) struct Watches {
 #[derive(Clone)]
 pub(crate) struct Machine {
     parts: Arc<MachineParts>,
-    /// How long an entry waited for the state, and how long until it was applied.
+    /// Records how long an entry waits for the state lock. `applied` records the total time until the entry is applied.
     waited: Histogram,
     applied: Histogram,
 }
 
-/// What a machine is made of.
+/// The components that a `Machine` uses.
 pub(crate) struct MachineParts {
     pub(crate) state: Arc<Mutex<AppliedState>>,
     pub(crate) store: Store,
@@ -67,7 +67,7 @@ pub(crate) struct MachineParts {
     pub(crate) proposed: Proposed,
     pub(crate) memory: Memory,
     pub(crate) book: StateHashes,
-    /// This node, and the highest feature level that it supports.
+    /// This node's id.
     pub(crate) node: NodeId,
     pub(crate) level_max: u32,
     pub(crate) fatal: Arc<watch::Sender<Option<Error>>>,
@@ -108,7 +108,8 @@ impl Machine {
         self.parts.watches.applied.send_replace(last.index);
     }
 
-    /// An entry that this program does not understand ends it before anything of it is applied.
+    /// Reports a fatal error for an entry or snapshot that this version cannot apply. The node stops before any part of
+    /// it is applied.
     fn refuse(&self, error: Error) -> io::Error {
         tracing::error!(node = self.parts.node, %error, "fatal error; the process must exit");
         let reason = error.to_string();
@@ -120,7 +121,8 @@ impl Machine {
         io::Error::other(reason)
     }
 
-    /// Before a level comes into force here, the directory says so: an older program must not open it any more.
+    /// Records a feature level in the data directory before the level becomes active, so that an older version can no
+    /// longer open the directory.
     async fn prepare_level(&self, index: LogIndex, level: u32) -> io::Result<()> {
         if level > self.parts.level_max {
             return Err(self.refuse(Error::LevelTooHigh {
@@ -137,10 +139,10 @@ impl Machine {
         Ok(())
     }
 
-    /// Applies an entry that was decoded before: readers need not wait for that. `data` is what it was decoded from.
+    /// Applies an entry that was decoded from `data`. Decoding happens beforehand, so that readers do not wait for it.
     fn apply_entry(&self, entry: Decoded, data: Bytes) -> io::Result<Vec<Reply>> {
         let id = entry.id;
-        // The commands are gone once applied.
+        // Copy the commands for the observer, because applying the entry consumes them.
         let witnessed = self
             .parts
             .sink
@@ -163,7 +165,7 @@ impl Machine {
         }
         self.parts.store.state().note_time(state.core.history_time());
         for row in &state.ended[ended..] {
-            // Under the lock: a reader finds the job in the core or in the history, never in neither.
+            // Do this under the lock, so that a reader always finds the job in either the core or the history.
             self.parts.store.state().note_ended(row.clone());
         }
         for event in &outcome.events {
@@ -201,7 +203,7 @@ impl Machine {
     }
 }
 
-/// Jobs that were new.
+/// Returns the ids of the newly enqueued jobs, excluding duplicates.
 fn accepted(replies: &[Reply]) -> Vec<JobId> {
     let mut jobs = Vec::new();
     for reply in replies {
@@ -237,7 +239,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 EntryPayload::Normal(data) => data.0.clone(),
                 EntryPayload::Blank | EntryPayload::Membership(_) => Bytes::new(),
             };
-            // Its caller waits on this node, so it was proposed here. Otherwise the proposer may want the commands back.
+            // A responder means that this node proposed the entry and is still waiting for it. Without one, leave the
+            // cached commands to the proposer, which may need them for a retry.
             let lent = responder.as_ref().and_then(|_| self.parts.proposed.take(&data));
             let entry = Decoded::new(entry, lent).map_err(|error| {
                 self.refuse(Error::NotUnderstood {
@@ -294,7 +297,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
         Ok(())
     }
 
-    /// Asked for at the start and for each transfer. A member that lags needs what was purged, and no more.
+    /// Returns a snapshot that covers at least the purged entries, which is all that a lagging member needs. openraft
+    /// calls this at startup and for each transfer.
     async fn get_current_snapshot(&mut self) -> Result<Option<StateSnapshot>, io::Error> {
         failpoint!("snapshot.current.before", io::Error::from);
         let store = self.parts.store.clone();

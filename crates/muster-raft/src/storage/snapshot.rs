@@ -13,18 +13,18 @@ use crate::convert::{self, Malformed};
 use crate::storage::checkpoint::CheckpointWriter;
 use crate::types::{Address, LeaderId, SnapshotMeta, TypeConfig};
 
-/// The whole state of a node.
+/// A snapshot of a node's whole state.
 #[derive(Debug)]
 pub(crate) enum SnapshotData {
-    /// This node's.
+    /// This node's own snapshot.
     Own(Arc<PinnedSnapshot>),
-    /// A peer's: its packed form, in a file.
+    /// The path of a file that contains a peer's packed snapshot.
     Received(PathBuf),
 }
 
 pub(crate) type StateSnapshot = Snapshot<LeaderId, u64, Address, SnapshotData>;
 
-/// Builds a snapshot off the raft thread: it flushes the state and links its files, copying nothing.
+/// Builds a snapshot outside the Raft thread. It flushes the state and links its files, without copying any data.
 pub(crate) struct Builder(pub(crate) CheckpointWriter);
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
@@ -40,7 +40,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     }
 }
 
-/// Adds what openraft wants to know of the content.
+/// Wraps a pinned snapshot with the metadata that openraft needs.
 pub(crate) fn own(pinned: Arc<PinnedSnapshot>) -> Result<StateSnapshot, Malformed> {
     Ok(Snapshot {
         meta: meta(&pinned.info)?,

@@ -16,35 +16,36 @@ use crate::membership;
 use crate::options::MemberConfig;
 use crate::types::{Entry, LogId, Membership, StoredMembership};
 
-/// What a state contains, in short.
+/// A summary of an applied state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateFacts {
-    /// The cluster it belongs to.
+    /// The id of the cluster that the state belongs to.
     pub cluster: u128,
-    /// The last log entry contained.
+    /// The last log entry that the state includes.
     pub position: LogPosition,
     /// Replicated time.
     pub now: Timestamp,
-    /// What is added to it for the time of day, in milliseconds.
+    /// The milliseconds to add to replicated time to obtain wall-clock time.
     pub clock_offset: i64,
     /// Rolling hash of applied effects.
     pub state_hash: u64,
     /// Live jobs.
     pub live: LiveCounts,
-    /// Members of the cluster as of there, by id.
+    /// The cluster's members at that position, sorted by id.
     pub members: Vec<MemberConfig>,
-    /// Those of them that vote.
+    /// The members that are voters.
     pub voters: Vec<NodeId>,
 }
 
 impl StateFacts {
-    /// The cluster's time of day.
+    /// Returns the state's replicated time as wall-clock time.
     pub fn time_of_day(&self) -> Timestamp {
         self.now.saturating_add_signed(self.clock_offset)
     }
 }
 
-/// An entry with its batch decoded, which takes time and needs no state.
+/// An entry whose commands have been decoded. Decoding is slow and does not need the state, so it happens outside the
+/// lock.
 pub(crate) struct Decoded {
     pub(crate) id: LogId,
     work: Work,
@@ -57,7 +58,7 @@ enum Work {
 }
 
 impl Decoded {
-    /// `known`: the batch that the entry was made of, if it is at hand.
+    /// Decodes an entry. `known` is the batch from which the entry was encoded, if it is still available.
     pub(crate) fn new(entry: Entry, known: Option<CommandBatch>) -> io::Result<Self> {
         let work = match (entry.payload, known) {
             (EntryPayload::Blank, _) => Work::Nothing,
@@ -70,7 +71,7 @@ impl Decoded {
         Ok(Self { id: entry.log_id, work })
     }
 
-    /// The commands of the batch; none in an entry of Raft itself.
+    /// Returns the entry's commands. Raft's own entries have none.
     pub(crate) fn commands(&self) -> &[Command] {
         match &self.work {
             Work::Commands(batch) => &batch.commands,
@@ -78,30 +79,30 @@ impl Decoded {
         }
     }
 
-    /// The feature level that it brings into force, if it does.
+    /// Returns the feature level that the entry activates, if any.
     pub(crate) fn sets_level(&self) -> Option<u32> {
         self.commands().iter().filter_map(Command::sets_level).max()
     }
 }
 
-/// The core with its place in the log and what the next checkpoint must write beside its changes.
+/// The core, its log position, and the records that the next checkpoint must write in addition to the changed rows.
 #[derive(Default)]
 pub(crate) struct AppliedState {
     pub(crate) core: Core,
-    /// The last entry applied.
+    /// The last applied entry.
     pub(crate) last: Option<LogId>,
-    /// The membership applied last.
+    /// The last applied membership.
     pub(crate) membership: StoredMembership,
-    /// Jobs that ended since the last checkpoint.
+    /// Jobs that finished since the last checkpoint.
     pub(crate) ended: Vec<Arc<JobRow>>,
-    /// Removals from the history since then.
+    /// Removals from the history since the last checkpoint.
     removed: Vec<Arc<Removal>>,
-    /// Records of calls since then.
+    /// Audit records since the last checkpoint.
     audited: Vec<Arc<AuditRecord>>,
 }
 
 impl AppliedState {
-    /// The state as it was saved.
+    /// Rebuilds the applied state from the saved data.
     pub(crate) fn restore(loaded: Restored) -> Result<Self, Error> {
         let damaged = |text: String| Error::Storage(format!("could not restore the saved state: {text}"));
         let mut core = loaded.core.map_err(|err| damaged(err.to_string()))?;
@@ -119,7 +120,7 @@ impl AppliedState {
         })
     }
 
-    /// Applies the next entry. After an error the state is half-changed and must not be used any more.
+    /// Applies the next entry. After an error, the state is partially modified and must not be used.
     pub(crate) fn apply(&mut self, entry: Decoded) -> io::Result<muster_core::Applied> {
         let index = entry.id.index;
         let core = &mut self.core;
@@ -139,7 +140,8 @@ impl AppliedState {
                 Default::default()
             }
         }));
-        // A broken invariant: the same entry would break every replica, so none may go on with a half-changed state.
+        // A panic means that an invariant is broken. The same entry would fail on every replica, and none may continue
+        // with a partially modified state.
         let outcome = outcome.map_err(|_| io::Error::other(format!("applying log entry {index} panicked")))?;
         self.last = Some(entry.id);
         if let Some(members) = members {
@@ -149,7 +151,7 @@ impl AppliedState {
         Ok(outcome)
     }
 
-    /// Remembers for the next checkpoint what becomes of the history and of the audit log.
+    /// Collects the history and audit log changes in `events` for the next checkpoint.
     pub(crate) fn note_ended(&mut self, events: &[Event]) {
         for event in events {
             match event {
@@ -161,7 +163,7 @@ impl AppliedState {
         }
     }
 
-    /// What it contains; `None` before the first entry.
+    /// Returns a summary of the state, or `None` before the first entry.
     pub(crate) fn facts(&self) -> Option<StateFacts> {
         let meta = self.core.meta();
         Some(StateFacts {
@@ -176,12 +178,12 @@ impl AppliedState {
         })
     }
 
-    /// The members by the membership applied last.
+    /// Returns the members of the last applied membership.
     pub(crate) fn members(&self) -> Vec<MemberConfig> {
         membership::Membership::from(&self.membership).members
     }
 
-    /// Takes what changed since it was last called, beside rows that were taken ahead of it.
+    /// Takes all changes since the last checkpoint. `ahead` holds the rows that were already taken in earlier parts.
     pub(crate) fn take_checkpoint(&mut self, ahead: Vec<Row>) -> Checkpoint {
         Checkpoint {
             ahead,

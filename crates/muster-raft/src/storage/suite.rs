@@ -36,7 +36,7 @@ impl ApplySink for NullSink {
     fn vouched(&self, _from: NodeId, _sessions: &[SessionId]) {}
 }
 
-/// The adapter with reads that begin no lower than the log.
+/// A log adapter that clamps reads and purges to the first appended index.
 #[derive(Clone)]
 struct FromFirst {
     log: LogAdapter,
@@ -117,7 +117,7 @@ impl RaftLogStorage<TypeConfig> for FromFirst {
 
 struct Builder;
 
-/// Closes the store before its directory goes.
+/// Closes the store before its directory is deleted.
 struct Guard(Option<(Store, TempDir)>);
 
 impl Drop for Guard {

@@ -18,13 +18,14 @@ use crate::environment::{WallClock, millis};
 use crate::test_hooks::ManualClock;
 use crate::time::clocks::Clocks;
 
-/// Clocks that are kept right differ by less, with the error of reading them over a network.
+/// The maximum difference between correctly synchronised clocks, including the error of reading them over the network.
 pub(crate) const CLOSE: Millis = 1_000;
-/// Replicated time that is ahead by more does not wait for the clocks: timers would be slow for too long.
+/// If replicated time is ahead of the clocks by more than this, it advances at normal speed. Running at half speed
+/// until the clocks catch up would slow timers for too long.
 const SLOW_MAX: Millis = 60_000;
-/// Longest wait of a new leader for what the other clocks show.
+/// The longest time that a new leader waits for readings of the other voters' clocks.
 const HEAR: Duration = Duration::from_secs(3);
-/// The clock of an only voter must stay ahead for so long before it counts.
+/// How long the wall clock of a sole voter must stay ahead before replicated time follows it.
 const STAYS: Duration = Duration::from_secs(10);
 
 /// An estimate of replicated time on this node.
@@ -35,33 +36,35 @@ pub(crate) struct ReplicatedClock {
     state: Mutex<State>,
 }
 
-/// How the clocks of a cluster stand to what most voters' clocks show, in milliseconds: ahead, or behind if negative.
+/// The offsets of the cluster's clocks from the majority time, in milliseconds. A positive offset means that the clock
+/// is ahead.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClockStatus {
-    /// Those of the nodes that were heard of lately.
+    /// The offset of each node whose clock was read recently.
     pub nodes: BTreeMap<NodeId, i64>,
-    /// Replicated time, with what the state adds to it. `None`: too few clocks are known.
+    /// The offset of replicated time, including the operator's correction. `None` if too few clocks are known.
     pub cluster: Option<i64>,
-    /// The clocks of most voters show the same.
+    /// True if the clocks of a majority of voters agree.
     pub agree: bool,
 }
 
-/// Its methods are told what the wall clock shows and the moment by the monotonic clock.
+/// The state of a `ReplicatedClock`. Its methods take the wall clock reading `wall` and the monotonic time `at` as
+/// parameters.
 struct State {
     node: NodeId,
     anchor: Anchor,
-    /// What is added to replicated time for the time of day.
+    /// The milliseconds to add to replicated time to obtain wall-clock time.
     offset: i64,
     clocks: Clocks,
-    /// This node has led since its start.
+    /// True if this node has stamped an entry as the leader since it started.
     stamped: bool,
-    /// Since when the clock of an only voter is far ahead of what it stamped.
+    /// The time since which a sole voter's wall clock has been far ahead of its last stamp.
     ahead_since: Option<Instant>,
-    /// Since when a leader waits for what the other clocks show.
+    /// The time at which the leader started waiting for readings of the other clocks.
     waits_since: Option<Instant>,
 }
 
-/// A replicated time and when this node heard of it.
+/// A replicated timestamp and the monotonic time at which this node observed it.
 #[derive(Clone, Copy, Debug)]
 struct Anchor {
     time: Timestamp,
@@ -69,19 +72,19 @@ struct Anchor {
 }
 
 impl Anchor {
-    /// What the monotonic clock makes of it.
+    /// Returns the anchor's timestamp plus the elapsed monotonic time.
     fn steady(self, at: Instant) -> Timestamp {
         let since = at.saturating_duration_since(self.at);
         self.time.saturating_add(millis(since))
     }
 
-    /// The same at half speed.
+    /// Returns the anchor's timestamp plus half of the elapsed monotonic time.
     fn slow(self, at: Instant) -> Timestamp {
         let since = at.saturating_duration_since(self.at);
         self.time.saturating_add(millis(since / 2))
     }
 
-    /// Takes over a time that is ahead of the slowest estimate.
+    /// Moves the anchor to `time` if that is later than the half-speed estimate.
     fn saw(&mut self, time: Timestamp, at: Instant) {
         if time > self.slow(at) {
             *self = Self { time, at };
@@ -102,17 +105,17 @@ impl State {
         }
     }
 
-    /// The latest time to which most voters' clocks have come.
+    /// Returns the latest time that the clocks of a majority of voters have reached.
     fn most(&self, wall: Timestamp, at: Instant) -> Option<Timestamp> {
         self.clocks.most((self.node, wall), at)
     }
 
-    /// The wall clock is not far ahead of the last entry and the time since then.
+    /// Returns true unless the wall clock is far ahead of the last entry's timestamp plus the time elapsed since.
     fn fits(&self, wall: Timestamp, at: Instant) -> bool {
         self.replicated(wall) <= self.anchor.steady(at).saturating_add(CLOSE)
     }
 
-    /// Replicated time at a time of day.
+    /// Converts a wall-clock time to replicated time.
     fn replicated(&self, time_of_day: Timestamp) -> Timestamp {
         time_of_day.saturating_add_signed(self.offset.saturating_neg())
     }
@@ -124,7 +127,8 @@ impl State {
             None if !fits => return steady,
             _ => wall,
         };
-        // An only voter has no second opinion. But who sets a clock wrong soon sets it right again.
+        // A sole voter has no other clock to compare with. It follows a forward jump only after a delay, because a
+        // clock that is set incorrectly is usually corrected soon.
         if fits || !self.stamped || !self.clocks.is_one() {
             self.ahead_since = None;
         } else if at.saturating_duration_since(*self.ahead_since.get_or_insert(at)) < STAYS {
@@ -186,55 +190,56 @@ impl ReplicatedClock {
         question(&mut self.state.lock(), (self.wall)(), Instant::now())
     }
 
-    /// What the clock of this machine shows.
+    /// Returns this machine's wall-clock time.
     pub(crate) fn wall(&self) -> Timestamp {
         (self.wall)()
     }
 
-    /// An entry with this time was applied here; the state then adds `offset` to it for the time of day.
+    /// Records the timestamp of an applied entry and the state's offset from replicated time to wall-clock time.
     pub(crate) fn saw(&self, time: Timestamp, offset: i64) {
         let mut state = self.state.lock();
         state.offset = offset;
         state.anchor.saw(time, Instant::now());
     }
 
-    /// What is added to replicated time for the time of day, in milliseconds.
+    /// Returns the milliseconds to add to replicated time to obtain wall-clock time.
     pub(crate) fn offset(&self) -> i64 {
         self.state.lock().offset
     }
 
-    /// The clock of another node showed `time` at `at`.
+    /// Records that the clock of `node` showed `time` at `at`.
     pub(crate) fn read(&self, node: NodeId, time: Timestamp, at: Instant) {
         self.state.lock().clocks.note(node, time, at);
     }
 
-    /// Whose clocks have a say.
+    /// Sets the voters, whose clocks determine the majority time.
     pub(crate) fn set_voters(&self, voters: &[BTreeSet<NodeId>]) {
         self.state.lock().clocks.set_voters(voters);
     }
 
-    /// Milliseconds since the Unix epoch, not before what was applied here.
+    /// Returns the estimated replicated time in milliseconds since the Unix epoch. It is never earlier than the last
+    /// applied entry.
     pub(crate) fn now(&self) -> Timestamp {
         self.manual
             .as_ref()
             .map_or_else(|| self.ask(State::now), ManualClock::now)
     }
 
-    /// A stamp for the next entry, not before the last one.
+    /// Returns the timestamp for the next entry. It is never earlier than the previous timestamp.
     pub(crate) fn stamp(&self) -> Timestamp {
         self.manual
             .as_ref()
             .map_or_else(|| self.ask(State::stamp), ManualClock::now)
     }
 
-    /// False: this node's clock is far ahead of the last entry, as after a stop of the whole cluster, and it is not known yet
-    /// whether the other clocks are, too. A leader waits for that before it stamps: what it lets begin at the old time would be
-    /// over at once when time follows the clocks.
+    /// Returns false while this node's clock is far ahead of the last entry, as after a full cluster outage, and the
+    /// other voters' clocks are still unknown. The leader stamps no entries during that wait, because leases granted at
+    /// the old time would expire as soon as replicated time caught up with the clocks.
     pub(crate) fn is_settled(&self) -> bool {
         self.manual.is_some() || self.ask(State::is_settled)
     }
 
-    /// How the clocks of these nodes and replicated time stand.
+    /// Returns the offsets of these nodes' clocks, and of replicated time, from the majority time.
     pub(crate) fn compare(&self, nodes: &[NodeId]) -> ClockStatus {
         let mut status = self.ask(|state, wall, at| state.compare(nodes, wall, at));
         if self.manual.is_some() {
@@ -253,12 +258,12 @@ mod tests {
     const HOUR: u64 = 60 * MINUTE;
     const YEAR: u64 = 365 * 24 * HOUR;
 
-    /// Node 1 of a cluster. It is `YEAR` when it starts.
+    /// The clock state of node 1, which starts at time `YEAR`.
     struct Harness {
         state: State,
         begun: Instant,
         passed: u64,
-        /// How far its wall clock is ahead.
+        /// The milliseconds by which the node's wall clock is ahead of the correct time.
         ahead: u64,
     }
 
@@ -283,7 +288,7 @@ mod tests {
             YEAR + self.passed
         }
 
-        /// The clocks of these nodes are read, and right.
+        /// Records correct clock readings for these nodes.
         fn hear(&mut self, others: &[NodeId]) {
             for node in others {
                 self.state.clocks.note(*node, self.right(), self.at());
@@ -334,7 +339,7 @@ mod tests {
         bed.saw(YEAR);
         (bed.ahead, bed.passed) = (YEAR, 700);
         assert_eq!(bed.stamp(), YEAR + 700);
-        // A clock that fits is more precise.
+        // A wall clock within the tolerance is preferred, because it is more precise.
         (bed.ahead, bed.passed) = (CLOSE, 800);
         assert_eq!(bed.stamp(), YEAR + 800 + CLOSE);
     }
@@ -397,7 +402,7 @@ mod tests {
         assert_eq!(bed.stamp(), 3 * YEAR + 2_000);
         let status = |bed: &mut Harness| bed.ask(|state, wall, at| state.compare(&[], wall, at));
         assert_eq!(status(&mut bed).cluster, Some(2 * YEAR as i64));
-        // An operator has that noted: time goes by the clocks again.
+        // After an operator records the offset, replicated time follows the clocks again.
         bed.state.offset = -2 * YEAR as i64;
         assert_eq!((bed.stamp(), status(&mut bed).cluster), (3 * YEAR + 2_000, Some(0)));
         (bed.passed, bed.ahead) = (5_000, 900);

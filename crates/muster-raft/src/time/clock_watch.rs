@@ -14,14 +14,14 @@ use crate::status::facts::EVERY;
 use crate::time::clock::{CLOSE, ClockStatus, ReplicatedClock};
 use crate::time::housekeeping;
 
-/// A clock that is off by more is wrong, in milliseconds.
+/// The offset from the majority time, in milliseconds, above which a clock is considered wrong.
 const WRONG: u64 = 5_000;
-/// Time of the cluster that is ahead by more is worth a word, in milliseconds.
+/// A warning is logged if cluster time is ahead of the majority time by more than this many milliseconds.
 const EARLY: i64 = 60_000;
-/// Between two attempts to hand over the lead.
+/// The minimum time between attempts to transfer leadership.
 const AGAIN: Duration = Duration::from_secs(10);
 
-/// Looks at the clocks while the node runs.
+/// The background task that monitors the clocks.
 pub(crate) struct ClockWatch {
     pub(crate) parts: Parts,
     pub(crate) clock: Arc<ReplicatedClock>,
@@ -44,7 +44,7 @@ impl ClockWatch {
             let ahead = status.nodes.get(&node).copied();
             set(&own, ahead);
             set(&cluster, status.cluster);
-            // Without most voters of one mind nobody knows who is right.
+            // Unless a majority of clocks agree, it is impossible to tell which clock is correct.
             let is_early = status.agree && status.cluster.is_some_and(|ahead| ahead > EARLY);
             let is_wrong = status.agree && ahead.is_some_and(|ahead| ahead.unsigned_abs() > WRONG);
             match (was_wrong, is_wrong) {
@@ -65,7 +65,8 @@ impl ClockWatch {
                      early by the same amount; see `muster cluster clock`"
                 );
             }
-            // A clock that is set right at once costs no change of the leader.
+            // Require two consecutive checks, so that a clock that is corrected immediately causes no leadership
+            // change.
             let stays_wrong = was_wrong && is_wrong;
             (was_wrong, was_early) = (is_wrong, is_early);
             if stays_wrong && handed_over.is_none_or(|at| at.elapsed() > AGAIN) {
@@ -95,7 +96,7 @@ impl ClockWatch {
     }
 }
 
-/// Not a number: not known.
+/// Sets the gauge in seconds, or to NaN if the value is unknown.
 fn set(gauge: &Gauge, millis: Option<i64>) {
     gauge.set(millis.map_or(f64::NAN, |millis| millis as f64 / 1_000.0));
 }

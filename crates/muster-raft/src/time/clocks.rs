@@ -8,17 +8,17 @@ use tokio::time::Instant;
 
 use crate::environment::millis;
 
-/// A clock that was read longer ago may have been set since.
+/// The age at which a reading is ignored, because the clock may have been adjusted since.
 const FRESH: Duration = Duration::from_secs(3);
 
-/// The clocks of the members, as far as this node has read them lately.
+/// The latest clock readings of the other members.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     voters: Vec<BTreeSet<NodeId>>,
     read: BTreeMap<NodeId, Reading>,
 }
 
-/// What a clock showed, and when by the monotonic clock of this node.
+/// A reading of a peer's wall clock, and the local monotonic time at which it was taken.
 #[derive(Clone, Copy, Debug)]
 struct Reading {
     time: Timestamp,
@@ -26,19 +26,20 @@ struct Reading {
 }
 
 impl Clocks {
-    /// Whose clocks have a say: those of the voters, while the membership changes of both sets.
+    /// Sets the voters, whose clocks determine the majority time. A joint membership has two sets.
     pub(crate) fn set_voters(&mut self, voters: &[BTreeSet<NodeId>]) {
         if self.voters != voters {
             self.voters = voters.to_vec();
         }
     }
 
-    /// Another node's clock showed `time` at `at`.
+    /// Records that the clock of `node` showed `time` at `at`.
     pub(crate) fn note(&mut self, node: NodeId, time: Timestamp, at: Instant) {
         self.read.insert(node, Reading { time, at });
     }
 
-    /// What the clock of a node shows, if it was read lately. `own`: this node, and what its clock shows.
+    /// Returns the estimated current time on the clock of `node`, or `None` if there is no recent reading. `own` is
+    /// this node's id and wall-clock time.
     pub(crate) fn show(&self, node: NodeId, own: (NodeId, Timestamp), now: Instant) -> Option<Timestamp> {
         if node == own.0 {
             return Some(own.1);
@@ -48,7 +49,8 @@ impl Clocks {
         (since < FRESH).then(|| reading.time.saturating_add(millis(since)))
     }
 
-    /// The latest time to which the clocks of most voters have come; `None` while too few of them are known.
+    /// Returns the latest time that the clocks of a majority of voters have reached, or `None` if too few clocks are
+    /// known.
     pub(crate) fn most(&self, own: (NodeId, Timestamp), now: Instant) -> Option<Timestamp> {
         let reached = |voters: &BTreeSet<NodeId>| {
             let mut times = self.shown(voters, own, now);
@@ -59,7 +61,7 @@ impl Clocks {
         reached?.into_iter().min()
     }
 
-    /// The clocks of most voters show `time`, or less than `apart` beside it.
+    /// Returns true if the clocks of a majority of voters differ from `time` by less than `tolerance`.
     pub(crate) fn agree(&self, time: Timestamp, apart: Millis, own: (NodeId, Timestamp), now: Instant) -> bool {
         self.voters.iter().all(|voters| {
             let times = self.shown(voters, own, now);
@@ -73,7 +75,7 @@ impl Clocks {
         voters.iter().filter_map(show).collect()
     }
 
-    /// There is one voter, so no second opinion.
+    /// Returns true if the cluster has a single voter, so that there is no other clock to compare with.
     pub(crate) fn is_one(&self) -> bool {
         matches!(self.voters.as_slice(), [voters] if voters.len() == 1)
     }
@@ -97,17 +99,17 @@ mod tests {
         check(&[], &[], None);
         check(&[&[1]], &[], Some(500));
         check(&[&[1, 2]], &[], None);
-        // Of two both must have come so far.
+        // With two voters, both clocks must have reached the time.
         check(&[&[1, 2]], &[(2, 300)], Some(300));
         check(&[&[1, 2]], &[(2, 900)], Some(500));
-        // Of three one may be wrong, in either direction, or away.
+        // With three voters, one clock may be ahead, behind or unknown.
         check(&[&[1, 2, 3]], &[(2, 499), (3, 9_000)], Some(500));
         check(&[&[1, 2, 3]], &[(2, 10), (3, 11)], Some(11));
         check(&[&[1, 2, 3]], &[(3, 600)], Some(500));
         check(&[&[1, 2, 3, 4]], &[(2, 510), (3, 520)], Some(500));
-        // A learner has no say, and neither have those that left.
+        // The clocks of learners and removed nodes are ignored.
         check(&[&[2, 3, 4]], &[(2, 10), (3, 20), (4, 30), (5, 40)], Some(20));
-        // Between two memberships both must have come so far.
+        // In a joint membership, a majority of each set must have reached the time.
         check(&[&[1], &[2]], &[(2, 400)], Some(400));
     }
 

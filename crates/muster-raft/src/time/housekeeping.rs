@@ -15,7 +15,7 @@ pub fn next_tick(period: Duration) -> Sleep {
     tokio::time::sleep_until(last_tick(period) + period)
 }
 
-/// An interval that ticks immediately, and then at the multiples of `period`.
+/// Returns an interval that ticks immediately, and then at the multiples of `period`.
 pub(crate) fn every(period: Duration) -> Interval {
     let mut interval = tokio::time::interval_at(last_tick(period), period);
     interval.set_missed_tick_behavior(MissedTickBehavior::Skip);

@@ -16,8 +16,9 @@ use crate::options::RaftOptions;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
-/// Takes over from the ticks wherever nothing else could come of them, until `stop`. `handover`: a leader asked somebody to take
-/// the lead. If nobody does, all may stand at once, whatever they heard before.
+/// Replaces openraft's periodic ticks wherever that is safe, until `stop` is cancelled. `handover` is notified of each
+/// leadership transfer request and re-enables the ticks: if the transfer fails, any node may have to stand for election
+/// immediately, however recent its last contact with the leader.
 pub(crate) async fn keep_time(raft: OpenRaft, options: RaftOptions, handover: Arc<Notify>, stop: CancellationToken) {
     let mut server = raft.server_metrics();
     loop {
@@ -36,17 +37,17 @@ pub(crate) async fn keep_time(raft: OpenRaft, options: RaftOptions, handover: Ar
         };
         tokio::select! {
             changed = server.changed() => if changed.is_err() { return },
-            // Only when raft has stopped.
+            // This future completes only when Raft has stopped.
             () = turn => return,
             () = handover.notified() => {}
             () = stop.cancelled() => return,
         }
-        // Whatever became of this node, it begins with openraft's own time.
+        // Whatever this node's role is now, start with openraft's own ticks enabled.
         raft.runtime_config().tick(true);
     }
 }
 
-/// On the leader: sends heartbeats, the first at once.
+/// On the leader, disables the ticks and sends heartbeats periodically, the first one immediately.
 async fn beat(raft: &OpenRaft, every: Duration) {
     raft.runtime_config().tick(false);
     let mut due = housekeeping::every(every);
@@ -58,9 +59,10 @@ async fn beat(raft: &OpenRaft, every: Duration) {
     }
 }
 
-/// Where another node leads: has the ticks rest while that was heard within `quiet`.
+/// On a follower, suspends the ticks as long as the last contact with the leader is more recent than `quiet`.
 async fn listen(raft: &OpenRaft, quiet: Duration) {
-    // First for so long that only what is heard from here on counts: a vote that was read from the disk holds nobody back.
+    // Wait for a full period first, so that only contact from now on counts. A vote that was loaded from disk must not
+    // postpone an election.
     let mut wait = quiet;
     loop {
         tokio::time::sleep(wait).await;

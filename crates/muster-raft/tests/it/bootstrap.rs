@@ -27,7 +27,7 @@ async fn a_new_cluster_waits_for_all_members() {
     let (options, listener, dir) = (cluster.options(1), cluster.listener(1), cluster.data_dir(1));
     let alone = tokio::time::timeout(Duration::from_secs(1), start(options, listener, dir.clone())).await;
     assert!(alone.is_err(), "a lone node must not form a cluster");
-    // The store of the abandoned start closes with its thread.
+    // The store of the cancelled start closes when its thread exits.
     eventually("the data directory", || {
         Store::open(StoreOptions::new(dir.clone()))
             .is_ok_and(|store| store.identity().is_none() && store.close().is_ok())

@@ -76,7 +76,7 @@ async fn a_lost_leader_is_replaced_and_nothing_acknowledged_is_lost() {
     let mut cluster = Cluster::started(3).await;
     let leader = cluster.leader().await;
     let stop = Arc::new(AtomicBool::new(false));
-    // Two writers on the nodes that stay; each remembers what was acknowledged.
+    // Run a writer on each of the two surviving nodes, and record the acknowledged jobs.
     let writers: Vec<_> = cluster
         .nodes
         .iter()
@@ -152,7 +152,7 @@ async fn a_restart_finds_checkpoint_and_log() {
     cluster.stop_all().await;
 }
 
-/// Under its old term it would answer reads before it knows what was committed.
+/// A leader that resumed its old term would serve reads before it knows the commit index.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_starts_again_leads_in_a_new_term() {
     let mut cluster = Cluster::started(1).await;
@@ -230,7 +230,8 @@ async fn a_leader_hands_over_on_request() {
 async fn a_node_vouches_with_the_leader() {
     let mut cluster = Cluster::started(3).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
-    // A leader may know that it leads before the others do, and a node that knows no leader has nobody to tell.
+    // Wait until the follower knows the leader. The leader may learn of its election first, and a follower without a
+    // leader cannot renew sessions.
     cluster.raft(follower).linearize(soon()).await.unwrap();
     for node in [leader, follower] {
         cluster.raft(node).vouch(vec![SessionId(u128::MAX - 5)]).await.unwrap();
@@ -278,7 +279,7 @@ async fn a_snapshot_of_a_level_that_the_program_does_not_understand_is_not_insta
     cluster.change = |options| options.level_max = 1;
     cluster.start_all().await;
     let first = cluster.leader().await;
-    // From here on it is no new cluster, so it keeps its level.
+    // After this write, the cluster is no longer new, so it keeps its feature level.
     enqueue(cluster.raft(first), 50).await.unwrap();
     let behind = cluster.follower().await;
     cluster.stop_all().await;
@@ -316,7 +317,7 @@ async fn a_snapshot_of_a_level_that_the_program_does_not_understand_is_not_insta
     );
     assert_eq!(*cluster.nodes[&behind].sink.restored.lock().unwrap(), 0);
     cluster.stop(behind).await;
-    // Nothing of it is on disk: the older program may still look at its data.
+    // No part of the snapshot was installed, so the older version can still open its data.
     let mut options = StoreOptions::new(cluster.data_dir(behind));
     options.level_max = 1;
     Store::open(options).unwrap().close().unwrap();
@@ -336,7 +337,7 @@ async fn the_log_is_purged_by_itself_and_a_node_that_was_away_gets_a_snapshot() 
     let (leader, away) = (cluster.leader().await, cluster.follower().await);
     cluster.stop(away).await;
     let raft = cluster.raft(leader).clone();
-    // Incompressible payloads of 4 MiB in all.
+    // The payloads are incompressible and total 4 MiB.
     for id in 0..64 {
         let mut spec = job(id);
         let mut noise = vec![0; 64 << 10];
@@ -353,14 +354,14 @@ async fn the_log_is_purged_by_itself_and_a_node_that_was_away_gets_a_snapshot() 
     })
     .await;
     drop((raft, running));
-    // The leader may hold what it read for the node that is away; one that starts again has only its log.
+    // Restart the leader, because it may still hold entries in memory that it read for the offline node.
     cluster.stop(leader).await;
     cluster.start_one(leader).await.unwrap();
     cluster.start_one(away).await.unwrap();
     cluster.raft(away).linearize(soon()).await.unwrap();
     assert!(cluster.raft(away).read(|core| (0..64).all(|id| has(core, id))));
     assert_eq!(*cluster.nodes[&away].sink.restored.lock().unwrap(), 1);
-    // All of them start again from their states and what is left of their logs.
+    // All nodes restart from their saved states and the remainder of their logs.
     cluster.stop_all().await;
     cluster.start_all().await;
     cluster.raft(away).linearize(soon()).await.unwrap();

@@ -51,14 +51,14 @@ pub struct Cluster {
     pub members: Vec<MemberConfig>,
     listeners: BTreeMap<NodeId, TcpListener>,
     pub nodes: BTreeMap<NodeId, Node>,
-    /// Changes the options of nodes that are started from now on.
+    /// Modifies the options of each node that is started afterwards.
     pub change: fn(&mut RaftOptions),
-    /// Folder of the certificates with which nodes speak to each other.
+    /// The directory with the nodes' TLS certificates, if TLS is used.
     pub certificates: Option<PathBuf>,
 }
 
 impl Cluster {
-    /// Addresses for `size` nodes; none is started.
+    /// Allocates addresses for `size` nodes without starting them.
     pub fn new(size: u64) -> Self {
         let mut listeners = BTreeMap::new();
         let mut members = Vec::new();
@@ -81,7 +81,7 @@ impl Cluster {
         }
     }
 
-    /// Starts `size` nodes and waits until all of them know the leader, which needs only a majority to be elected.
+    /// Starts `size` nodes and waits until all of them know the leader. The election itself involves only a majority.
     pub async fn started(size: u64) -> Self {
         let mut cluster = Self::new(size);
         cluster.start_all().await;
@@ -123,7 +123,7 @@ impl Cluster {
         }
     }
 
-    /// The same of a node without a certificate.
+    /// Returns a node's options without TLS.
     pub fn plain_options(&self, id: NodeId) -> RaftOptions {
         let mut options = RaftOptions::new(id, self.members.clone());
         (self.change)(&mut options);
@@ -137,7 +137,7 @@ impl Cluster {
             .unwrap_or_else(|| TcpListener::bind(address).unwrap())
     }
 
-    /// A place for a node that is not among the first ones; its address.
+    /// Allocates a new address for node `id`, adds it to the configured members, and returns the address.
     pub fn place(&mut self, id: NodeId) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -151,7 +151,7 @@ impl Cluster {
         address
     }
 
-    /// Starts a node with a token.
+    /// Starts a node with a join token.
     pub async fn start_with(&mut self, id: NodeId, token: JoinToken) -> Result<(), Error> {
         let options = RaftOptions {
             join: Some(token),
@@ -169,7 +169,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Stops a node in order and closes its store.
+    /// Shuts a node down gracefully and closes its store.
     pub async fn stop(&mut self, id: NodeId) {
         let node = self.nodes.remove(&id).unwrap();
         node.raft.shutdown().await;
@@ -188,13 +188,13 @@ impl Cluster {
         &self.nodes[&id].raft
     }
 
-    /// Speaks to a node as another node would.
+    /// Returns a client for a node's peer service.
     pub async fn peer_client(&self, to: NodeId) -> PeerClient<Channel> {
         let peer = &self.members.iter().find(|member| member.id == to).unwrap().peer;
         PeerClient::connect(format!("http://{peer}")).await.unwrap()
     }
 
-    /// The node that leads with a full state.
+    /// Waits until a node has the role `Role::Leader`, and returns its id.
     pub async fn leader(&self) -> NodeId {
         let mut found = 0;
         eventually("a leader", || {
@@ -214,7 +214,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // The writer threads end before the directory goes.
+        // Stop the writer threads before the directory is deleted.
         for (_, node) in std::mem::take(&mut self.nodes) {
             drop(node.raft);
             let _closed = node.store.close();
@@ -237,7 +237,7 @@ pub async fn start_store(options: RaftOptions, listener: TcpListener, store: Sto
     }
 }
 
-/// What begins every message between nodes.
+/// Returns the header of a peer message.
 pub fn header(cluster: u128, from: NodeId, to: NodeId) -> wire::Header {
     wire::Header {
         cluster: Some(wire::ClusterId {

@@ -32,7 +32,7 @@ async fn token(raft: &Raft, node: NodeId, replaces: NodeId) -> Result<JoinToken,
     command(raft, create).await.map(|_| token)
 }
 
-/// What came of the change that ended last, once none is under way.
+/// Waits until no membership change is in progress, and returns the most recently finished change.
 async fn ended(raft: &Raft) -> EndedChange {
     let mut last = None;
     eventually("the end of the change", || {
@@ -65,7 +65,7 @@ fn voters(raft: &Raft) -> Vec<NodeId> {
     membership.voters.into_iter().flatten().collect()
 }
 
-/// A new node joins and votes.
+/// Joins a new node to the cluster as a voter.
 async fn add(cluster: &mut Cluster, id: NodeId) {
     let leader = cluster.leader().await;
     let token = token(cluster.raft(leader), id, 0).await.unwrap();
@@ -90,11 +90,11 @@ async fn a_node_joins_with_its_token_and_votes() {
     cluster.raft(4).linearize(soon()).await.unwrap();
     assert!(cluster.raft(4).read(|core| has(core, 50)));
 
-    // The service may go on to be started with the token that it does not need any more.
+    // The node can still be started with its token, which it no longer needs.
     cluster.stop(4).await;
     cluster.start_with(4, token.clone()).await.unwrap();
     cluster.raft(4).linearize(soon()).await.unwrap();
-    // A wiped machine has the token as well, and must not come back with it.
+    // A wiped machine still has the token, but must not be able to rejoin with it.
     cluster.stop(4).await;
     std::fs::remove_dir_all(cluster.data_dir(4)).unwrap();
     let refused = cluster.start_with(4, token).await;
@@ -136,7 +136,7 @@ async fn a_bad_token_is_refused_and_a_good_one_waits_its_turn() {
     let refused = cluster.start_with(2, for_another).await;
     assert!(matches!(refused, Err(Error::Options(_))), "{refused:?}");
 
-    // Node 5 has joined and never comes up: its change is under way, and the good token must wait.
+    // Node 5 joins but never starts. Its change stays in progress, so the valid token must wait.
     let absent = token(&raft, 5, 0).await.unwrap();
     let join = ClusterCommand::Join {
         node: 5,
@@ -169,7 +169,7 @@ async fn a_bad_token_is_refused_and_a_good_one_waits_its_turn() {
         raft.members().iter().all(|member| member.id != 5),
         "nor is it a learner"
     );
-    // The first try wrote its identity down, and goes on from there.
+    // The cancelled attempt saved the node's identity, and the next attempt resumes from there.
     eventually("the end of the try that was given up", || {
         let address = cluster
             .members
@@ -215,7 +215,7 @@ async fn a_node_that_joins_after_the_log_was_purged_gets_everything() {
         .collect();
     states.dedup();
     assert_eq!(states, [(true, true)]);
-    // It is as good as any other: without two of the old ones it still makes a majority with the third.
+    // The new node is a full voter: with one original node stopped, it is needed for a majority.
     let leader = cluster.leader().await;
     let others: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
     cluster.stop(others[0]).await;
@@ -256,7 +256,7 @@ async fn a_leader_can_be_removed() {
     let removed = cluster.raft(leader).clone();
     tokio::select! {
         _ = done => {}
-        // It may hear of its end before it hears of the end of the change.
+        // The node may learn of its removal before it sees the change finish.
         error = removed.fatal() => assert!(matches!(error, Error::Removed { .. }), "{error:?}"),
     }
     drop(removed);
@@ -282,7 +282,7 @@ async fn a_lost_node_is_replaced_on_its_own_machine() {
     cluster.stop(lost).await;
     let leader = cluster.leader().await;
     let token = token(cluster.raft(leader), 4, lost).await.unwrap();
-    // The same address under another id.
+    // The new node has the same peer address and a different id.
     let mut member = cluster.members.iter().find(|member| member.id == lost).unwrap().clone();
     member.id = 4;
     member.api = "127.0.0.1:1".into();
@@ -306,7 +306,7 @@ async fn a_change_that_a_leader_leaves_half_way_is_completed() {
     let token = token(cluster.raft(leader), 4, 0).await.unwrap();
     cluster.place(4);
     cluster.start_with(4, token).await.unwrap();
-    // Wherever it is by now.
+    // Stop the leader at whichever step the change has reached.
     cluster.stop(leader).await;
     let next = cluster.leader().await;
     assert_eq!(ended(cluster.raft(next)).await.outcome, ChangeOutcome::Done);
@@ -322,7 +322,7 @@ async fn the_lead_goes_only_where_it_can() {
     let mut cluster = Cluster::started(3).await;
     let leader = cluster.leader().await;
     let others: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
-    // Asked of a node that does not lead.
+    // Send the requests through a follower.
     let asked = cluster.raft(others[0]).clone();
     let hand_over = async |to| asked.hand_over(to, soon()).await.unwrap();
     assert_eq!(hand_over(leader).await, HandOver::LeadsAlready);
@@ -368,7 +368,7 @@ async fn a_drained_node_leads_only_when_nobody_else_can() {
     .await;
     let second = cluster.leader().await;
     assert_ne!(second, leader);
-    // A restart changes nothing about it.
+    // The node remains drained after a restart.
     cluster.stop(leader).await;
     cluster.start_one(leader).await.unwrap();
     cluster.raft(leader).linearize(soon()).await.unwrap();
@@ -376,7 +376,8 @@ async fn a_drained_node_leads_only_when_nobody_else_can() {
     cluster.stop(second).await;
     assert_eq!(cluster.leader().await, third, "the one that is not drained");
     enqueue(cluster.raft(leader), 1).await.unwrap();
-    // Now the drained one and the one that was away: either may have to lead, and then the undrained one does.
+    // With only drained nodes running, one of them must become the leader. It transfers leadership when the undrained
+    // node returns.
     cluster.start_one(second).await.unwrap();
     cluster.raft(second).linearize(soon()).await.unwrap();
     command(cluster.raft(second), drain(second, true)).await.unwrap();
@@ -417,7 +418,7 @@ async fn a_node_that_moved_must_say_so() {
         ChangeOutcome::Done
     );
     cluster.start_one(moved).await.unwrap();
-    // The others were not started anew: they know from the membership where it is.
+    // The other nodes were not restarted, and learn the new address from the membership.
     enqueue(cluster.raft(moved), 1).await.unwrap();
     let known = |raft: &Raft| {
         raft.members()
@@ -427,7 +428,7 @@ async fn a_node_that_moved_must_say_so() {
             .peer
     };
     assert_eq!(known(cluster.raft(leader)), address);
-    // One that is started with the old file goes by the membership as well.
+    // A node that restarts with the old configuration also uses the address in the membership.
     let follower = *cluster.nodes.keys().find(|id| ![leader, moved].contains(id)).unwrap();
     cluster.stop(follower).await;
     cluster.members = before;
@@ -453,7 +454,7 @@ async fn the_age_of_what_a_node_knows_is_told() {
     for other in [1, 2, 3].into_iter().filter(|id| *id != follower) {
         cluster.stop(other).await;
     }
-    // Without the others nobody can say that nothing happened since.
+    // Without a quorum, no read index can be confirmed, so the age keeps growing.
     eventually("an age that grows", || {
         raft.freshness().age.is_some_and(|age| age > Duration::from_secs(3))
     })

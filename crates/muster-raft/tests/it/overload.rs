@@ -11,7 +11,7 @@ use muster_raft::ProposeError;
 use crate::common::{Cluster, job, soon};
 
 const LIMIT: u64 = 16 << 20;
-/// Several fit into an entry.
+/// The payload size. Several such jobs fit into one entry.
 const PAYLOAD: usize = 64 << 10;
 const ROUNDS: u32 = 20;
 const BURST: u32 = 16;
@@ -55,7 +55,7 @@ async fn reports_beside_refused_jobs_get_through() {
         .iter()
         .flat_map(|id| (0..ROUNDS).map(move |round| (*id, round)))
     {
-        // Worker and producers of one node in turns.
+        // Interleave the commands of a worker and of producers on the same node.
         let raft = cluster.raft(follower);
         let both = (0..BURST).map(async |at| {
             let id = (u128::from(follower) << 64) + u128::from(round * BURST + at);
@@ -69,7 +69,7 @@ async fn reports_beside_refused_jobs_get_through() {
         }
     }
 
-    // What makes room is taken on the follower, too, and then there is room.
+    // A cancellation is also accepted through the follower, and frees memory for a new job.
     let cancel = Command::Cancel {
         tenant: "default".into(),
         job: JobId(1),
@@ -81,7 +81,7 @@ async fn reports_beside_refused_jobs_get_through() {
     cluster.stop_all().await;
 }
 
-/// Four hundred calls of one tenant wait, some 25 MiB, when another tenant brings a job.
+/// Another tenant enqueues a job while one tenant has 400 calls, about 25 MiB, waiting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_does_not_wait_behind_the_flood_of_another_tenant() {
     const FLOOD: usize = 400;
@@ -107,7 +107,7 @@ async fn a_job_does_not_wait_behind_the_flood_of_another_tenant() {
             tokio::select! {
                 biased;
                 answer = &mut quiet => {
-                    // Nobody made the tenant; the refusal comes out of the log like any reply.
+                    // The tenant does not exist, but the rejection goes through the log like any other reply.
                     assert!(matches!(answer, Ok(Reply::Refused(_))), "{answer:?}");
                     break;
                 }

@@ -19,7 +19,7 @@ fn payload(id: u128) -> Bytes {
 
 async fn node(dir: &Path) -> Node {
     let options = StoreOptions {
-        // A tenth of what comes.
+        // About a tenth of the total payload size.
         payloads_max: 1 << 20,
         ..StoreOptions::new(dir)
     };
@@ -31,7 +31,7 @@ async fn node(dir: &Path) -> Node {
     };
     let store = Store::open(options).unwrap();
     let options = RaftOptions {
-        // The second time it has another port.
+        // The node has a different port after the restart.
         moved: true,
         ..RaftOptions::new(1, vec![member])
     };

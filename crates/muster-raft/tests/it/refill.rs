@@ -13,21 +13,21 @@ use muster_raft::{Error, MemberConfig, wait_for_leader};
 use muster_store::{DamagedStore, Store, StoreOptions};
 use tonic::{Code, Request, Status};
 
-/// A directory whose log cannot be opened any more.
+/// Corrupts a data directory so that its log cannot be opened.
 fn damage(dir: &Path) {
     std::fs::write(dir.join("log/CURRENT"), "nonsense").unwrap();
     let found = Store::open(StoreOptions::new(dir)).unwrap_err();
     assert!(found.is_damage(), "{found}");
 }
 
-/// Puts the damaged data aside, without waiting for anybody.
+/// Moves the corrupt data aside without waiting for a leader.
 fn empty(dir: &Path) -> Store {
     let store = DamagedStore::open(StoreOptions::new(dir)).unwrap().empty().unwrap();
     assert!(store.refilling());
     store
 }
 
-/// What a node does at its start: wait for the others, then be refilled.
+/// Starts a corrupt node as the server does: waits for a leader, and then starts the refill.
 async fn refill(cluster: &mut Cluster, id: NodeId) -> Node {
     let dir = cluster.data_dir(id);
     let held = DamagedStore::open(StoreOptions::new(&dir)).unwrap();
@@ -61,7 +61,7 @@ async fn a_damaged_follower_and_a_damaged_leader_are_refilled() {
         next += 20;
         cluster.stop(victim).await;
         damage(&cluster.data_dir(victim));
-        // More is acknowledged while it is away.
+        // Commit another job while the node is down.
         let leader = cluster.leader().await;
         enqueue(cluster.raft(leader), next).await.unwrap();
         next += 1;
@@ -73,7 +73,7 @@ async fn a_damaged_follower_and_a_damaged_leader_are_refilled() {
         assert!(raft.read(|core| (1..next).all(|id| has(core, id))));
         let aside = cluster.data_dir(victim).join("damaged");
         eventually("the damaged data is removed", || !aside.exists()).await;
-        // It takes part in full again: with one of the others gone it is needed for a majority.
+        // The node is a full voter again: with another node stopped, it is needed for a majority.
         let leader = cluster.leader().await;
         let third = *cluster
             .nodes
@@ -100,7 +100,7 @@ async fn a_damaged_node_whose_configuration_is_out_of_date_finds_the_members() {
     damage(&dir);
     let held = DamagedStore::open(StoreOptions::new(&dir)).unwrap();
     let id = held.identity().cluster;
-    // All that it lists besides itself are gone; ports nobody listens on stand for them.
+    // All other nodes in its configuration are gone. Unused ports stand in for them.
     let mut options = cluster.options(3);
     options.members.retain(|member| member.id == 3);
     for gone in [8, 9] {
@@ -156,7 +156,7 @@ async fn a_refill_after_a_purge_goes_by_snapshot() {
     cluster.stop_all().await;
 }
 
-/// Asks a node that is being refilled to vote.
+/// Sends a vote, a pre-vote and a leadership transfer request to a node that is being refilled, and returns the errors.
 async fn ask(cluster: &Cluster, to: NodeId, id: u128) -> Vec<Status> {
     let mut client = cluster.peer_client(to).await;
     let header = Some(header(id, 1, to));
@@ -189,7 +189,8 @@ async fn ask(cluster: &Cluster, to: NodeId, id: u128) -> Vec<Status> {
     ]
 }
 
-/// An entry that only one intact node and the damaged one had: the damaged one must not help the third to a majority.
+/// Only one intact node and the corrupt node had the entry. The corrupt node must not help to elect the third node,
+/// which lacks it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_lost_what_it_acknowledged_elects_nobody_without_it() {
     let mut cluster = Cluster::started(3).await;
@@ -203,7 +204,7 @@ async fn a_node_that_lost_what_it_acknowledged_elects_nobody_without_it() {
     cluster.stop(leader).await;
     damage(&cluster.data_dir(damaged));
 
-    // The two that lack the entry are a majority, and it must not count.
+    // The two nodes that lack the entry form a majority, but must not elect a leader.
     let (options, listener) = (cluster.options(damaged), cluster.listener(damaged));
     let node = start_store(options, listener, empty(&cluster.data_dir(damaged)))
         .await
@@ -216,7 +217,7 @@ async fn a_node_that_lost_what_it_acknowledged_elects_nobody_without_it() {
         assert_eq!(status.code(), Code::FailedPrecondition);
         assert!(status.message().contains("does not vote"), "{}", status.message());
     }
-    // Longer than several elections take.
+    // Wait long enough for several elections.
     let mut role = raft.role();
     let elected = tokio::time::timeout(Duration::from_secs(3), role.wait_for(|role| role.is_leader())).await;
     assert!(elected.is_err(), "elected without a majority of intact nodes");
@@ -233,7 +234,7 @@ async fn a_node_that_lost_what_it_acknowledged_elects_nobody_without_it() {
     cluster.stop_all().await;
 }
 
-/// The one that remains does not lead, so the damaged ones throw nothing away and wait.
+/// The only intact node cannot become the leader, so the corrupt nodes wait without discarding any data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_majority_waits_and_keeps_its_data() {
     let mut cluster = Cluster::started(3).await;
@@ -271,7 +272,7 @@ async fn an_interrupted_refill_goes_on_and_a_lone_node_cannot_be_refilled() {
     let victim = cluster.follower().await;
     cluster.stop(victim).await;
     damage(&cluster.data_dir(victim));
-    // It was emptied, and then the process died.
+    // Simulate a crash just after the corrupt data was moved aside.
     empty(&cluster.data_dir(victim)).close().unwrap();
     cluster.start_one(victim).await.unwrap();
     complete(&cluster.nodes[&victim]).await;
@@ -300,7 +301,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Nothing in the directory tells that it is old; the others know.
+/// The directory itself does not show that it is outdated, so only the peers can detect the rollback.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_copy_of_the_whole_directory_is_refused() {
     let mut cluster = Cluster::started(3).await;
@@ -314,8 +315,9 @@ async fn an_older_copy_of_the_whole_directory_is_refused() {
         let leader = cluster.leader().await;
         enqueue(cluster.raft(leader), u128::from(victim) + 10).await.unwrap();
         cluster.raft(victim).linearize(soon()).await.unwrap();
-        // A read at the victim proves that it has the entry, not that its answer to the leader arrived. Without the answer nobody counted
-        // on its copy, and the older directory would rightly be accepted.
+        // A read on the victim proves that it has the entry, but not that the leader received its acknowledgement.
+        // Without the acknowledgement, the cluster never relied on the victim's copy, and the older directory would
+        // correctly be accepted.
         eventually("the leader knows what the victim has", || {
             let status = cluster.raft(leader).status();
             let matched = status.matched.iter().find(|(node, _)| *node == victim);

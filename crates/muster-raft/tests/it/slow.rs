@@ -15,14 +15,15 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::common::{Cluster, enqueue, eventually, has, job, soon, start};
 
-/// Bytes a second: 1.6 Mbit.
+/// The rate of a slow link in bytes per second: 1.6 Mbit/s.
 const SLOW: u32 = 200_000;
-/// 40 Mbit.
+/// The rate of a typical link in bytes per second: 40 Mbit/s.
 const USUAL: u32 = 5_000_000;
-/// Takes ten seconds, more than any wait for a sign of life.
+/// A payload of this size takes ten seconds on a slow link, which is longer than any liveness timeout.
 const PAYLOAD_BYTES: usize = 2_000_000;
 
-/// A way to a listener of this process on which each connection carries so many bytes a second there.
+/// Starts a proxy to `to` that limits each connection to `rate` bytes per second in that direction, and returns the
+/// proxy's address.
 async fn slow_way(to: String, rate: u32) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -70,7 +71,7 @@ async fn started_over_links(rate: u32) -> Cluster {
     cluster
 }
 
-/// A job with a payload that cannot be packed.
+/// Returns a job with an incompressible payload.
 fn large(id: u128, bytes: usize) -> JobSpec {
     let mut noise = vec![0; bytes];
     StdRng::seed_from_u64(id as u64).fill_bytes(&mut noise);

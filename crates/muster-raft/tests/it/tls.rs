@@ -25,7 +25,7 @@ use crate::common::{Cluster, PATIENCE, enqueue, eventually, has, soon};
 fn options(dir: &Path, node: u64) -> TlsOptions {
     let mut options = TlsOptions::default().beside(dir).of_node(node);
     if node != 1 {
-        // One member signs for new nodes.
+        // Only node 1 has the CA key, and so can sign certificates for new nodes.
         options.authority_key = dir.join("none");
     }
     options
@@ -90,7 +90,7 @@ async fn a_new_node_gets_its_certificate_with_its_token() {
         .remove(0);
     assert_eq!(certificate.addresses, [std::net::IpAddr::from([127, 0, 0, 1])]);
 
-    // Whoever stands between speaks for another authority.
+    // Simulate a man in the middle: the members' CA does not match the fingerprint in the token.
     let mut forged = token.clone();
     forged.authority = Some([7; 32]);
     let waiting = enrol(&new, &forged, enrolment.public_key());
@@ -123,7 +123,7 @@ async fn a_member_gets_its_next_certificate() {
     let (mut cluster, dir) = encrypted(2).await;
     let own = options(dir.path(), 2);
     let enrolment = Enrolment::begin().unwrap();
-    // Node 1 signs only for members that it has applied.
+    // Node 1 signs only for members in its applied state, so wait until it has caught up.
     cluster.raft(1).linearize(soon()).await.unwrap();
     let signed = cluster.raft(2).renew_certificate(enrolment.public_key()).await.unwrap();
     let before = Certificate::read(&own.certificate).unwrap().remove(0);
@@ -156,7 +156,7 @@ async fn strangers_are_not_spoken_to() {
     let plain = plain.unwrap_err();
     assert!(format!("{plain:?}").contains("This port requires TLS"), "{plain:?}");
 
-    // Somebody of the same authority without a certificate.
+    // A caller that trusts the cluster's CA but presents no certificate.
     let config = first_contact(cluster.raft(1).authority().unwrap()).unwrap();
     let name = ServerName::try_from("anybody").unwrap();
     let endpoint = Endpoint::from_shared(format!("http://{}", cluster.members[0].peer)).unwrap();
@@ -168,12 +168,12 @@ async fn strangers_are_not_spoken_to() {
     assert_eq!(nobody.code(), Code::PermissionDenied, "{nobody:?}");
     assert!(nobody.message().contains("did not present a certificate"), "{nobody:?}");
 
-    // A node of another cluster, with an authority of its own.
+    // A node of another cluster, which has a different CA.
     let other = tempfile::tempdir().unwrap();
     issue(&authority(other.path()), other.path(), 2);
     let stranger = hello(&cluster, load(other.path(), 2)).await;
     assert_eq!(stranger.code(), Code::Unavailable, "{stranger:?}");
-    // One that is taken for another node.
+    // A caller that expects a different node at this address.
     let tls = load(dir.path(), 1);
     let endpoint = Endpoint::from_shared(format!("http://{}", cluster.members[0].peer)).unwrap();
     let channel = connect_tls_lazy(&endpoint, Arc::new(move || tls.dial(9)));
@@ -184,7 +184,7 @@ async fn strangers_are_not_spoken_to() {
     cluster.stop_all().await;
 }
 
-/// Connects, has a byte sent back, and says which certificate was shown.
+/// Connects, checks that a byte is echoed, and returns the server's certificate.
 async fn connect(address: std::net::SocketAddr, tls: &Tls) -> Vec<u8> {
     let (config, name) = tls.dial(1).unwrap();
     let stream = TcpStream::connect(address).await.unwrap();

@@ -41,7 +41,7 @@ async fn whoever_asks_for_an_offset_does_not_disturb_another_sender() {
     assert_eq!(refused.code(), Code::Unavailable, "{refused}");
     assert_eq!(bytes(), 1_000, "what arrived is still there");
 
-    // The sender breaks off, and goes on where it stopped.
+    // The sender disconnects, and can later resume at the received offset.
     drop(parts);
     transfer.await.unwrap().unwrap_err();
     let offset = client.snapshot_offset(Request::new(question(2, 5))).await.unwrap();

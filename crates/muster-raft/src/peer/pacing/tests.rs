@@ -22,7 +22,7 @@ struct Link {
 }
 
 impl Link {
-    /// A stream whose follower took `response_millis` to acknowledge its first entry.
+    /// Creates a stream whose follower took `response_millis` to acknowledge its first entry.
     async fn new(may_delay: bool, response_millis: u64) -> Self {
         let (input, requests) = unbounded();
         let pacer = Pacer::new(FOLLOWER, Followers::default());
@@ -54,7 +54,7 @@ impl Link {
         self.input.unbounded_send(request).unwrap();
     }
 
-    /// The entries and commit index of the next request, and whether it was delayed.
+    /// Returns the entries and commit index of the next request, and whether it was delayed.
     async fn receive(&mut self) -> (Vec<u64>, u64, bool) {
         let start = Instant::now();
         let request = self.output.next().await.unwrap();
@@ -63,7 +63,7 @@ impl Link {
         (entries.collect(), request.leader_commit.unwrap().index, delayed)
     }
 
-    /// Sends an entry that does not commit without this follower.
+    /// Sends an entry that cannot commit without this follower, and returns true if it was delayed.
     async fn delays_entry(&mut self) -> bool {
         self.send(&[5], 4);
         self.receive().await.2
