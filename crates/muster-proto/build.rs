@@ -7,7 +7,8 @@ fn main() {}
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     use std::path::{Path, PathBuf};
 
-    // Relative, as cargo runs this in the folder of the package: a checkout elsewhere then compiles nothing twice.
+    // Cargo runs this script in the package directory. A relative path lets checkouts in different locations share
+    // build artifacts.
     let root = PathBuf::from("../../proto");
     println!("cargo:rerun-if-changed={}", root.display());
     let mut files = vec![PathBuf::from("muster/peer/v2/peer.proto")];
@@ -22,7 +23,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .open_files(files)?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("descriptors.bin"), compiler.encode_file_descriptor_set())?;
-    // What few jobs have is not to make the messages of all larger.
+    // Box these rarely used fields so that they do not enlarge every message.
     let rare = [
         "JobSpec.wait_for",
         "Job.wait_for",
@@ -39,7 +40,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             })
     };
     generator().compile_fds(compiler.file_descriptor_set())?;
-    // What `src/public.rs` should be, for the test that compares them.
+    // Generate the expected contents of `src/public.rs`, which a test compares with the checked-in file.
     let public = out.join("public");
     std::fs::create_dir_all(&public)?;
     compiler.include_source_info(false);

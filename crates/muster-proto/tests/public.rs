@@ -1,11 +1,11 @@
-//! `src/public.rs` is what `proto/` says. After a change there it is written anew by
-//! `MUSTER_WRITE_FIXTURES=1 cargo nextest run -p muster-proto`.
+//! Checks that `src/public.rs` matches `proto/`. After changing `proto/`, regenerate it with `MUSTER_WRITE_FIXTURES=1
+//! cargo nextest run -p muster-proto`.
 
 #![allow(clippy::unwrap_used, missing_docs, reason = "a test")]
 
 use std::path::Path;
 
-/// What the build made of `proto/` as it is now.
+/// The code that the build script generated from the current `proto/`.
 const NOW: &str = include_str!(concat!(env!("OUT_DIR"), "/public/muster.v1.rs"));
 
 #[test]

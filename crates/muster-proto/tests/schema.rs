@@ -1,7 +1,7 @@
-//! Both interfaces only grow: every message, field, number, type and call that there was is there.
+//! Checks that the public and peer APIs only grow: no message, field, field number, type or RPC is removed or changed.
 //!
-//! Nodes of two versions speak with each other during a rolling upgrade, and clients are older or newer than the cluster.
-//! `fixtures/schema.txt` has a line for each. A line that is gone or changed is a break; new ones are written by
+//! Nodes of two versions communicate during a rolling upgrade, and clients can be older or newer than the cluster.
+//! `fixtures/schema.txt` has one line per item. A missing or changed line is a breaking change. To add new lines, run
 //! `MUSTER_WRITE_FIXTURES=1 cargo nextest run -p muster-proto`.
 
 #![allow(clippy::unwrap_used, missing_docs, reason = "a test")]

@@ -21,10 +21,10 @@ use crate::options::ApiOptions;
 use crate::permits::Permits;
 use crate::services::alerts::Webhook;
 
-/// Streams that tell of many jobs. Each costs the node something for every change.
+/// The maximum number of streams that watch many jobs. Each stream adds work for every state change.
 const FOLLOWS_MAX: usize = 100;
 
-/// The services. Cheap to clone.
+/// The state shared by all services. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Api(Arc<Shared>);
 
@@ -41,7 +41,7 @@ struct Shared {
     stopping: CancellationToken,
 }
 
-/// Does not keep the node from ending.
+/// A weak reference to the API, which does not keep the node alive.
 pub(crate) struct WeakApi(Weak<Shared>);
 
 impl WeakApi {
@@ -85,7 +85,7 @@ impl Api {
         self.0.backups.as_ref()
     }
 
-    /// Where payloads lie that are too large for the log.
+    /// Returns the object store for payloads that are too large for the log, if one is configured.
     pub(crate) fn payloads(&self) -> Option<&Payloads> {
         self.0.options.payloads.as_ref()
     }
@@ -122,22 +122,22 @@ impl Api {
         &self.0.follows
     }
 
-    /// Bounds what new jobs take while they are on their way into the log.
+    /// Returns the permits that limit the bytes of new jobs that are waiting to be committed.
     pub(crate) fn job_bytes(&self) -> &Permits {
         &self.0.job_bytes
     }
 
-    /// Calls that are to be recorded and changed nothing by a command.
+    /// Returns the buffer of audited calls that did not propose a command.
     pub(crate) fn notes(&self) -> &Notes {
         &self.0.notes
     }
 
-    /// Done when the node stops.
+    /// Returns a token that is cancelled when the node stops.
     pub(crate) fn stopping(&self) -> &CancellationToken {
         &self.0.stopping
     }
 
-    /// Whom the call is for and until when.
+    /// Returns the tenant, permissions, deadline and request id of a call.
     pub(crate) fn caller(&self, context: CallContext) -> Result<Caller, Error> {
         let CallContext { access, headers } = context;
         Ok(Caller {
@@ -148,7 +148,7 @@ impl Api {
         })
     }
 
-    /// Longest time of an ordinary call.
+    /// Returns the maximum duration of an ordinary call.
     pub(crate) fn call_timeout(&self) -> Duration {
         self.0.options.call_timeout_max
     }
@@ -157,7 +157,8 @@ impl Api {
         self.0.options.dashboard_read_only
     }
 
-    /// Proposes a command; what the core refuses is an error. It tells who asked for it, if the call under way is audited.
+    /// Proposes a command and converts a rejection by the core into an error. If the current call is audited, the
+    /// command records its caller.
     pub(crate) async fn propose(&self, command: Command, deadline: Instant) -> Result<Reply, Error> {
         self.check_level(command.required_level(), deadline).await?;
         let command = AuditContext::wrap(command, self.raft());
@@ -167,7 +168,8 @@ impl Api {
         }
     }
 
-    /// Proposes an administrative command under the id of its request: done once, however often it arrives.
+    /// Proposes an administrative command under its request id, so that it is applied only once even if the request is
+    /// retried.
     pub(crate) async fn propose_once(
         &self,
         request: RequestId,
@@ -183,13 +185,13 @@ impl Api {
         self.propose(once, deadline).await
     }
 
-    /// From here on this node shows all that was acknowledged before the call.
+    /// Waits until this node's state includes every change that was acknowledged before the call.
     pub(crate) async fn linearize(&self, deadline: Instant) -> Result<(), Error> {
         Ok(self.raft().linearize(deadline).await?)
     }
 
-    /// A tenant as this node knows it. One that it does not know may have been made elsewhere just now, so the leader is
-    /// asked before the name is called unknown.
+    /// Looks up a tenant in this node's state. An unknown tenant may have just been created through another node, so
+    /// this node catches up with the leader before it reports the tenant as not found.
     pub(crate) async fn tenant(&self, name: &Name, deadline: Instant) -> Result<TenantView, Error> {
         if let Some(view) = self.known_tenant(name) {
             return Ok(view);
@@ -199,7 +201,7 @@ impl Api {
             .ok_or_else(|| Error::TenantNotFound(name.clone()))
     }
 
-    /// The identity alone.
+    /// Like `tenant`, but returns only the id.
     pub(crate) async fn tenant_id(&self, name: &Name, deadline: Instant) -> Result<TenantId, Error> {
         if let Some(id) = self.raft().read(|core| core.tenant_id(name)) {
             return Ok(id);
@@ -213,7 +215,7 @@ impl Api {
     }
 }
 
-/// A defect: the core answered a command with another command's reply.
+/// Returns the internal error for a reply that does not match its command, which indicates a bug.
 pub(crate) fn unexpected(reply: &Reply) -> Error {
     Error::Internal(format!("unexpected reply {reply:?}"))
 }

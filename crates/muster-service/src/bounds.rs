@@ -6,103 +6,103 @@ use std::time::Duration;
 use muster_core::Millis;
 pub use muster_core::ranges::SPAN_MAX;
 
-/// Bytes of a media type.
+/// Maximum length of a media type, in bytes.
 pub const CONTENT_TYPE_BYTES_MAX: usize = 128;
-/// Bytes of an idempotency key.
+/// Maximum length of an idempotency key, in bytes.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 256;
-/// Groups of jobs that no worker accepts, in one answer.
+/// Maximum number of groups of unroutable jobs in one response.
 pub const UNROUTABLE_GROUPS_MAX: usize = 1_000;
-/// The same, counted before the largest are chosen.
+/// Maximum number of groups of unroutable jobs that are counted before the largest are selected.
 pub const UNROUTABLE_GROUPS_COUNTED: usize = 10_000;
-/// Longest delay or time to expiry: 10,000 years, as far as a protobuf duration reaches.
+/// Maximum delay or time to expiry: 10,000 years, the range of a protobuf duration.
 pub const FAR_MAX: Millis = 315_576_000_000_000;
-/// Labels of a worker, or that a job requires.
+/// Maximum number of labels that a worker has or a job requires.
 pub const LABELS_MAX: usize = 16;
-/// Bytes of a label's key or value.
+/// Maximum length of a label's key or value, in bytes.
 pub const LABEL_BYTES_MAX: usize = 128;
-/// Metadata pairs of a job.
+/// Maximum number of metadata pairs per job.
 pub const METADATA_PAIRS_MAX: usize = 16;
-/// Bytes of a job's metadata, keys and values together.
+/// Maximum total size of a job's metadata keys and values, in bytes.
 pub const METADATA_BYTES_MAX: usize = 1_024;
-/// Bytes of a limit key.
+/// Maximum length of a limit key, in bytes.
 pub const LIMIT_KEY_BYTES_MAX: usize = 128;
-/// Bytes of an ordering key.
+/// Maximum length of an ordering key, in bytes.
 pub const ORDERING_KEY_BYTES_MAX: usize = 256;
-/// Jobs of each sort that the explanation of a limit names.
+/// Maximum number of jobs in each list (running and waiting) of a limit's explanation.
 pub const EXPLAINED_JOBS_MAX: usize = 100;
-/// Jobs that hold a limit, as the explanation of a job names them.
+/// Maximum number of running jobs that a job's explanation lists as holding a limit.
 pub const EXPLAINED_HOLDERS_MAX: usize = 20;
-/// Jobs of one call or frame.
+/// Maximum number of jobs in one call or frame.
 pub const JOBS_MAX: usize = 10_000;
-/// Bytes of the jobs of one call or frame.
+/// Maximum total size of the payloads in one call or frame, in bytes.
 pub const JOBS_BYTES_MAX: usize = 16 << 20;
-/// Jobs of one page.
+/// Maximum number of items per page.
 pub const PAGE_SIZE_MAX: u32 = 1_000;
-/// Jobs of one page when not said.
+/// Default number of items per page.
 pub const PAGE_SIZE_DEFAULT: u32 = 100;
-/// Bytes of a worker's name.
+/// Maximum length of a worker's name, in bytes.
 pub const WORKER_NAME_BYTES_MAX: usize = 128;
-/// Kinds of one worker.
+/// Maximum number of kinds that one worker accepts.
 pub const WORKER_KINDS_MAX: usize = 1_000;
-/// Tenants or queues that one worker names.
+/// Maximum number of tenants or queues that one worker lists.
 pub const WORKER_NAMES_MAX: usize = 1_000;
-/// The largest message of a worker whose gRPC library was told nothing, and what it must take at least.
+/// Default size limit for messages to a worker, which is the default receive limit of gRPC libraries.
 pub const WORKER_MESSAGE_BYTES_DEFAULT: u32 = 4 << 20;
-/// See [`WORKER_MESSAGE_BYTES_DEFAULT`].
+/// Minimum message size that a worker must accept. See [`WORKER_MESSAGE_BYTES_DEFAULT`].
 pub const WORKER_MESSAGE_BYTES_MIN: u32 = 64 << 10;
-/// Credits of one frame.
+/// Maximum number of credits in one frame.
 pub const CREDITS_MAX: u32 = 10_000;
-/// Shortest silence that loses a session.
+/// Minimum session TTL, the period of silence after which a session is considered lost.
 pub const SESSION_TTL_MIN: Millis = 1_000;
-/// Longest silence that loses a session.
+/// Maximum session TTL.
 pub const SESSION_TTL_MAX: Millis = 600_000;
-/// Silence that loses a session when not said.
+/// Default session TTL.
 pub const SESSION_TTL_DEFAULT: Millis = 10_000;
-/// Slots of a worker that asks for jobs by a call of its own.
+/// Maximum number of slots of a worker that fetches jobs with individual calls.
 pub const FETCH_SLOTS_MAX: u32 = 100;
-/// Longest wait of such a call.
+/// Maximum time that a fetch call waits for jobs.
 pub const FETCH_WAIT_MAX: Millis = 60_000;
-/// The same when not said.
+/// Default time that a fetch call waits for jobs.
 pub const FETCH_WAIT_DEFAULT: Millis = 20_000;
-/// Bytes of a result.
+/// Maximum size of a job's result, in bytes.
 pub const RESULT_BYTES_MAX: usize = 64 << 10;
-/// Bytes of what an attempt leaves for the next one: 64 KiB, and what encryption adds.
+/// Maximum size of a job checkpoint: 64 KiB plus encryption overhead.
 pub const CHECKPOINT_BYTES_MAX: usize = (64 << 10) + 256;
-/// Bytes of the unit in which progress is counted; longer ones are cut.
+/// Maximum length of a progress unit, in bytes. Longer text is truncated.
 pub const PROGRESS_UNIT_BYTES_MAX: usize = 32;
-/// Bytes of the line that comes with progress; longer ones are cut. Encrypted it takes more than what was written.
+/// Maximum length of a progress message in bytes, including any encryption overhead. Longer text is truncated.
 pub const PROGRESS_MESSAGE_BYTES_MAX: usize = 512;
-/// Bytes of an error's class; longer ones are cut.
+/// Maximum length of an error's class, in bytes. Longer text is truncated.
 pub const ERROR_CLASS_BYTES_MAX: usize = 128;
-/// Bytes of an error's message; longer ones are cut.
+/// Maximum length of an error's message, in bytes. Longer text is truncated.
 pub const ERROR_MESSAGE_BYTES_MAX: usize = 4 << 10;
-/// The stack trace of an error; longer text is truncated.
+/// Maximum length of an error's stack trace, in bytes. Longer text is truncated.
 pub const ERROR_DETAILS_BYTES_MAX: usize = 16 << 10;
-/// Bytes of a line that a handler logs; longer ones are cut. Encrypted it takes more than what was written.
+/// Maximum length of a handler's log line in bytes, including any encryption overhead. Longer text is truncated.
 pub const LOG_LINE_BYTES_MAX: usize = 4 << 10;
-/// Bytes of a note.
+/// Maximum length of an operator's note, such as the reason for a pause, in bytes.
 pub const NOTE_BYTES_MAX: usize = 1_024;
-/// Period of a rate limit when not said.
+/// Default period of a rate limit.
 pub const RATE_PERIOD_DEFAULT: Millis = 1_000;
-/// Frames of one enqueue stream under way.
+/// Maximum number of frames in flight on one enqueue stream.
 pub const STREAM_FRAMES_MAX: usize = 64;
-/// Bytes of one message, with room above [`JOBS_BYTES_MAX`] for names and framing.
+/// Maximum size of a message, in bytes. It exceeds [`JOBS_BYTES_MAX`] to allow for names and framing.
 pub const MESSAGE_BYTES_MAX: usize = 20 << 20;
-/// Longest wait of `WaitJob`.
+/// Maximum time that `WaitJob` waits.
 pub const WAIT_MAX: Duration = Duration::from_mins(10);
 
-/// Life of a join token.
+/// Minimum, maximum and default lifetime of a join token.
 pub(crate) const TOKEN_TTL_MIN: Millis = 60_000;
 pub(crate) const TOKEN_TTL_MAX: Millis = 24 * 3_600_000;
 pub(crate) const TOKEN_TTL_DEFAULT: Millis = 15 * 60_000;
 
-/// Bytes of what people call a workflow or batch.
+/// Maximum length of the display name of a workflow or batch, in bytes.
 pub(crate) const TITLE_BYTES_MAX: usize = 128;
-/// Bytes of an event's id.
+/// Maximum length of an event's id, in bytes.
 pub(crate) const EVENT_ID_BYTES_MAX: usize = 128;
-/// Bytes of its key.
+/// Maximum length of an event's key, in bytes.
 pub(crate) const EVENT_KEY_BYTES_MAX: usize = 256;
-/// How often the history is searched again for a call before its client is told to repeat it.
+/// Maximum number of history searches for one call, after which the client is asked to retry.
 pub(crate) const SEARCHES_MAX: u32 = 3;
-/// Tenants, queues or lanes that a list reads under one lock of the state.
+/// Maximum number of tenants, queues or lanes that a list call reads per acquisition of the state lock.
 pub(crate) const ROWS_PER_LOCK: usize = 1_000;

@@ -16,10 +16,10 @@ use crate::errors::Violation;
 use crate::services::jobs::list;
 use crate::validate;
 
-/// A name, and what is to do no harm with any bytes.
+/// A fuzz target: its name, and a function that must not panic on any input.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// All of this crate.
+/// The fuzz targets of this crate.
 pub const TARGETS: &[Target] = &[
     ("api-job", job),
     ("api-tenant", tenant),
@@ -29,7 +29,7 @@ pub const TARGETS: &[Target] = &[
     ("api-deadline", timeout),
 ];
 
-/// Wall clock of the calls.
+/// The wall-clock time of all fuzzed calls.
 const NOW: u64 = 1_700_000_000_000;
 
 fn job(bytes: &[u8]) {
@@ -93,7 +93,7 @@ fn worker(bytes: &[u8]) {
         named(&violation);
     }
     if let Ok(frame) = v1::WorkerFrame::decode(bytes) {
-        // A note that is not valid becomes the report of a failure.
+        // An invalid note is converted to a failure report.
         let said = frame.reports.len() + frame.notes.len();
         let valid = validate::frame(frame);
         assert_eq!(valid.reports.len() + valid.notes.len(), said);
@@ -105,7 +105,7 @@ fn page_token(bytes: &[u8]) {
     list::token_again(text);
 }
 
-/// What a client allows never makes a call longer than the server does.
+/// Checks that a client's timeout never extends a call beyond the server's maximum.
 fn timeout(bytes: &[u8]) {
     const LONGEST: Duration = Duration::from_secs(30);
     let Ok(value) = HeaderValue::try_from(bytes) else {
@@ -117,7 +117,8 @@ fn timeout(bytes: &[u8]) {
     assert!(until <= Instant::now() + LONGEST, "{metadata:?}");
 }
 
-/// The core takes it, or refuses it for what it knows and validation cannot know.
+/// Asserts that the core does not reject a validated command as out of range. It may reject the command for reasons
+/// that depend on its state.
 fn accepted(command: Command) {
     let mut core = Core::new();
     let batch = CommandBatch {
@@ -133,7 +134,7 @@ fn accepted(command: Command) {
 
 fn named(violation: &Violation) {
     assert!(!violation.field.is_empty(), "{violation:?}");
-    // What a caller gave is shown, and never at length.
+    // The message quotes the caller's value, but must truncate it.
     assert!(violation.to_string().len() < 2_000, "{violation:?}");
 }
 

@@ -3,7 +3,7 @@
 use muster_core::{JobId, Timestamp};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
-/// Mints for the jobs of one call. Ids of one mint ascend.
+/// Generates ids for the jobs of one call. The ids from one generator are strictly increasing.
 pub(crate) struct IdGenerator {
     random: SmallRng,
     last: u128,
@@ -11,14 +11,14 @@ pub(crate) struct IdGenerator {
 
 impl IdGenerator {
     pub(crate) fn new() -> Self {
-        // Seeded from the thread's cryptographic generator: two nodes never share a sequence.
+        // Seed from the thread's cryptographic generator, so that two nodes never share a sequence.
         Self {
             random: SmallRng::from_rng(&mut rand::rng()),
             last: 0,
         }
     }
 
-    /// A UUID of version 7 that is above all before it.
+    /// Returns a version 7 UUID that is greater than all previous ids from this generator.
     pub(crate) fn job_id(&mut self, now: Timestamp) -> JobId {
         let mut bytes = [0; 10];
         self.random.fill(&mut bytes);
@@ -26,14 +26,14 @@ impl IdGenerator {
             .into_uuid()
             .as_u128();
         if id <= self.last {
-            // Same millisecond: count up in the 62 random bits at the end, below the version and variant.
+            // Within the same millisecond, increment the 62 low random bits, which follow the version and variant.
             id = self.last + 1 + u128::from(bytes[9]);
         }
         self.last = id;
         JobId(id)
     }
 
-    /// A seed of jitter.
+    /// Returns a random seed for jitter.
     pub(crate) fn seed(&mut self) -> u64 {
         self.random.random()
     }

@@ -8,15 +8,15 @@ use serde_json::value::RawValue;
 /// The keys and values of an object in their order, including duplicates.
 pub type Fields<'a> = Vec<(String, &'a RawValue)>;
 
-/// The first `most` fields of an object; `None` for any other value.
+/// Returns the first `limit` fields of an object, or `None` if the value is not an object.
 pub fn fields_up_to(object: &RawValue, most: usize) -> Option<Fields<'_>> {
     let mut parts = Parts::up_to(most);
     let read = serde_json::Deserializer::from_str(object.get()).deserialize_map(&mut parts);
-    // Stopping early is an error for the parser.
+    // The parser reports an error if the visitor stops early.
     (read.is_ok() || parts.fields.len() == most).then_some(parts.fields)
 }
 
-/// The first `most` items of an array; `None` for any other value.
+/// Returns the first `limit` items of an array, or `None` if the value is not an array.
 pub fn items_up_to(array: &RawValue, most: usize) -> Option<Vec<&RawValue>> {
     let mut parts = Parts::up_to(most);
     let read = serde_json::Deserializer::from_str(array.get()).deserialize_seq(&mut parts);

@@ -9,30 +9,33 @@ use serde::Deserialize;
 use crate::caller::options::IdentityOptions;
 use crate::services::alerts::Webhook;
 
-/// Options of the public interface.
+/// Options of the public API.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ApiOptions {
-    /// Longest time of an ordinary call, whatever the client allows. Default `"30s"`.
+    /// Maximum duration of an ordinary call, regardless of the client's timeout. Default `"30s"`.
     #[serde(with = "muster_text::duration")]
     pub call_timeout_max: Duration,
-    /// Ordinary calls under way on this node. Of this and the two below, one tenant alone gets four fifths. Default 4,096.
+    /// Maximum number of ordinary calls in flight on this node. A single tenant can use at most four fifths of this
+    /// limit and of the next two. Default 4,096.
     pub calls_max: usize,
-    /// Calls under way that wait for or watch a job. Default 20,000.
+    /// Maximum number of calls in flight that wait for or watch a job. Default 20,000.
     pub waits_max: usize,
-    /// Open enqueue and worker streams. Default 10,000.
+    /// Maximum number of open enqueue and worker streams. Default 10,000.
     pub streams_max: usize,
-    /// Connections of clients and workers to this node. Default 16,384; fewer if the process may not have so many open.
+    /// Maximum number of client and worker connections to this node. Default 16,384, or fewer if the process's open
+    /// file limit is too low.
     pub connections_max: usize,
-    /// Browsers may look and change nothing on this node. Default false.
+    /// Makes this node's dashboard read-only. Default false.
     pub dashboard_read_only: bool,
     /// The origins of the pages that may use watch tokens, such as `https://app.example.com`. Default: none.
     pub watch_origins: Vec<String>,
-    /// Bytes of new jobs that are under way on this node, from the end of their arrival to their answer, and as many of calls that
-    /// arrive. Default 128 MiB; follows from the memory that the process may take, so it is no key of the file.
+    /// Maximum total size of the new jobs on this node that have been received but not yet acknowledged, in bytes. The
+    /// same limit applies separately to partially received requests. Default 128 MiB. It is derived from the memory
+    /// limit and cannot be set in the file.
     #[serde(skip)]
     pub job_bytes_max: usize,
-    /// Who shows no key is not let in. From the table `[identity]`.
+    /// Rejects unauthenticated callers. Set from the `[identity]` table.
     #[serde(skip)]
     pub key_required: bool,
     /// Accepts requests without a key under any `Host` header, not only loopback names.
@@ -41,10 +44,11 @@ pub struct ApiOptions {
     /// The `[identity]` table.
     #[serde(skip)]
     pub identity: IdentityOptions,
-    /// A Unix socket for administrators on the machine, who need no key there. In the node's data directory.
+    /// The path of a Unix socket in the node's data directory, through which local administrators connect without a
+    /// key.
     #[serde(skip)]
     pub socket: Option<PathBuf>,
-    /// Where payloads go that are too large for the log. From the table `[payloads]`.
+    /// The object store for payloads that are too large for the log. Set from the `[payloads]` table.
     #[serde(skip)]
     pub payloads: Option<Payloads>,
     /// The webhooks that alert rules can name. From the tables `[[server.webhook]]`.
@@ -74,7 +78,7 @@ impl Default for ApiOptions {
 }
 
 impl ApiOptions {
-    /// Checks ranges; the error names the key, its value and what is allowed.
+    /// Checks that each value is in range. The error names the key, its value and the allowed range.
     pub fn validate(&self) -> Result<(), String> {
         let timeout = self.call_timeout_max;
         if !(Duration::from_millis(100)..=Duration::from_mins(10)).contains(&timeout) {

@@ -1,4 +1,5 @@
-//! Limits the work in flight, so that a flood is rejected before it exhausts memory, and its source is rejected first.
+//! Limits the work in flight, so that a flood of calls is rejected before it exhausts memory. The tenant that causes
+//! the flood is rejected first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::errors::Error;
 
-/// Permits of one sort of call. Cheap to clone.
+/// The pool of permits for one category of calls. Cheap to clone.
 #[derive(Clone)]
 pub struct Permits(Arc<Inner>);
 
@@ -21,13 +22,13 @@ struct Inner {
     shares: Shares<1>,
 }
 
-/// What a call holds while it is under way.
+/// A permit that a call holds while it is in flight.
 pub struct Permit {
     _permit: OwnedSemaphorePermit,
     _part: Part,
 }
 
-/// A tenant's part of a gate; given back on drop.
+/// One permit's contribution to its tenant's usage of the pool. Released on drop.
 struct Part {
     gate: Permits,
     holder: Shareholder,
@@ -52,19 +53,21 @@ impl Permits {
         }))
     }
 
-    /// A permit to hold while a call of the tenant is under way that brings no jobs.
+    /// Acquires a permit for a call that carries no jobs.
     pub(crate) fn enter(&self, tenant: &Name) -> Result<Permit, Error> {
         self.enter_as(("others", tenant), tenant, 1)
     }
 
-    /// The same for one that brings jobs and weighs so much. It is counted apart, so that a flood of jobs shuts out neither the workers of
-    /// its tenant nor its cancels. One that weighs more than all that is admitted enters alone.
+    /// Acquires a permit of the given weight for a call that carries jobs.
+    ///
+    /// These calls are counted separately, so that a flood of jobs does not lock out the same tenant's workers and
+    /// cancellations. A call that exceeds the whole limit is admitted only while no other call is in flight.
     pub fn enter_with_jobs(&self, tenant: &Name, weight: usize) -> Result<Permit, Error> {
         self.enter_as(("jobs", tenant), tenant, weight)
     }
 
-    /// A holder may have under way at most [`muster_raft::SHARE`] times what is still free, as with the memory of live jobs: one that floods
-    /// the node leaves a fifth to the others.
+    /// Acquires a permit for `holder`, which may hold at most [`muster_raft::SHARE`] times the remaining capacity. As
+    /// with the memory of live jobs, a holder that floods the node leaves a fifth to the others.
     fn enter_as(&self, holder: (&str, &Name), tenant: &Name, weight: usize) -> Result<Permit, Error> {
         let gate = &*self.0;
         let weight = weight.min(gate.limit);

@@ -191,7 +191,7 @@ macro_rules! ordinary_calls {
             )*
         }
 
-        /// The calls whose time is taken, by the names that `muster_api_call_seconds` has for them: the ordinary ones, and the frames
+        /// The calls that `muster_api_call_seconds` measures, by their label values: the ordinary calls and the frames
         /// of `EnqueueStream`.
         pub const CALLS: &[&str] = &[$(stringify!($verb),)* $(stringify!($admin_verb),)* "enqueue_frame"];
     };

@@ -26,10 +26,10 @@ const SCANNED_FROM: u64 = 64 << 10;
 const FIELD_BYTES: u64 = 24;
 /// The recursion limit of the protobuf decoder.
 const DEPTH_MAX: usize = 100;
-/// Bytes before each gRPC message: a flag and the length.
+/// The length of the header before each gRPC message: a flag byte and the message length.
 const HEADER: u32 = 5;
 
-/// What decoding one occurrence of a length-delimited field allocates.
+/// The allocation caused by decoding one occurrence of a length-delimited field.
 #[derive(Clone, Copy, Default)]
 enum Cost {
     #[default]
@@ -77,7 +77,7 @@ impl Schema {
     }
 }
 
-/// A layer that applies the limit to every RPC in `pool`.
+/// Returns a layer that applies the limit to every RPC in `pool`.
 pub(super) fn layer(pool: &DescriptorPool) -> MapRequestLayer<impl Fn(Request<Body>) -> Request<Body> + Clone + use<>> {
     let schema = Arc::new(Schema::new(pool));
     MapRequestLayer::new(move |request: Request<Body>| {
@@ -119,7 +119,7 @@ impl HttpBody for Scanned {
     }
 }
 
-/// What the number that is being read means.
+/// The meaning of the varint that is being read.
 #[derive(Clone, Copy)]
 enum Expected {
     Key,

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-/// Services whose health is told; the empty name stands for the whole node.
+/// The services whose health is reported. The empty name means the whole node.
 pub(crate) const SERVICES: [&str; 24] = [
     "",
     "muster.v1.JobService",
@@ -37,13 +37,13 @@ pub(crate) const SERVICES: [&str; 24] = [
     "muster.v1.WatchTokenService",
 ];
 
-/// How long ago a leader must have answered. It is asked every second; a busy one may be late, and no balancer should take all nodes away
-/// for that.
+/// The maximum age of the last confirmation by a leader. A confirmation is requested every second, but a busy leader
+/// may respond late, which must not make a load balancer remove every node.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
-/// How often that is looked at.
+/// The interval between health checks.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// Keeps the reporter up to date until raft stops.
+/// Updates the reported health until Raft or the node stops.
 pub(crate) async fn follow(node: Node, reporter: HealthReporter, stopping: CancellationToken) {
     let (mut roles, age) = (node.raft().role(), node.raft().age());
     drop(node);
@@ -62,8 +62,8 @@ pub(crate) async fn follow(node: Node, reporter: HealthReporter, stopping: Cance
     report(&reporter, ServingStatus::NotServing).await;
 }
 
-/// Whether a node can serve requests: it knows a leader that a quorum has confirmed recently, and it has caught up with that
-/// leader. `age` is the staleness of the node's state.
+/// Returns whether a node can serve requests: it knows a leader that a quorum has confirmed recently, and it has caught
+/// up with that leader. `age` is the staleness of the node's state.
 pub fn is_serving(role: Role, age: Option<Duration>) -> bool {
     let leader = matches!(role, Role::Leader { .. } | Role::Follower { leader: Some(_), .. });
     leader && age.is_some_and(|age| age <= ANSWERED_WITHIN)

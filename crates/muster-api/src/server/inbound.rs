@@ -17,7 +17,7 @@ use tonic::codegen::{Service, http};
 
 use crate::server::status::to_status;
 
-/// A service whose messages pass a gate that counts bytes.
+/// A service whose requests must hold permits for their size while they are being received.
 #[derive(Clone)]
 pub(crate) struct Metered<S> {
     service: S,
@@ -26,7 +26,7 @@ pub(crate) struct Metered<S> {
 }
 
 impl<S> Metered<S> {
-    /// `patience`: how long a message may be on its way, whatever the client allows.
+    /// Wraps a service. `receive_timeout` limits the time to receive one message, regardless of the client's deadline.
     pub(crate) fn new(service: S, gate: Permits, patience: Duration) -> Self {
         Self {
             service,
@@ -62,21 +62,23 @@ impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for Metered<S
     }
 }
 
-/// The body of a request.
+/// A request body that holds a permit for each partially received message.
 struct Arriving {
     body: Body,
     gate: Permits,
     tenant: Name,
     patience: Duration,
     messages: Messages,
-    /// The message that is not whole yet.
+    /// The message that has been partially received, if any.
     begun: Option<PartialMessage>,
 }
 
-/// What a message holds until it is whole, and when it must be: a client that stops half-way must not keep others out.
+/// The permit and deadline of a partially received message. The deadline prevents a stalled client from locking out
+/// other clients.
 struct PartialMessage {
     _room: Permit,
-    /// Set when this node first waits for the client: while it does not read, the client cannot send.
+    /// The deadline timer. It starts when this node first waits for the client, because the client cannot send while
+    /// the node is not reading.
     end: Option<Pin<Box<Sleep>>>,
 }
 
@@ -128,22 +130,22 @@ impl HttpBody for Arriving {
     }
 }
 
-/// Bytes before each message of gRPC: a flag and the length.
+/// The length of the header before each gRPC message: a flag byte and the message length.
 const HEADER: usize = 5;
 
-/// Where a stream of bytes stands among the messages that it consists of.
+/// Tracks the message boundaries in a stream of bytes.
 #[derive(Default)]
 struct Messages {
     header: [u8; HEADER],
-    /// Bytes of the header that are here.
+    /// The number of header bytes received.
     known: usize,
-    /// Length of the message, and how much of it is still to come.
+    /// The length of the current message, and the number of its bytes that have not arrived yet.
     size: usize,
     missing: usize,
 }
 
 impl Messages {
-    /// Goes on by some bytes. True: a message ended among them.
+    /// Consumes bytes. Returns `true` if at least one message ended in them.
     fn advance(&mut self, mut bytes: &[u8]) -> bool {
         let mut ended = false;
         while !bytes.is_empty() {
@@ -170,7 +172,7 @@ impl Messages {
         ended
     }
 
-    /// Size of the message of which a part is here.
+    /// Returns the size of the partially received message, once its header is complete.
     fn begun(&self) -> Option<usize> {
         (self.known == HEADER).then_some(self.size)
     }
@@ -223,7 +225,7 @@ mod tests {
         Name::from("acme")
     }
 
-    /// A body of which these parts have arrived; no more come, and it does not end.
+    /// Returns a body that yields these parts and then stalls forever.
     fn arriving(parts: Vec<Vec<u8>>, gate: &Permits) -> Arriving {
         let frames = parts.into_iter().map(|part| Ok(Frame::data(Bytes::from(part))));
         Arriving {
@@ -270,7 +272,7 @@ mod tests {
         assert_eq!(details.error_info().expect("facts").reason, "OVERLOADED");
         assert!(details.retry_info().is_some());
         assert!(matches!(next(&mut first).await, Some(Ok(_))));
-        // The first is whole, and its body is still held.
+        // The first message is complete, although its body has not been dropped.
         let mut third = arriving(halves(), &gate);
         assert!(matches!(next(&mut third).await, Some(Ok(_))));
         drop(third);

@@ -31,24 +31,26 @@ use tonic::transport::{self, Server};
 use crate::server::auth::AuthMiddleware;
 use crate::server::json::JsonLayer;
 
-/// Flow-control window of one stream: a frame of jobs fits in.
+/// The flow-control window of one stream, which is large enough for a frame of jobs.
 const STREAM_WINDOW: u32 = 4 << 20;
-/// Flow-control window of one connection.
+/// The flow-control window of one connection.
 const CONNECTION_WINDOW: u32 = 16 << 20;
-/// How often a silent connection is asked whether it lives.
+/// The interval between keepalive pings on an idle connection.
 const KEEPALIVE: Duration = Duration::from_secs(10);
-/// Silence after which it is given up.
+/// The period of silence after which a connection is closed.
 const SILENCE: Duration = Duration::from_secs(20);
-/// Age from which an encrypted connection takes no further calls, so that callers make another one by today's certificates. Streams on it
-/// go on.
+/// The age at which a TLS connection stops accepting new calls, so that clients reconnect with the current
+/// certificates. Open streams continue.
 const AGE_MAX: Duration = Duration::from_hours(1);
 
-/// Serves `muster.v1`, health and reflection on a listener until `stopped` holds true, in a task of the current runtime. Open
-/// streams end by themselves when the node shuts down. `backups`: unless the cluster makes none. `tls`: unless connections are plain.
-/// Returns the task and the source of the node's scrape-time metrics.
+/// Spawns a task that serves `muster.v1`, health and reflection on a listener until `stopped` becomes true. Returns the
+/// task and the source of the node's scrape-time metrics.
+///
+/// Open streams end by themselves when the node shuts down. `backups` is `None` if backups are not configured, and
+/// `tls` is `None` for plaintext connections.
 ///
 /// # Errors
-/// When the descriptors built into the program cannot be read, which a test rules out.
+/// Fails if the descriptors built into the binary cannot be decoded, which a test rules out.
 pub fn serve(
     node: Node,
     backups: Option<Backups>,
@@ -61,7 +63,7 @@ pub fn serve(
         key: "api",
         connections_max: options.connections_max,
         silence: SILENCE,
-        // Workers would lose what they run.
+        // Do not close old connections here, because workers would lose their running jobs.
         age_max: None,
         tls,
     };
@@ -112,7 +114,7 @@ fn meet(connection: Connection) -> Connection<Peer> {
     connection.with_info(peer)
 }
 
-/// What all doors of a node lead to.
+/// The services that all listeners of a node share.
 struct Services {
     routes: axum::Router,
     /// The endpoints that authenticate their callers with watch tokens.
@@ -149,17 +151,17 @@ impl Services {
         })
     }
 
-    /// `local`: for the socket in the data directory.
+    /// Builds the router for one listener. `local` is true for the Unix socket in the data directory.
     fn router(&self, local: bool, age_max: Option<Duration>) -> Router {
         let door = AuthMiddleware::new(&self.guard, &self.json, local);
         let calls = self.routes.clone().layer(door);
-        // The pages are no secret, and ask for a key themselves.
+        // The dashboard's pages are public, and prompt for a key themselves.
         let pages = muster_dashboard::router().merge(auth::logins(&self.guard, &self.json));
         server(age_max).add_routes(calls.merge(pages).merge(self.watch.clone()).into())
     }
 }
 
-/// How connections behave.
+/// Returns a server with the connection settings applied.
 fn server(age_max: Option<Duration>) -> Server {
     let server = Server::builder();
     let server = match age_max {
@@ -196,7 +198,7 @@ mod tests {
         frame
     }
 
-    /// The kind of the next frame that answers a ping, or ends the connection.
+    /// Returns the type of the next `PING` or `GOAWAY` frame.
     async fn answer(connection: &mut DuplexStream) -> u8 {
         loop {
             let mut head = [0; 9];
@@ -210,7 +212,8 @@ mod tests {
         }
     }
 
-    /// What becomes of a connection on which so many calls arrive and are cancelled before any is looked at.
+    /// Sends `calls` requests that are cancelled before the server accepts any, followed by a ping. Returns `PING` if
+    /// the connection survives, and `GOAWAY` otherwise.
     async fn after_cancelled(calls: usize) -> u8 {
         let (mut client, connection) = tokio::io::duplex(4 << 20);
         let (_reporter, health) = tonic_health::server::health_reporter();
@@ -220,7 +223,7 @@ mod tests {
         bytes.extend(frame(SETTINGS, 0, 0, &[]));
         for call in 0..calls as u32 {
             let stream = 2 * call + 1;
-            // `POST http /`, all of it and no more to come (END_HEADERS); then CANCEL.
+            // Send complete headers for `POST http /` (END_HEADERS), and then reset the stream with CANCEL.
             bytes.extend(frame(HEADERS, 4, stream, &[0x83, 0x86, 0x84]));
             bytes.extend(frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes()));
         }

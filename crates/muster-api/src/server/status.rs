@@ -44,7 +44,7 @@ pub(crate) fn from_stream_error(error: StreamError) -> Status {
     }
 }
 
-/// The status with a reason, if it is one that the gRPC library gives for a request.
+/// Adds a reason to a status that the gRPC library generated for a request. Returns any other status unchanged.
 pub(crate) fn reasoned(status: Status) -> Status {
     if !status.details().is_empty() {
         return status;
@@ -70,7 +70,7 @@ pub(crate) fn reasoned(status: Status) -> Status {
         _ => return status,
     };
     let mut reasoned = to_status(error);
-    // It may say what is supported.
+    // Preserve the metadata, which may list the supported encodings.
     reasoned.metadata_mut().clone_from(status.metadata());
     reasoned
 }

@@ -11,7 +11,7 @@ use tonic::{Code, Status};
 
 use crate::server::status::reasoned;
 
-/// A service all of whose errors have a reason.
+/// Wraps a service so that all of its errors have a reason.
 #[derive(Clone)]
 pub(crate) struct Reasoned<S>(pub(crate) S);
 
@@ -32,7 +32,7 @@ impl<S: Service<http::Request<Body>, Response = Answer>> Service<http::Request<B
 }
 
 fn answer(answer: Answer) -> Answer {
-    // Only an answer without any message has its status here.
+    // The headers contain a status only if the response has no messages.
     match Status::from_header_map(answer.headers()) {
         Some(status) if status.code() != Code::Ok && status.details().is_empty() => reasoned(status).into_http(),
         _ => answer,
@@ -85,7 +85,7 @@ mod tests {
         }
     }
 
-    /// One part of a request, after which nothing comes.
+    /// A request body that consists of a single chunk.
     struct Part(Option<Bytes>);
 
     impl http_body::Body for Part {

@@ -10,7 +10,7 @@ use crate::errors::Error;
 use crate::validate::Context;
 
 impl Api {
-    /// For looking at such jobs.
+    /// Returns the context for validating the jobs of `owner`.
     pub(crate) fn context_of(&self, owner: &TenantView, access: &Access) -> Context {
         let mut context = Context::new(self.raft().clock(), 0);
         context.serve(&owner.name, owner.settings.payload_bytes_max);
@@ -18,7 +18,7 @@ impl Api {
         context
     }
 
-    /// Whether the tenant may have so many more when memory runs out.
+    /// Checks that the jobs fit into the tenant's share of the memory for live jobs.
     pub(crate) fn check_room(&self, owner: &TenantView, jobs: &[JobSpec]) -> Result<(), Error> {
         let limit = self.raft().memory().limit;
         let admitted = self.raft().read(|core| {
@@ -29,7 +29,7 @@ impl Api {
         Ok(admitted?)
     }
 
-    /// Stores their large payloads, if there is room for the rest.
+    /// Checks the feature level and the memory budget for the jobs, and then uploads their large payloads.
     pub(crate) async fn prepare(
         &self,
         owner: &TenantView,

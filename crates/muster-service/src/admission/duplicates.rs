@@ -9,18 +9,18 @@ use muster_store::{KnownJob, StateStore};
 
 use crate::errors::Error;
 
-/// Lookups of one call from which on they move off the async threads.
+/// The maximum number of lookups that run inline. A call that needs more runs them on a blocking thread.
 const INLINE_MAX: usize = 32;
 
-/// A job to be looked for.
+/// A job for which the history is searched.
 pub(crate) struct DuplicateQuery {
-    /// Its owner.
+    /// The tenant that owns the job.
     pub(crate) tenant: TenantId,
-    /// As it will be proposed.
+    /// The job as it will be proposed.
     pub(crate) spec: JobSpec,
-    /// The client chose the id, and may have used it before.
+    /// Whether the client supplied the id, in which case it may have been used before.
     pub(crate) id_given: bool,
-    /// An earlier job of this id may be in the history and nowhere else.
+    /// Whether an earlier job with this id may exist only in the history.
     id_forgotten: bool,
 }
 
@@ -34,7 +34,8 @@ impl DuplicateQuery {
         }
     }
 
-    /// Asks the core whether the id must be looked for. Of an id that was minted a moment ago it knows that it need not.
+    /// Asks the core whether the history must be searched for the id. The core can rule this out for a recently
+    /// generated id.
     pub(crate) fn ask(&mut self, core: &Core) {
         self.id_forgotten = self.id_given && core.may_have_forgotten(self.spec.id);
     }
@@ -44,7 +45,8 @@ impl DuplicateQuery {
     }
 }
 
-/// What the history has for each job, in order: nothing, the first job, or a conflict.
+/// Searches the history for each job. Returns the queries and, in the same order, their results: `None`, the original
+/// job, or a conflict.
 pub(crate) async fn search(
     store: &StateStore,
     now: Timestamp,
@@ -108,11 +110,11 @@ fn compare(id: JobId, first: &KnownJob, tenant: TenantId, spec: &JobSpec, what: 
         return Ok(Enqueued {
             job: first.merged_into.unwrap_or(id),
             state: first.state,
-            // Else this very call made it: it was repeated, and meets its first try.
+            // An equal seed means that this same call created the job in an earlier try.
             existed: first.seed != spec.seed,
         });
     }
-    // The first job of another tenant is not named.
+    // Do not reveal the id of another tenant's job.
     let first = if first.tenant == tenant { id } else { spec.id };
     Err(Refusal::Conflict {
         first,

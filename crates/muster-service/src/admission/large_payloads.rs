@@ -13,11 +13,11 @@ use crate::bounds::JOBS_BYTES_MAX;
 use crate::errors::Error;
 use crate::validate::large_payload::Large;
 
-/// Payloads of one call that are on their way at once.
+/// The maximum number of concurrent uploads per call.
 const AT_ONCE: usize = 16;
 
 impl Api {
-    /// What becomes of large payloads.
+    /// Returns how this node currently handles large payloads.
     pub(crate) fn large_payloads(&self) -> Large {
         if self.payloads().is_none() {
             Large::NoPlace
@@ -28,7 +28,8 @@ impl Api {
         }
     }
 
-    /// Stores the payloads of all jobs that still have one and say where it is to lie. Jobs whose payload cannot be stored are refused.
+    /// Uploads the payloads that are destined for the object store and have not been uploaded yet. Rejects each job
+    /// whose upload fails.
     pub(crate) async fn store_payloads(
         &self,
         mut pending: Pending,
@@ -51,14 +52,15 @@ impl Api {
         pending.refuse(refused, outcomes)
     }
 
-    /// Stores the payloads of jobs that are accepted all or none.
+    /// Uploads the large payloads of jobs that are accepted atomically. Fails if any upload fails.
     pub(crate) async fn store_all(&self, jobs: &mut [JobSpec], deadline: Instant) -> Result<(), Error> {
         let planned: Vec<_> = jobs.iter_mut().filter_map(away).collect();
         let puts = futures::stream::iter(planned).map(|planned| store(self.payloads().cloned(), planned, deadline));
         puts.buffered(AT_ONCE).try_collect().await
     }
 
-    /// A job that revives another one gets a payload of its own. False: there is none any more.
+    /// Gives a redriven job its own copy of the original's large payload. Returns `false` if that payload no longer
+    /// exists.
     pub(crate) async fn copy_payload(&self, spec: &mut JobSpec, deadline: Instant) -> Result<bool, Error> {
         let Some(from) = spec.blob().cloned() else {
             return Ok(true);
@@ -81,7 +83,8 @@ impl Api {
         }
     }
 
-    /// Adds the payload of a job if it lies in the object store. The job is shown all the same if that does not answer.
+    /// Fills in the job's payload if it is in the object store. If the read fails, the job is returned without the
+    /// payload.
     pub(crate) async fn fetch_payload(&self, spec: &JobSpec, job: &mut v1::Job, deadline: Instant) {
         let (Some(blob), Some(payload), Some(payloads)) = (spec.blob(), &mut job.payload, self.payloads()) else {
             return;
@@ -94,7 +97,7 @@ impl Api {
     }
 }
 
-/// Takes the payload out of a job that says where it is to lie.
+/// Removes and returns the payload of a job that references the object store but still holds its data.
 fn away(spec: &mut JobSpec) -> Option<(Blob, Bytes)> {
     let blob = spec.blob().filter(|_| spec.bytes_away() == 0).cloned()?;
     Some((blob, std::mem::take(&mut spec.payload.data)))

@@ -11,7 +11,7 @@ use crate::caller::access::Access;
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
-/// Longest wait for the feature level of a new cluster, and the time between two looks.
+/// The maximum wait for a new cluster to reach its feature level, and the polling interval during that wait.
 const LEVEL_WAIT: Duration = Duration::from_secs(3);
 const LEVEL_LOOK: Duration = Duration::from_millis(50);
 
@@ -56,8 +56,10 @@ impl Api {
         self.raft().read(|core| core.has(feature))
     }
 
-    /// Waits for the rules of the second release. A cluster that was made just now gets them when its nodes have heard of each other; an
-    /// upgraded one when its operator says so, and until then refuses what needs them.
+    /// Waits briefly for the feature level of the second release.
+    ///
+    /// A new cluster reaches this level as soon as its nodes have contacted each other. An upgraded cluster reaches it
+    /// only when an operator activates it, and rejects requests that need it until then.
     pub(crate) async fn await_second_release(&self, deadline: Instant) {
         let end = deadline.min(Instant::now() + LEVEL_WAIT);
         while self.raft().read(Core::level) < SECOND_RELEASE && Instant::now() < end {
@@ -65,7 +67,8 @@ impl Api {
         }
     }
 
-    /// The name that a caller's jobs record. Release 0.2 could not read it.
+    /// Returns the caller's name to record in its jobs, or `None` before the upgrade, because release 0.2 could not
+    /// read it.
     pub(crate) fn enqueuer(&self, access: &Access) -> Option<Name> {
         access.name().filter(|_| self.has(Feature::EnqueuedBy)).cloned()
     }

@@ -15,24 +15,24 @@ use crate::errors::{Error, Violation};
 use crate::permits::Permit;
 use crate::validate;
 
-/// A tenant for which a call brings jobs.
+/// A tenant that owns some of the jobs in a call.
 pub(crate) struct Owner {
     pub(crate) id: TenantId,
     pub(crate) name: Name,
-    /// Its largest payload.
+    /// The tenant's maximum payload size.
     pub(crate) payload_bytes_max: u32,
-    /// For its jobs, while the call is under way.
+    /// Accounts for the size of the tenant's jobs while the call is in flight.
     _room: Permit,
 }
 
-/// The owners of the jobs of a call by name, or what stands against all jobs of that name.
+/// The owners of a call's jobs, by tenant name. An error applies to all jobs of that tenant.
 pub(crate) struct Owners {
     caller: Name,
     by_name: BTreeMap<String, Result<Owner, Error>>,
 }
 
 impl Owners {
-    /// The owner of a job, if the call brings it.
+    /// Returns the owner of one of the call's jobs.
     pub(crate) fn of(&self, job: &v1::JobSpec) -> Result<&Owner, Error> {
         match self.by_name.get(owner(job, &self.caller)) {
             Some(Ok(owner)) => Ok(owner),
@@ -47,7 +47,8 @@ impl Owners {
 }
 
 impl Api {
-    /// Finds the owners of all jobs, with room for what they bring. Fails if all are the caller's own and it may bring none.
+    /// Resolves the owners of all jobs and acquires permits for the size of their jobs. Fails if all jobs belong to the
+    /// caller's own tenant and that tenant is rejected.
     pub(crate) async fn owners(
         &self,
         access: &Access,
@@ -86,7 +87,7 @@ impl Api {
         }
         let room = self.job_bytes().enter_with_jobs(&name, bytes)?;
         let view = self.tenant(&name, deadline).await?;
-        // A stream may outlast its tenant, whose name is another one's then.
+        // A stream can outlive its tenant, and a new tenant may have taken the name.
         if !access.has_role(view.id) {
             return Err(Error::TenantNotFound(name));
         }
@@ -103,7 +104,7 @@ fn owner<'a>(job: &'a v1::JobSpec, caller: &'a str) -> &'a str {
     if job.tenant.is_empty() { caller } else { &job.tenant }
 }
 
-/// What a job weighs on its way: its text and what is kept around it.
+/// Estimates the memory of a job in flight: its payload and metadata plus a fixed overhead.
 fn weight(job: &v1::JobSpec) -> usize {
     const BASE: usize = 512;
     let payload = job.payload.as_ref().map_or(0, |payload| payload.data.len());
@@ -111,7 +112,8 @@ fn weight(job: &v1::JobSpec) -> usize {
     BASE + payload + metadata.sum::<usize>()
 }
 
-/// All or none can only be promised within one tenant: each has quotas of its own.
+/// Checks that all jobs belong to one tenant. An enqueue can be atomic only within a tenant, because each tenant has
+/// its own quotas.
 pub(crate) fn check_one_owner(jobs: &[v1::JobSpec], caller: &str) -> Result<(), Violation> {
     let first = jobs.first().map(|job| owner(job, caller));
     match jobs.iter().position(|job| Some(owner(job, caller)) != first) {

@@ -8,10 +8,10 @@ use crate::bounds::{JOBS_BYTES_MAX, JOBS_MAX};
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
-/// What became of one job of a call.
+/// The outcome of one job in a call.
 pub(crate) type Outcome = Result<Enqueued, Error>;
 
-/// Jobs of a call that have no outcome yet, those of each tenant together, and their places in it.
+/// The jobs of a call that have no outcome yet, grouped by tenant, with their positions in the call.
 pub(crate) struct Pending {
     pub(crate) all_or_nothing: bool,
     pub(crate) wanted: Vec<DuplicateQuery>,
@@ -19,7 +19,8 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
-    /// Notes what stands against some of the jobs; the others stay, unless all or none are to be accepted.
+    /// Records each error as the outcome of its job and returns the remaining jobs. In an atomic enqueue, one error
+    /// rejects all jobs.
     pub(crate) fn refuse(self, errors: Vec<Option<Error>>, outcomes: &mut [Option<Outcome>]) -> Self {
         let first = errors.iter().position(Option::is_some);
         let first = first.filter(|_| self.all_or_nothing).map(|at| self.positions[at]);
@@ -43,7 +44,7 @@ impl Pending {
         rest
     }
 
-    /// Notes the replies; what stays must be searched again.
+    /// Records the replies as outcomes and returns the jobs for which the history must be searched again.
     pub(crate) fn keep_unsearched(self, replies: Vec<Outcome>, outcomes: &mut [Option<Outcome>]) -> Self {
         let again = |reply: &Outcome| matches!(reply, Err(Error::Refused(Refusal::SearchHistoryAgain { .. })));
         if self.all_or_nothing && replies.iter().any(again) {
@@ -66,12 +67,12 @@ impl Pending {
     }
 }
 
-/// Counts jobs accepted on this node; repeats of a known id or key do not count.
+/// Counts the jobs accepted on this node, excluding duplicates of a known id or key.
 pub(crate) fn count_accepted(jobs: u64) {
     metrics::counter!("muster_jobs_enqueued_total").increment(jobs);
 }
 
-/// The number and size of the jobs of one call or frame.
+/// Checks the number and total size of the jobs in one call or frame.
 pub(crate) fn check_size(field: &str, jobs: &[v1::JobSpec]) -> Result<(), Violation> {
     if jobs.is_empty() {
         return Err(Violation::new(

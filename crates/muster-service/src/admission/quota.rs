@@ -11,9 +11,9 @@ use crate::api::Api;
 use crate::errors::Error;
 
 impl Api {
-    /// Refuses new jobs for which there is no room; the others stay.
+    /// Rejects the new jobs that exceed a quota or the memory budget, and returns the others.
     pub(crate) fn refuse_without_room(&self, pending: Pending, outcomes: &mut [Option<Outcome>]) -> Pending {
-        // Not the time of the state, which stands still while everything is refused here.
+        // Use the clock, because the replicated time does not advance while this check rejects every job.
         let now = self.raft().clock();
         let memory = self.raft().memory();
         match self.raft().read(|core| without_room(core, &pending, now, memory)) {
@@ -23,7 +23,7 @@ impl Api {
     }
 }
 
-/// What stands against each job; `None` if nothing stands against any.
+/// Returns the quota or memory error for each job, or `None` if all jobs fit.
 fn without_room(core: &Core, pending: &Pending, now: Timestamp, memory: MemoryUse) -> Option<Vec<Option<Error>>> {
     let parts = pending.wanted.chunk_by(|a, b| a.tenant == b.tenant);
     let mut errors = Vec::new();
@@ -42,7 +42,7 @@ fn without_room(core: &Core, pending: &Pending, now: Timestamp, memory: MemoryUs
     Some(errors)
 }
 
-/// The same for jobs of one tenant.
+/// Like `capacity_errors`, but for the jobs of one tenant.
 fn against(
     core: &Core,
     jobs: &[DuplicateQuery],
@@ -53,7 +53,7 @@ fn against(
     let tenant = jobs.first()?.tenant;
     let (quota, mut used) = core.quota(tenant)?;
     let needed = |wanted: &DuplicateQuery| core.memory_needed(tenant, &wanted.spec);
-    // Set only if the jobs do not all fit.
+    // `budget` is `Some` only if the jobs do not all fit in memory.
     let budget = core.memory_budget(memory.limit);
     let budget = budget.filter(|budget| {
         core.admit_memory(*budget, tenant, jobs.iter().map(needed).sum())
@@ -68,7 +68,7 @@ fn against(
     let mut any = false;
     for wanted in jobs {
         let spec = &wanted.spec;
-        // A repeat brings nothing new.
+        // A duplicate uses no quota or memory.
         if core.knows(tenant, spec) {
             errors.push(None);
             continue;
@@ -76,7 +76,7 @@ fn against(
         let bytes = spec.bytes();
         let earlier = if all_or_nothing { together } else { (0, 0) };
         together = (together.0 + 1, together.1 + bytes);
-        // Memory first: a job for which there is none takes nothing of the quota.
+        // Check memory first, so that a job rejected for lack of memory does not consume quota.
         let with_this = admitted_memory + needed(wanted);
         let fits = budget.map_or(Ok(()), |budget| core.admit_memory(budget, tenant, with_this));
         let judged = fits.and_then(|()| {
@@ -94,12 +94,13 @@ fn against(
     any.then_some(errors)
 }
 
-/// Counts jobs or calls that were refused because of load.
+/// Counts jobs or calls that were rejected because of overload.
 pub fn refused_for_load(cause: &'static str, count: usize) {
     metrics::counter!("muster_overload_refused_total", "cause" => cause).increment(count as u64);
 }
 
-/// Counts the jobs of a call that were refused over a quota, before or after the log, or for want of memory.
+/// Counts the jobs of a call that were rejected for lack of memory or for exceeding a quota, whether before the
+/// proposal or when it was applied.
 pub(crate) fn count_refused(outcomes: &[Option<Outcome>]) {
     for outcome in outcomes {
         match outcome {

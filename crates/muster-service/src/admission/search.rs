@@ -36,7 +36,7 @@ impl Api {
     }
 }
 
-/// The result of an attempt without state, for [`Api::search_and_propose`].
+/// Converts the result of a stateless attempt for [`Api::search_and_propose`]. A stale search becomes `Continue`.
 pub(crate) fn unless_stale<T>(result: Result<T, Error>) -> Result<ControlFlow<T>, Error> {
     match result {
         Err(Error::Refused(Refusal::SearchHistoryAgain { .. })) => Ok(ControlFlow::Continue(())),

@@ -13,23 +13,24 @@ use crate::caller::audit_context::{Declared, described};
 use crate::caller::guard::Guard;
 use crate::errors::{Error, StreamError};
 
-/// What a caller may do. Put into each request that is let in.
+/// The permissions of a caller. Attached to every admitted request.
 #[derive(Clone)]
 pub struct Access {
     /// The tenant that the call is for.
     pub(crate) tenant: Name,
-    /// `None`: nobody asked who it is, so it may do everything.
+    /// The authenticated caller. `None` if no authentication was required, in which case everything is permitted.
     holder: Option<Principal>,
-    /// Who had the tenant's name when a holder was let in. After a purge that may be another one's.
+    /// The id of `tenant` when the authenticated caller was admitted. After a purge, the name may belong to a different
+    /// tenant.
     owner: Option<TenantId>,
     origin: Origin,
 }
 
-/// Somebody who is known.
+/// An authenticated caller.
 #[derive(Clone)]
 pub(crate) struct Principal {
     pub(crate) proof: Proof,
-    /// For people.
+    /// The display name.
     pub(crate) name: Name,
     /// The issuer and subject of a token.
     pub(crate) account: Option<(Name, Name)>,
@@ -37,19 +38,19 @@ pub(crate) struct Principal {
     pub(crate) guard: Arc<Guard>,
 }
 
-/// What was called, and from where.
+/// The RPC that was called, and the source of the call.
 #[derive(Clone)]
 pub(crate) struct Origin {
-    /// `None`: it is no call of ours.
+    /// The RPC, or `None` if it is not part of Muster's API.
     pub(crate) call: Option<Arc<Declared>>,
-    /// `None`: from this machine.
+    /// The caller's address, or `None` for a local connection without an IP address.
     pub(crate) from: Option<IpAddr>,
-    /// Through the socket in the data directory.
+    /// Whether the call arrived through the Unix socket in the data directory.
     pub(crate) local: bool,
 }
 
 impl Origin {
-    /// What the audit log says of the call, without its request.
+    /// Returns the audit record of the call, without the details of its request.
     pub(crate) fn audited(&self, tenant: &Name, holder: Option<&Principal>) -> AuditedCall {
         let unknown = if self.local { "admin.sock" } else { "local" };
         let right = self.call.as_ref().and_then(|call| call.right);
@@ -75,19 +76,19 @@ impl Origin {
     }
 }
 
-/// What somebody has shown, which says how long it counts.
+/// The credential that a caller presented, which determines how long its access lasts.
 #[derive(Clone, Copy)]
 pub(crate) enum Proof {
-    /// Until it is revoked or expires.
+    /// An API key, valid until it is revoked or expires.
     Key(KeyId),
-    /// A token, until then.
+    /// A token, valid until the given time.
     Token(SystemTime),
-    /// As long as the connection.
+    /// A client certificate, valid for the lifetime of the connection.
     Certificate,
 }
 
 impl Access {
-    /// Of a caller whom nobody asked who it is.
+    /// Creates unrestricted access for a caller that did not have to authenticate.
     pub(crate) fn open(tenant: Name, origin: Origin) -> Self {
         Self {
             tenant,
@@ -97,7 +98,7 @@ impl Access {
         }
     }
 
-    /// Of somebody who is known.
+    /// Creates the access of an authenticated caller.
     pub(crate) fn of_holder(core: &Core, tenant: Name, holder: Principal, origin: Origin) -> Self {
         Self {
             owner: core.tenant_id(&tenant),
@@ -112,30 +113,30 @@ impl Access {
         &self.tenant
     }
 
-    /// Who had this name when the call began, if that is known.
+    /// Returns the id that the named tenant had when the call started, if it is known.
     pub(crate) fn owner(&self, tenant: &Name) -> Option<TenantId> {
         self.owner.filter(|_| *tenant == self.tenant)
     }
 
-    /// What the audit log says of the call, without its request.
+    /// Returns the audit record of the call, without the details of its request.
     pub(crate) fn audited(&self) -> AuditedCall {
         self.origin.audited(&self.tenant, self.holder.as_ref())
     }
 
-    /// Whether the call leaves a record, whatever comes of it.
+    /// Returns whether the call requires a right whose use is recorded in the audit log.
     pub(crate) fn is_audited(&self) -> bool {
         let right = self.origin.call.as_ref().and_then(|call| call.right);
         right.is_some_and(Right::is_audited)
     }
 
-    /// What the audit log says of the call with this request, if it leaves a record.
+    /// Returns the audit record of the call with the details of its request, or `None` if the call is not audited.
     pub(crate) fn audited_with(&self, encode_request: &dyn Fn() -> Vec<u8>, id: RequestId) -> Option<AuditedCall> {
         let declared = self.origin.call.as_ref().filter(|_| self.is_audited())?;
         let mut call = self.audited();
         call.request = id.to_string().into();
         if let Some(kind) = &declared.request {
             let (object, detail) = described(kind, &encode_request());
-            // Who changes a tenant calls for the cluster.
+            // Managing a tenant is a cluster-level call, so file the record under the tenant that the request names.
             if declared.right == Some(Right::ManageTenants) && !object.is_empty() {
                 call.tenant = object.as_str().into();
             }
@@ -152,17 +153,17 @@ impl Access {
         }
     }
 
-    /// True if the caller has shown who it is.
+    /// Returns whether the caller is authenticated.
     pub fn is_known(&self) -> bool {
         self.holder.is_some()
     }
 
-    /// Who it is, for people.
+    /// Returns the display name of an authenticated caller.
     pub(crate) fn name(&self) -> Option<&Name> {
         self.holder.as_ref().map(|holder| &holder.name)
     }
 
-    /// What the caller may do in the tenant of the call.
+    /// Returns the caller's rights in the tenant of the call.
     pub(crate) fn rights(&self) -> Vec<v1::Right> {
         let may = |right: Right| {
             if right.is_of_cluster() {
@@ -177,8 +178,8 @@ impl Access {
             .collect()
     }
 
-    /// Whether the caller may do this in a tenant that the message of the call names. A tenant in which it has no role is as if it did
-    /// not exist.
+    /// Checks that the caller has a right in a tenant that the request names. A tenant in which the caller has no role
+    /// is reported as not found.
     pub(crate) fn check(&self, right: Right, tenant: &Name) -> Result<(), Error> {
         let Some(holder) = &self.holder else { return Ok(()) };
         let id = holder.guard.raft().read(|core| core.tenant_id(tenant));
@@ -186,12 +187,12 @@ impl Access {
         permit(role, right, tenant)
     }
 
-    /// Whether answers to it may have payloads and results.
+    /// Returns whether responses to the caller may include payloads and results.
     pub(crate) fn sees_payloads(&self) -> bool {
         self.check(Right::ReadPayloads, &self.tenant).is_ok()
     }
 
-    /// Whether it may do this in all tenants.
+    /// Checks that the caller has a right in all tenants.
     pub(crate) fn check_all(&self, right: Right) -> Result<(), Error> {
         match self.holder.as_ref().map(|holder| &holder.grants[..]) {
             None => Ok(()),
@@ -222,19 +223,20 @@ impl Access {
         sum
     }
 
-    /// Whether it has any role in the tenant with this id.
+    /// Returns whether the caller has any role in the tenant.
     pub(crate) fn has_role(&self, tenant: TenantId) -> bool {
         let holder = self.holder.as_ref();
         holder.is_none_or(|holder| role_in(&holder.grants, Some(tenant)).is_some())
     }
 
-    /// Whether it may do this in the tenant with this id.
+    /// Returns whether the caller has a right in the tenant.
     pub(crate) fn may(&self, right: Right, tenant: TenantId) -> bool {
         let Some(holder) = &self.holder else { return true };
         role_in(&holder.grants, Some(tenant)).is_some_and(|role| role.has(right))
     }
 
-    /// Takes out reports about jobs of tenants for which the caller runs none: they are as if they did not exist.
+    /// Removes and returns the reports for jobs of tenants in which the caller lacks the `Work` right. Such jobs are
+    /// treated as nonexistent.
     pub(crate) fn take_foreign(&self, reports: &mut Vec<AttemptReport>) -> Vec<AttemptReport> {
         let Some(holder) = &self.holder else { return Vec::new() };
         if reports.is_empty() || self.check_all(Right::Work).is_ok() {
@@ -250,7 +252,7 @@ impl Access {
             .read(|core| reports.extract_if(.., |report| is_foreign(core, report)).collect())
     }
 
-    /// The same for what such jobs are said to say. Nobody is told.
+    /// Silently drops the notes for jobs of tenants in which the caller lacks the `Work` right.
     pub(crate) fn drop_foreign_notes(&self, notes: &mut Vec<Note>) {
         let Some(holder) = &self.holder else { return };
         if notes.is_empty() || self.check_all(Right::Work).is_ok() {
@@ -266,7 +268,7 @@ impl Access {
             .read(|core| notes.retain(|note| !of_others(core, note)));
     }
 
-    /// Whether it may hand on these grants: nobody gives a right that he does not have.
+    /// Returns whether the caller may issue these grants. A caller cannot grant a right that it does not have.
     pub(crate) fn may_give(&self, grants: &[Grant]) -> bool {
         let Some(holder) = &self.holder else { return true };
         grants.iter().all(|grant| {
@@ -275,14 +277,16 @@ impl Access {
         })
     }
 
-    /// Whether it may see, or change, keys with these grants.
+    /// Returns whether the caller has `right` in the tenant of every grant, which it needs to view or change a key with
+    /// these grants.
     pub(crate) fn covers(&self, right: Right, grants: &[Grant]) -> bool {
         let Some(holder) = &self.holder else { return true };
         let has = |grant: &Grant| role_in(&holder.grants, grant.tenant).is_some_and(|role| role.has(right));
         grants.iter().all(has)
     }
 
-    /// Done, with the reason, when what the caller has shown is revoked or has expired; never without it.
+    /// Waits until the caller's credential is revoked or expires, and returns the corresponding error. Never completes
+    /// if the caller has neither a key nor a token.
     pub(crate) async fn ended(self) -> Error {
         match self.holder.map(|holder| (holder.proof, holder.guard)) {
             Some((Proof::Key(key), guard)) => guard.until_gone(key).await,
@@ -295,7 +299,7 @@ impl Access {
         }
     }
 
-    /// Passes on answers as long as what the caller has shown is good.
+    /// Forwards a response stream while the caller's credential is valid, and then ends it with an error.
     pub(crate) fn hold<T: Send + 'static>(
         &self,
         answers: impl Stream<Item = Result<T, StreamError>> + Send + 'static,
@@ -316,7 +320,7 @@ impl Access {
     }
 }
 
-/// What somebody with these grants is to a tenant; `None` for all of them.
+/// Returns the role that the grants give in a tenant, or in all tenants if `tenant` is `None`.
 pub(crate) fn role_in(grants: &[Grant], tenant: Option<TenantId>) -> Option<Role> {
     let grant = grants
         .iter()
@@ -335,7 +339,7 @@ pub(crate) fn permit(role: Role, right: Right, tenant: &Name) -> Result<(), Erro
     })
 }
 
-/// A right by its declaration; `None`: nobody has it.
+/// Converts a right from its protobuf declaration. `None` means that no role has the right.
 pub(crate) fn right(declared: v1::Right) -> Option<Right> {
     Some(match declared {
         v1::Right::Unspecified => return None,

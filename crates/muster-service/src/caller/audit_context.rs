@@ -12,11 +12,11 @@ use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, Value};
 use crate::caller::Caller;
 use crate::caller::access::Access;
 
-/// Longest text of a request, and of what it is about, in bytes.
+/// The maximum length of the request text and of the object name in an audit record, in bytes.
 pub(crate) const TEXT_MAX: usize = 1_024;
-/// Items of a list that are shown.
+/// The maximum number of list items in a recorded request.
 const ITEMS_MAX: usize = 16;
-/// Fields that say what a request is about.
+/// The request fields that identify the object of a call.
 const OBJECTS: [&str; 14] = [
     "id",
     "job_id",
@@ -33,33 +33,33 @@ const OBJECTS: [&str; 14] = [
     "change_id",
     "session_id",
 ];
-/// How API keys begin, and how much of one is no secret.
+/// The prefix of API keys, and the length of the non-secret id that follows it.
 const KEY: &str = "mst_";
 const KEY_ID: usize = 12;
 
-/// A call of the public interface, as it is declared.
+/// The declaration of an RPC in the public API.
 pub(crate) struct Declared {
-    /// `PauseQueue`.
+    /// The method name, such as `PauseQueue`.
     pub(crate) name: Name,
-    /// `None`: it is open to nobody.
+    /// The required right, or `None` if no role may call the method.
     pub(crate) right: Option<Right>,
-    /// `None`: its requests are a stream.
+    /// The request type, or `None` if the client sends a stream.
     pub(crate) request: Option<MessageDescriptor>,
 }
 
 tokio::task_local! {
-    /// Whatever the task of a call proposes is proposed for its caller.
+    /// The audit context of the current call. Every command that the call's task proposes is attributed to its caller.
     static UNDER_WAY: AuditContext;
 }
 
-/// A call that is audited, or none. Cheap to clone.
+/// The audit details of a call. Empty if the call is not audited. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct AuditContext(Option<Arc<Inner>>);
 
 struct Inner {
     call: Mutex<AuditedCall>,
     access: Access,
-    /// The log has it, or will never have it.
+    /// Whether the record was attached to a proposed command. If so, it is written with that command or not at all.
     proposed: AtomicBool,
 }
 
@@ -76,13 +76,15 @@ impl AuditContext {
         }))
     }
 
-    /// Does the work of the call.
+    /// Runs `work` with this context as the current one.
     pub(crate) fn under<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
         UNDER_WAY.scope(self, work)
     }
 
-    /// Files the call under way with the tenant that owns its object, which need not be the one of the call. `None`: several, so that it is
-    /// for those who see the records of all. `object`: if the request does not name it.
+    /// Files the current call under the tenant that owns its object, which may differ from the tenant of the call.
+    ///
+    /// A `tenant` of `None` means several tenants, so that only callers who can read the records of all tenants see the
+    /// record. Pass `object` if the request does not name it.
     pub(crate) fn concerns(tenant: Option<Name>, object: Option<String>) {
         let Ok(Some(asked)) = UNDER_WAY.try_with(|asked| asked.0.clone()) else {
             return;
@@ -94,7 +96,7 @@ impl AuditContext {
         }
     }
 
-    /// The command with who asked for it, if the call under way is audited.
+    /// Attaches the audit record to a command if the current call is audited.
     pub(crate) fn wrap(command: Command, raft: &Raft) -> Command {
         let asked = UNDER_WAY.try_with(|asked| asked.0.clone()).ok().flatten();
         match asked {
@@ -109,14 +111,14 @@ impl AuditContext {
         }
     }
 
-    /// The call and its caller, unless it was proposed.
+    /// Returns the audit record and the caller's access, unless the record was proposed with a command.
     pub(crate) fn unproposed(&self) -> Option<(AuditedCall, &Access)> {
         let asked = self.0.as_ref()?;
         (!asked.proposed.load(Ordering::Relaxed)).then(|| (asked.call.lock().clone(), &asked.access))
     }
 }
 
-/// What a request is about, and all of it as JSON, without payloads and secrets.
+/// Returns the objects that a request names and the request as JSON, both without payloads and secrets.
 pub fn described(kind: &MessageDescriptor, encoded: &[u8]) -> (String, String) {
     let Ok(mut message) = DynamicMessage::decode(kind.clone(), encoded) else {
         return Default::default();
@@ -128,7 +130,7 @@ pub fn described(kind: &MessageDescriptor, encoded: &[u8]) -> (String, String) {
     (cut(without_secrets(&objects.join(" "))), cut(without_secrets(&text)))
 }
 
-/// Takes out what is no setting: payloads, and the rest of long lists.
+/// Removes payloads and other binary data from a message, and truncates long lists.
 fn strip(message: &mut DynamicMessage) {
     for (field, value) in message.fields_mut() {
         match (field.kind(), value) {
@@ -163,7 +165,8 @@ fn name_objects(message: &DynamicMessage, outermost: bool, found: &mut Vec<Strin
     }
 }
 
-/// Who gives a whole key where its id is asked for must not find it here.
+/// Removes the secret from every API key in the text, because a caller may pass a whole key where only its id is
+/// expected.
 fn without_secrets(text: &str) -> String {
     let mut parts = text.split(KEY);
     let mut clean = parts.next().unwrap_or_default().to_owned();
@@ -237,7 +240,7 @@ mod tests {
         assert!(object.starts_with("job-0 job-1 ") && object.len() + detail.len() < 2 * TEXT_MAX);
     }
 
-    /// Whoever adds a call sees here whether its records say what it was about.
+    /// Fails if the audit record of a newly added RPC would not identify its object.
     #[test]
     fn every_audited_request_names_its_object() {
         let of_all = [

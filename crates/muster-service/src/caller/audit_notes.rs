@@ -18,27 +18,28 @@ use crate::caller::access::Access;
 use crate::caller::audit_context::{AuditContext, TEXT_MAX};
 use crate::errors::{Code, Error, Reason};
 
-/// How often notes are written.
+/// The interval at which due notes are written.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Longest time for that; what was not written is tried again.
+/// The timeout for one write. A failed write is retried.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Shortest and longest time between two records of calls that are alike. Each is twice as long as the one before.
+/// The minimum and maximum interval between two records of similar calls. The interval doubles after each record.
 const WAIT: Duration = Duration::from_secs(10);
 const WAIT_MAX: Duration = Duration::from_mins(1);
-/// Longest time between two records of calls that were denied.
+/// The maximum interval between two records of denied calls.
 const WAIT_DENIED: Duration = Duration::from_hours(1);
-/// Sorts of calls that are told apart. Further ones are recorded together.
+/// The maximum number of groups of similar calls. Further calls are aggregated in a catch-all group.
 const SORTS_MAX: usize = 1_000;
 
-/// Records of one sort and time that name what was shown. Further calls are counted only, so that no reader floods the log.
+/// The maximum number of records per group and interval that list the objects read. Further calls are only counted, so
+/// that a reader cannot flood the log.
 const RECORDS_MAX: usize = 40;
-/// Notes in one command.
+/// The maximum number of notes in one command.
 const NOTES_MAX: usize = 200;
-/// For what is gathered when the node stops.
+/// The timeout for writing the pending notes at shutdown.
 const LAST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What tells calls apart: the key, its name and address, the call, the tenant by name and id, why it was not done, and the
-/// account of a token's holder.
+/// Identifies a group of similar calls: the key id, the caller's name and address, the method, the tenant's name and
+/// id, the failure reason, and the account of a token's holder.
 type Sort = (
     KeyId,
     Name,
@@ -50,21 +51,21 @@ type Sort = (
     Option<(Name, Name)>,
 );
 
-/// Calls of one sort.
+/// The aggregated calls of one group.
 struct Gathered {
     note: AuditNote,
     /// Earlier notes, whose lists of objects are full.
     full: Vec<AuditNote>,
-    /// When they are written, or forgotten if there are none.
+    /// When the group is next written, or removed if it has no calls by then.
     due: Instant,
     wait: Duration,
 }
 
-/// Calls that no record tells of yet. Cheap to clone.
+/// The calls that have not been written to the audit log yet. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct Notes(Arc<Mutex<BTreeMap<Sort, Gathered>>>);
 
-/// What writes the notes of a node.
+/// A handle to the task that writes a node's audit notes.
 pub struct Writer {
     notes: Notes,
     raft: Raft,
@@ -72,7 +73,8 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// The node takes no more calls: waits for what is being written, and writes what has come since.
+    /// Waits for the write in progress, and then writes the notes added since. Call this after the node has stopped
+    /// accepting calls.
     pub async fn finish(self) {
         let _late = tokio::time::timeout(LAST_TIMEOUT, self.task).await;
         self.notes.flush(&self.raft).await;
@@ -80,8 +82,10 @@ impl Writer {
 }
 
 impl Notes {
-    /// Writes notes until the node begins to stop, and then all that is gathered: a cluster that stops as a whole has no leader a moment
-    /// later. Call within a tokio runtime.
+    /// Spawns a task that writes notes periodically. Must be called within a Tokio runtime.
+    ///
+    /// The task writes all pending notes as soon as shutdown starts, because a cluster that stops as a whole has no
+    /// leader a moment later.
     pub(crate) fn keep(raft: Raft, stopping: CancellationToken) -> (Self, Writer) {
         let notes = Self::default();
         let (kept, leader) = (notes.clone(), raft.clone());
@@ -97,7 +101,8 @@ impl Notes {
         (notes, writer)
     }
 
-    /// `tenant`: see [`AuditNote::tenant`]. `failed`: why it was not done; empty: it was.
+    /// Adds a call. For `tenant`, see [`AuditNote::tenant`]. `failed` is the reason for the failure, or empty if the
+    /// call succeeded.
     pub(crate) fn add(&self, call: AuditedCall, tenant: Option<TenantId>, failed: &str) {
         self.add_at(call, tenant, failed, Instant::now());
     }
@@ -111,7 +116,8 @@ impl Notes {
         let mut sorts = self.0.lock();
         let sort = |call: &AuditedCall, tenant| {
             let (caller, action) = (call.caller.clone(), call.action.clone());
-            // Denied calls are kept for long: those of many addresses must not fill the table.
+            // Groups of denied calls are retained for a long time, so ignore the address. Otherwise calls from many
+            // addresses could fill the table.
             let from = if failed.is_empty() {
                 call.from.clone()
             } else {
@@ -171,7 +177,7 @@ impl Notes {
         note.count = note.count.saturating_add(1);
     }
 
-    /// Takes what is to be written now.
+    /// Removes and returns the notes that are due.
     fn take(&self, now: Instant) -> Vec<AuditNote> {
         let mut taken = Vec::new();
         self.0.lock().retain(|_, gathered| {
@@ -203,7 +209,7 @@ impl Notes {
         }
     }
 
-    /// Writes all that is gathered, whether it is due or not.
+    /// Writes all pending notes, whether or not they are due.
     async fn flush(&self, raft: &Raft) {
         let all = record(raft, self.take(Instant::now() + WAIT_DENIED));
         if tokio::time::timeout(LAST_TIMEOUT, all).await.is_err() {
@@ -213,7 +219,8 @@ impl Notes {
         }
     }
 
-    /// An ordinary call was answered. What it proposed is recorded; a call that is malformed or finds nothing is not worth it.
+    /// Records an ordinary call that has completed. Skips a call that proposed a command, which is recorded with that
+    /// command, and a call that was malformed or found nothing.
     pub(crate) fn ended(&self, asked: AuditContext, error: Option<&Error>) {
         let Some((call, access)) = asked.unproposed() else {
             return;
@@ -227,7 +234,7 @@ impl Notes {
         }
     }
 
-    /// A call that lasts has begun, or was refused.
+    /// Records that a long-running call has started or was denied.
     pub(crate) fn begun(&self, access: &Access, error: Option<&Error>) {
         match error.map(|error| error.reason().code()) {
             None => self.add_of(access, access.audited(), ""),
@@ -236,7 +243,7 @@ impl Notes {
         }
     }
 
-    /// A job is shown with its data.
+    /// Records that a job was returned with its data, if it has any.
     pub(crate) fn shown(&self, access: &Access, job: &JobRow) {
         let on_cancel = job.spec.extras.as_ref().and_then(|extras| extras.on_cancel.as_ref());
         if on_cancel.is_none_or(|next| next.payload.data.is_empty())
@@ -251,7 +258,7 @@ impl Notes {
         self.payload_shown(access, &job.spec.id.to_string());
     }
 
-    /// Whether the payload of a schedule or the like may be shown. If so, that is noted.
+    /// Returns whether the caller may see the payload of a schedule or a similar object, and records the read if so.
     pub(crate) fn may_show(&self, access: &Access, object: &str, job: &JobSpec) -> bool {
         let may = access.sees_payloads();
         if may && !job.payload.data.is_empty() {
@@ -276,7 +283,8 @@ async fn record(raft: &Raft, notes: Vec<AuditNote>) {
     for notes in notes.chunks(NOTES_MAX) {
         let (request, notes) = (RequestId(rand::random()), notes.to_vec());
         let command = AuditCommand::Note { request, notes };
-        // Until a leader takes it or the node stops: what is gathered meanwhile is bounded. The same again is known by its id.
+        // Retry until a leader accepts the command or the node stops. The notes that accumulate meanwhile are bounded,
+        // and the request id deduplicates retries.
         while raft
             .propose(command.clone().into(), Instant::now() + TIMEOUT)
             .await
@@ -320,7 +328,7 @@ mod tests {
             panic!("one")
         };
         assert_eq!((note.count, &*note.call.object), (3, "b c d"));
-        // Nothing came any more, so the next one is a first one.
+        // The idle group is removed, so the next call counts as a first call again.
         assert_eq!(notes.take(after(30)), []);
         assert!(notes.0.lock().is_empty());
     }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use http::HeaderMap;
 use tokio::time::Instant;
 
-/// Time left at the end of a call for its answer to travel, so that the client hears it before it gives up itself: a part of the
-/// call within these bounds. The upper one is a journey round the world and back.
+/// The margin reserved for the response to reach the client before its deadline: a fraction of the timeout, clamped to
+/// these bounds. The upper bound is a round trip around the world.
 const ANSWER_PART: u32 = 50;
 const ANSWER_MIN: Duration = Duration::from_millis(20);
 const ANSWER_MAX: Duration = Duration::from_millis(500);
 
-/// The instant by which the call must be answered.
+/// Returns the deadline for responding to a call.
 pub(crate) fn of_call(metadata: &HeaderMap, longest: Duration) -> Instant {
     let sent = metadata
         .get("grpc-timeout")
@@ -21,8 +21,8 @@ pub(crate) fn of_call(metadata: &HeaderMap, longest: Duration) -> Instant {
     Instant::now() + shortened(allowed, longest)
 }
 
-/// By how much the client may give up before the time that it sent. The gRPC library beneath C++, Python, Ruby and PHP sends three digits
-/// of it, rounded up.
+/// Returns how much earlier than its stated timeout a client may give up. The gRPC core library used by C++, Python,
+/// Ruby and PHP rounds the timeout up to three significant digits.
 fn rounding(sent: Duration) -> Duration {
     let mut step = 1;
     while sent.as_millis() > 1_000 * u128::from(step) {
@@ -31,7 +31,7 @@ fn rounding(sent: Duration) -> Duration {
     Duration::from_millis(step)
 }
 
-/// The instant by which a message of a stream must be answered.
+/// Returns the deadline for responding to one message of a stream.
 pub(crate) fn of_message(allowed: Option<prost_types::Duration>, longest: Duration) -> Instant {
     let allowed = allowed.and_then(|allowed| Duration::try_from(allowed).ok());
     Instant::now() + shortened(allowed, longest)
@@ -41,14 +41,15 @@ fn shortened(allowed: Option<Duration>, longest: Duration) -> Duration {
     match allowed {
         Some(allowed) => {
             let margin = (allowed / ANSWER_PART).clamp(ANSWER_MIN, ANSWER_MAX);
-            // It never takes more than a quarter of a very short deadline.
+            // The margin never exceeds a quarter of a very short timeout.
             longest.min(allowed.saturating_sub(margin.min(allowed / 4)))
         }
         None => longest,
     }
 }
 
-/// A `grpc-timeout` header: at most eight digits and a unit. `None` if malformed, which gRPC treats as absent.
+/// Parses a `grpc-timeout` header, which has at most eight digits and a unit. Returns `None` for a malformed header,
+/// which gRPC treats as absent.
 fn parse(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     if digits.is_empty() || digits.len() > 8 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -106,7 +107,7 @@ mod tests {
         );
     }
 
-    /// As gRPC's C++ library sends the time that is left of a call.
+    /// Formats a timeout as gRPC's C++ library does.
     fn rounded_up(millis: u64) -> String {
         let digits = |unit: u64| millis.div_ceil(unit) * unit;
         match millis {

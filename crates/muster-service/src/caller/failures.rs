@@ -8,14 +8,16 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// Failures of an address that are answered at once, within the time after which they are forgotten.
+/// The number of failures per address that are not delayed, and the window in which failures are counted.
 const FREE: u32 = 10;
 const FORGET: Duration = Duration::from_mins(1);
-/// How long the answers to further ones take.
+/// The delay of the responses to further failures.
 const WAIT: Duration = Duration::from_secs(1);
-/// Addresses that are remembered. While there are more, an unknown one waits like one that failed too often.
+/// The maximum number of tracked addresses. While the table is full, an untracked address is delayed as if it had
+/// failed too often.
 const ADDRESSES_MAX: usize = 10_000;
-/// Answers that wait at the same time; others are given at once, since a flood must not fill the memory.
+/// The maximum number of concurrently delayed responses. Further responses are sent immediately, so that a flood cannot
+/// exhaust memory.
 const WAITING_MAX: usize = 1_000;
 
 pub(crate) struct Failures {
@@ -38,7 +40,7 @@ impl Default for Failures {
 }
 
 impl Failures {
-    /// Counts a failure, and waits if the address had too many.
+    /// Counts a failure, and sleeps if the address has failed too often.
     pub(crate) async fn slow_down(&self, from: Option<IpAddr>) {
         if !from.is_some_and(|from| self.is_too_many(from, Instant::now())) {
             return;
@@ -73,7 +75,7 @@ impl Failures {
     }
 }
 
-/// Whoever has an address of IPv6 has all of its network.
+/// Maps an IPv6 address to its /64 network, because one client typically controls the whole network.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),

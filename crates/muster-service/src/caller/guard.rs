@@ -27,25 +27,25 @@ use crate::caller::tenant;
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
-/// Where callers show their keys.
+/// The header that carries the caller's credential.
 const KEY: &str = "authorization";
-/// Longest wait for a key that may be new.
+/// The maximum time to catch up with the leader when a key is unknown and may be new.
 const CATCH_UP: Duration = Duration::from_secs(1);
-/// Shortest time between two looks for keys that are gone.
+/// The minimum interval between checks for revoked keys.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// What decides who is let in on this node.
+/// Authenticates and authorises the callers of this node.
 pub struct Guard {
     raft: Raft,
     required: bool,
     trusted_proxies: Vec<IpNet>,
-    /// By path.
+    /// The declared RPCs, by path.
     calls: HashMap<String, Arc<Declared>>,
     notes: Notes,
     failures: Failures,
     uses: Uses,
     pub(crate) vouched: ExternalIdentities,
-    /// [`Core::keys_revision`], as it changes.
+    /// Publishes changes of [`Core::keys_revision`].
     revision: watch::Sender<u64>,
 }
 
@@ -67,10 +67,11 @@ impl<E: Into<Error>> From<E> for Denied {
 }
 
 impl Guard {
-    /// `required`: who shows no key is not let in. Call within a tokio runtime.
+    /// Starts the guard's background tasks. If `required` is set, unauthenticated callers are rejected. Must be called
+    /// within a Tokio runtime.
     ///
     /// # Errors
-    /// If the identity provider cannot be spoken to by these options.
+    /// Fails if a client for an identity provider cannot be created from the options.
     pub(crate) fn start(
         raft: Raft,
         required: bool,
@@ -108,8 +109,8 @@ impl Guard {
         &self.raft
     }
 
-    /// What a caller may do, by the headers of a call, its path and its connection. `local`: it came through the socket in the data
-    /// directory.
+    /// Authenticates and authorises a call from its path, headers and connection. `local` is true if the call arrived
+    /// through the Unix socket in the data directory.
     pub fn admit(
         self: &Arc<Self>,
         path: &str,
@@ -118,7 +119,8 @@ impl Guard {
         local: bool,
     ) -> Result<Access, Denied> {
         let call = self.calls.get(path).cloned();
-        // What is no call of ours tells how ours look.
+        // RPCs outside Muster's own API, such as reflection, only describe that API, so they need just the `Find`
+        // right.
         let right = call.as_ref().map_or(Some(Right::Find), |call| call.right);
         let from = self.address_of(peer, headers);
         let origin = Origin { call, from, local };
@@ -167,7 +169,7 @@ impl Guard {
         })
     }
 
-    /// Somebody for whom others vouch.
+    /// Admits a caller that was authenticated by an identity provider or a client certificate.
     fn admit_as(
         self: &Arc<Self>,
         standing: &GrantedRoles,
@@ -228,13 +230,16 @@ impl Guard {
         self.notes.add(call, tenant, Reason::NotPermitted.as_str());
     }
 
-    /// The caller's address, taking trusted proxies into account.
+    /// Returns the caller's address, taking trusted proxies into account.
     pub fn address_of(&self, peer: Option<&Peer>, headers: &HeaderMap) -> Option<IpAddr> {
         peer?.caller_address(headers, &self.trusted_proxies)
     }
 
-    /// The key or token of a call. Credentials that a proxy forwards and that cannot be meant for Muster are ignored: another scheme
-    /// such as `Basic`, and a token if no provider is configured. A malformed key is not ignored, so that the caller learns of it.
+    /// Returns the key or token of a call.
+    ///
+    /// Credentials that a proxy forwards and that cannot be meant for Muster are ignored: another scheme such as
+    /// `Basic`, and a token if no provider is configured. A malformed key is not ignored, so that the caller receives
+    /// an error.
     fn credential<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
         let value = headers.get(KEY)?.to_str().unwrap_or_default().trim();
         match value.split_once(' ') {
@@ -246,8 +251,9 @@ impl Guard {
         }
     }
 
-    /// Brings this node's knowledge up to date before a credential is rejected: a key may have just been created on another node, and
-    /// a provider may have a new signing key. Fails if that is impossible, in which case the credential cannot be called invalid.
+    /// Refreshes this node's keys before a credential is rejected: an API key may have just been created on another
+    /// node, and a provider may have a new signing key. Fails if the refresh is impossible, in which case the
+    /// credential must not be reported as invalid.
     pub async fn catch_up(&self, headers: &HeaderMap) -> Result<(), Error> {
         let text = self.credential(headers).unwrap_or_default();
         if Key::parse(text).is_none() {
@@ -259,7 +265,7 @@ impl Guard {
         })
     }
 
-    /// Done when the key is revoked, or has expired.
+    /// Waits until the key is revoked or expires, and returns the corresponding error.
     pub(crate) async fn until_gone(&self, key: KeyId) -> Error {
         let mut revision = self.revision.subscribe();
         loop {
@@ -271,7 +277,7 @@ impl Guard {
                 Some(at) if at <= now => return Error::KeyExpired,
                 Some(at) => Duration::from_millis(at - now),
             };
-            // Whether it changed or the time is up: the next look tells.
+            // After either a change or a timeout, the next iteration checks the key again.
             if let Ok(Err(_)) = tokio::time::timeout(left, revision.changed()).await {
                 return Error::Stopping;
             }
@@ -296,7 +302,7 @@ fn has_expired(row: &KeyRow, now: u64) -> bool {
     row.expires_at != 0 && row.expires_at <= now
 }
 
-/// The tenant that a call is for, if somebody with these grants may make it there.
+/// Returns the tenant of a call, after checking that the grants give the required right in it.
 fn choose(core: &Core, grants: &[Grant], wanted: Option<Name>, right: Right) -> Result<Name, Error> {
     if right.is_of_cluster() {
         let role = role_in(grants, None);
@@ -318,7 +324,7 @@ fn choose(core: &Core, grants: &[Grant], wanted: Option<Name>, right: Right) -> 
     Ok(tenant)
 }
 
-/// The tenant of a call that names none.
+/// Returns the tenant for a call that does not specify one.
 fn only_tenant(core: &Core, grants: &[Grant]) -> Result<Name, Error> {
     let names: Vec<&Name> = grants
         .iter()

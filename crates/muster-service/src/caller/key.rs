@@ -7,14 +7,15 @@ use rand::Rng;
 use rand::distr::Alphanumeric;
 
 const PREFIX: &str = "mst_";
-/// Digits by their value.
+/// The base-62 digits, in order of value.
 const DIGITS: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-/// Length of a `u64`, of 131 random bits, and of a `u32`, each in these digits.
+/// The base-62 lengths of the id (a `u64`), the secret (131 random bits) and the checksum (a `u32`).
 const ID: usize = 11;
 const SECRET: usize = 22;
 const CHECK: usize = 6;
 
-/// A key with its secret. The check at its end tells a mistyped key, and one that was found somewhere, from other text.
+/// An API key, including its secret. The trailing checksum detects typos, and distinguishes a leaked key from other
+/// text.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Key {
     pub(crate) id: KeyId,
@@ -22,7 +23,7 @@ pub(crate) struct Key {
 }
 
 impl Key {
-    /// A new one, from the operating system's randomness.
+    /// Generates a key from a cryptographic generator that is seeded by the operating system.
     pub(crate) fn mint() -> Self {
         let mut random = rand::rng();
         let id = random.random();
@@ -32,7 +33,7 @@ impl Key {
         Self { id, text }
     }
 
-    /// `None`: it is cut, mistyped, or something else.
+    /// Parses a key. Returns `None` if the text is truncated, mistyped or not a key.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let rest = text.strip_prefix(PREFIX)?;
         if rest.len() != ID + 1 + SECRET + CHECK || !text.is_ascii() {
@@ -48,30 +49,30 @@ impl Key {
         })
     }
 
-    /// What the cluster keeps.
+    /// Returns the hash that the cluster stores instead of the key.
     pub(crate) fn hash(&self) -> blake3::Hash {
         blake3::hash(self.text.as_bytes())
     }
 
-    /// The key itself: for its holder, once.
+    /// Returns the full key, which is shown once to its holder.
     pub(crate) fn reveal(self) -> String {
         self.text
     }
 }
 
-/// Without the secret, so that it stays out of logs.
+/// Omits the secret, so that it does not appear in logs.
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{PREFIX}{}_…", id_text(self.id))
     }
 }
 
-/// An id as it stands in a key.
+/// Formats a key id as it appears in a key.
 pub(crate) fn id_text(id: KeyId) -> String {
     digits(id, ID)
 }
 
-/// The id in a text: alone, or in a key.
+/// Parses a key id, given either alone or as part of a key.
 pub(crate) fn id(text: &str) -> Option<KeyId> {
     let text = text.strip_prefix(PREFIX).unwrap_or(text);
     let id = text.split('_').next()?;

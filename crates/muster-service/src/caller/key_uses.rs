@@ -8,14 +8,14 @@ use muster_raft::Raft;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How often uses are written down. A node that ends before forgets them.
+/// The interval at which key uses are recorded. Unrecorded uses are lost if the node exits.
 const PERIOD: Duration = Duration::from_secs(5);
-/// Longest time for that.
+/// The timeout for recording key uses.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Keys of one command. The others follow when they are used again.
+/// The maximum number of keys in one command. Any other key is recorded when it is next used.
 const KEYS_MAX: usize = 1_000;
 
-/// Keys that were used in an hour of which the cluster does not know it yet.
+/// The keys whose use in the current hour has not been recorded in the replicated state yet.
 #[derive(Default)]
 pub(crate) struct Uses(Mutex<BTreeSet<KeyId>>);
 
@@ -27,7 +27,7 @@ impl Uses {
         }
     }
 
-    /// Writes them down for as long as it is polled.
+    /// Records key uses periodically. Never completes.
     pub(crate) async fn keep(&self, raft: &Raft) {
         loop {
             muster_raft::next_tick(PERIOD).await;
@@ -39,7 +39,7 @@ impl Uses {
                 ids,
                 hour: hour(raft.clock()),
             };
-            // If it fails, the next use of the key brings it here again.
+            // If the proposal fails, each key is added again when it is next used.
             let _outcome = raft
                 .propose(Command::Identity(Box::new(command)), Instant::now() + TIMEOUT)
                 .await;
@@ -47,7 +47,7 @@ impl Uses {
     }
 }
 
-/// The beginning of the hour.
+/// Rounds a timestamp down to the start of its hour.
 pub(crate) fn hour(at: Timestamp) -> Timestamp {
     at - at % 3_600_000
 }

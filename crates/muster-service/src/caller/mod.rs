@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use crate::caller::access::Access;
 use crate::errors::StreamError;
 
-/// A stream of answers.
+/// A stream of responses.
 pub type Answers<T> = std::pin::Pin<Box<dyn Stream<Item = Result<T, StreamError>> + Send>>;
 
 /// A stream of requests.
@@ -38,11 +38,11 @@ pub struct CallContext {
     pub headers: HeaderMap,
 }
 
-/// What a call says beside its message.
+/// The context of a call, apart from its request message.
 pub(crate) struct Caller {
     pub(crate) tenant: Name,
     pub(crate) access: Access,
     pub(crate) deadline: Instant,
-    /// Names the call if it changes something; a repeat may carry the same.
+    /// Identifies a call that changes state. A retry can carry the same id.
     pub(crate) request: RequestId,
 }

@@ -8,23 +8,25 @@ use muster_core::{Name, Role, is_name};
 use muster_oidc::{OAuthClient, Provider};
 use serde::{Deserialize, Deserializer};
 
-/// Stands for all tenants.
+/// The wildcard for all tenants.
 const ALL: &str = "*";
 
-/// Who may call: the `[identity]` table of `cluster.toml`.
+/// Authentication settings: the `[identity]` table of `cluster.toml`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct IdentityOptions {
-    /// Callers need a key. Default: true if a node's `api` is not a loopback address, and then it cannot be false.
+    /// Whether callers must authenticate. If a node's `api` is not a loopback address, this defaults to true and cannot
+    /// be false.
     pub required: Option<bool>,
-    /// The identity provider at which people log in, and whose tokens are accepted.
+    /// The identity provider at which users log in, and whose tokens are accepted.
     pub provider: Option<ProviderOptions>,
-    /// Further issuers whose tokens are accepted, such as a Kubernetes cluster. Without `provider`, people log in at the first.
+    /// Additional issuers whose tokens are accepted, such as a Kubernetes cluster. Without `provider`, users log in at
+    /// the first of these.
     pub providers: Vec<ProviderOptions>,
     /// Addresses and networks of reverse proxies whose `X-Forwarded-For` header names the caller. Default: none.
     #[serde(deserialize_with = "networks")]
     pub trusted_proxies: Vec<IpNet>,
-    /// What clients with certificates are, the first line that fits first. Default: certificates say nothing.
+    /// Maps client certificates to roles. Earlier entries take precedence. Default: certificates grant no role.
     pub certificates: Vec<RoleOf>,
 }
 
@@ -32,25 +34,27 @@ pub struct IdentityOptions {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProviderOptions {
-    /// Its address, as its tokens have it in `iss`.
+    /// The provider's URL, as it appears in the `iss` claim of its tokens.
     pub issuer: String,
-    /// For whom a token must be.
+    /// The audience that a token must have.
     pub audience: String,
-    /// What `muster login --oidc` is called there. Tokens for it count as well. Default: `audience`.
+    /// The client id that `muster login --oidc` uses at the provider. Tokens with this audience are also accepted.
+    /// Default: `audience`.
     pub client_id: Option<String>,
     /// The client's secret, if the provider requires one. Nodes use it for dashboard logins and never disclose it.
     pub client_secret: Option<ClientSecret>,
-    /// The scopes that logins request. Default: `openid`, and those of `profile`, `email`, `groups` and `offline_access` that the
-    /// provider advertises.
+    /// The scopes that logins request. Default: `openid`, plus `profile`, `email`, `groups` and `offline_access` if the
+    /// provider advertises them.
     pub scopes: Option<Vec<String>>,
-    /// Certificates of authorities that may vouch for it besides those that the machine trusts. Relative to the configuration file.
+    /// A file of CA certificates to trust for the provider, in addition to the system's. The path is relative to the
+    /// configuration file.
     pub ca: Option<PathBuf>,
-    /// The claim whose values have roles. Default `"groups"`.
+    /// The claim whose values are mapped to roles. Default `"groups"`.
     #[serde(default = "groups")]
     pub role_claim: String,
     /// The claim that names tenants. Default: none.
     pub tenant_claim: Option<String>,
-    /// What the holders of its values are, the first line that fits first.
+    /// Maps values of `role_claim` to roles. Earlier entries take precedence.
     pub roles: Vec<RoleOf>,
 }
 
@@ -65,17 +69,18 @@ impl std::fmt::Debug for ClientSecret {
     }
 }
 
-/// One line of a list of roles.
+/// Maps a claim value or a certificate name to a role.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RoleOf {
     /// A value of `role_claim`, or a certificate's common name, DNS name or URI.
     #[serde(alias = "subject")]
     pub value: String,
-    /// What its holder is.
+    /// The role to grant.
     #[serde(deserialize_with = "role")]
     pub role: Role,
-    /// Where; `"*"`: in all tenants. Default: those that the token names in `tenant_claim`.
+    /// The tenants in which the role is granted, or `"*"` for all tenants. Default: the tenants in the token's
+    /// `tenant_claim`.
     pub tenants: Option<Vec<Name>>,
 }
 
@@ -103,7 +108,7 @@ fn role<'de, D: Deserializer<'de>>(from: D) -> Result<Role, D::Error> {
 }
 
 impl IdentityOptions {
-    /// Checks what can be checked without the provider.
+    /// Validates the options without contacting any provider.
     pub fn validate(&self) -> Result<(), String> {
         for (position, line) in self.certificates.iter().enumerate() {
             line.validate(false)
@@ -129,7 +134,7 @@ impl IdentityOptions {
         Ok(())
     }
 
-    /// Every provider with the name of its table. People log in at the first.
+    /// Returns every provider with the name of its table. Users log in at the first.
     pub(crate) fn all_providers(&self) -> impl Iterator<Item = (String, &ProviderOptions)> {
         let others = self.providers.iter().enumerate();
         let others = others.map(|(position, provider)| (format!("providers[{position}]"), provider));
@@ -139,7 +144,7 @@ impl IdentityOptions {
             .chain(others)
     }
 
-    /// The same with paths that begin at a directory.
+    /// Resolves relative paths against `dir`.
     #[must_use]
     pub fn beside(mut self, dir: &Path) -> Self {
         let providers = self.provider.iter_mut().chain(&mut self.providers);
@@ -173,7 +178,7 @@ impl ProviderOptions {
         Ok(())
     }
 
-    /// Muster's registration at this provider.
+    /// Returns Muster's client registration at this provider.
     pub(crate) fn client(&self) -> OAuthClient {
         OAuthClient {
             id: self.client_id.as_ref().unwrap_or(&self.audience).clone(),
@@ -184,7 +189,7 @@ impl ProviderOptions {
 }
 
 impl RoleOf {
-    /// `is_told`: the caller shows which tenants it is for.
+    /// Validates the mapping. It may omit `tenants` only if `has_tenant_claim` is set.
     fn validate(&self, is_told: bool) -> Result<(), String> {
         let value = &self.value;
         match self.tenants.as_deref() {
@@ -211,7 +216,7 @@ impl RoleOf {
         Ok(())
     }
 
-    /// Whether it is for every tenant there is.
+    /// Returns whether the role is granted in all tenants.
     pub(crate) fn is_for_all(&self) -> bool {
         self.tenants.iter().flatten().any(|name| **name == *ALL)
     }

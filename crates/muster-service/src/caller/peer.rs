@@ -7,7 +7,7 @@ use http::HeaderMap;
 use ipnet::IpNet;
 use muster_tls::Certificate;
 
-/// Every call that comes over the connection has it in its extensions.
+/// The remote end of a connection. It is stored in the extensions of every request on that connection.
 #[derive(Clone, Debug)]
 pub struct Peer {
     /// The IP address of the connection, if it has one.
@@ -17,8 +17,8 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// The caller's address. Each proxy appends the address that it was called from to `X-Forwarded-For`, so the caller is the
-    /// last entry that is not a trusted proxy. Entries before that one may be forged.
+    /// Returns the caller's address. Each proxy appends the address that it was called from to `X-Forwarded-For`, so
+    /// the caller is the last entry that is not a trusted proxy. Earlier entries may be forged.
     pub(crate) fn caller_address(&self, headers: &HeaderMap, trusted: &[IpNet]) -> Option<IpAddr> {
         let lists = headers.get_all("x-forwarded-for").into_iter().rev();
         let mut entries = lists.flat_map(|list| list.as_bytes().rsplit(|byte| *byte == b','));
@@ -32,7 +32,7 @@ impl Peer {
     }
 }
 
-/// Some proxies include the port.
+/// Parses one `X-Forwarded-For` entry. Some proxies include the port.
 fn forwarded(entry: &[u8]) -> Option<IpAddr> {
     let text = std::str::from_utf8(entry).ok()?.trim();
     text.parse()

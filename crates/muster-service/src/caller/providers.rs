@@ -11,33 +11,34 @@ use muster_tls::Certificate;
 use crate::caller::options::{IdentityOptions, ProviderOptions, RoleOf};
 use crate::errors::Error;
 
-/// Longest name of a caller, in bytes.
+/// The maximum length of a caller's name, in bytes.
 const CALLER_MAX: usize = 128;
 /// Longest `sub` claim that OpenID Connect allows.
 const SUBJECT_MAX: usize = 255;
 
-/// Whoever others vouch for.
+/// Authenticates callers by an identity provider's token or a client certificate.
 pub(crate) struct ExternalIdentities {
-    /// People log in at the first.
+    /// The identity providers. Users log in at the first.
     providers: Vec<(Provider, ProviderOptions)>,
     certificates: Vec<RoleOf>,
 }
 
-/// What a caller is. Tenants are names here, since they come and go while a token is good.
+/// The roles of an externally authenticated caller. Tenants are stored by name, because they can be created and deleted
+/// while a token is valid.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct GrantedRoles {
-    /// `None`: in all tenants.
+    /// Each role with its tenant. `None` means all tenants.
     roles: Vec<(Option<Name>, Role)>,
-    /// When it ends; `None`: with the connection.
+    /// When the roles expire, or `None` if they last as long as the connection.
     pub(crate) until: Option<SystemTime>,
-    /// For people.
+    /// The caller's display name.
     pub(crate) caller: Name,
-    /// The `iss` and `sub` claims of a token, which identify its holder. Names and e-mail addresses do not.
+    /// The `iss` and `sub` claims of a token, which identify its holder uniquely, unlike a name or an e-mail address.
     pub(crate) account: Option<(Name, Name)>,
 }
 
 impl ExternalIdentities {
-    /// The keys of the provider are fetched for as long as [`Self::keep`] runs.
+    /// Creates the providers. Their signing keys are fetched while [`Self::refresh_keys`] runs.
     pub(crate) fn new(options: &IdentityOptions) -> Result<Self, String> {
         let providers = options.all_providers().map(|(_, options)| {
             let issuer = Issuer {
@@ -56,7 +57,7 @@ impl ExternalIdentities {
         futures::future::join_all(self.providers.iter().map(|(provider, _)| provider.clone().keep())).await;
     }
 
-    /// What `muster login --oidc` needs to know, as error metadata. Empty if there is no provider.
+    /// Returns the parameters for `muster login --oidc`, as error metadata. Empty if there is no provider.
     pub(crate) fn login(&self) -> Vec<(&'static str, String)> {
         let Some((_, options)) = self.providers.first() else {
             return Vec::new();
@@ -68,13 +69,14 @@ impl ExternalIdentities {
         facts
     }
 
-    /// The provider at which people log in, and Muster's registration there.
+    /// Returns the provider at which users log in, and Muster's client registration there.
     pub(crate) fn provider(&self) -> Option<(&Provider, OAuthClient)> {
         let (provider, options) = self.providers.first()?;
         Some((provider, options.client()))
     }
 
-    /// Whether a credential is a token although no provider is configured, as when a proxy forwards its own.
+    /// Returns whether a credential is a token although no provider is configured, as when a proxy forwards its own
+    /// token.
     pub(crate) fn is_foreign(&self, text: &str) -> bool {
         self.providers.is_empty() && is_token(text)
     }
@@ -127,12 +129,12 @@ impl ExternalIdentities {
 
 type Configured = (Provider, ProviderOptions);
 
-/// Keys have no dots.
+/// Returns whether the text looks like a JWT. API keys contain no dots.
 fn is_token(text: &str) -> bool {
     text.matches('.').count() == 2
 }
 
-/// Strangers learn nothing.
+/// Converts a token rejection to an API error. A caller whose token may be forged receives no details.
 fn refused(refusal: Refusal) -> Error {
     match refusal {
         Refusal::Stranger | Refusal::KeyUnknown => Error::KeyInvalid,
@@ -179,7 +181,7 @@ fn shortened(text: &str, bytes_max: usize) -> Name {
     text[..text.floor_char_boundary(bytes_max)].into()
 }
 
-/// What a line gives. `named`: the tenants that the caller shows.
+/// Returns the roles that a mapping grants. `named` lists the tenants in the caller's token.
 fn roles(line: &RoleOf, named: &[&str]) -> Vec<(Option<Name>, Role)> {
     let role = |tenant| (tenant, line.role);
     match &line.tenants {
@@ -190,7 +192,8 @@ fn roles(line: &RoleOf, named: &[&str]) -> Vec<(Option<Name>, Role)> {
 }
 
 impl GrantedRoles {
-    /// As keys have it: a role for all tenants stands alone, so it counts only if it is the first. A tenant that does not exist yet is left out.
+    /// Converts the roles to grants in the form that API keys use. A role for all tenants cannot be combined with other
+    /// roles, so it applies only if it comes first. Tenants that do not exist yet are omitted.
     pub(crate) fn grants(&self, core: &Core) -> Arc<[Grant]> {
         let is_for_all = matches!(self.roles[..], [(None, _), ..]);
         let count = if is_for_all { 1 } else { self.roles.len() };

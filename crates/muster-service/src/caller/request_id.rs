@@ -7,10 +7,10 @@ use muster_core::RequestId;
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
-/// Metadata key that carries it.
+/// The metadata key that carries the request id.
 const KEY: &str = "muster-request-id";
 
-/// The id in the call's metadata, or a new one.
+/// Returns the request id in the call's metadata, or generates one.
 pub(crate) fn of_call(metadata: &HeaderMap) -> Result<RequestId, Error> {
     let Some(value) = metadata.get(KEY) else {
         return Ok(RequestId(rand::random()));

@@ -9,12 +9,12 @@ use crate::validate;
 /// Metadata key that names the tenant.
 pub const TENANT_KEY: &str = "muster-tenant";
 
-/// The tenant that the headers of a call name, if they name one.
+/// Returns the tenant that the headers of a call specify, if any.
 pub(crate) fn of_headers(headers: &HeaderMap) -> Result<Option<Name>, Error> {
     let Some(value) = headers.get(TENANT_KEY) else {
         return Ok(None);
     };
-    // What is not text shows as its bytes do in a log, and fails as a name.
+    // Invalid UTF-8 is converted lossily for the error message, and then fails name validation.
     let text = String::from_utf8_lossy(value.as_bytes());
     Ok(Some(validate::name(TENANT_KEY, &text)?))
 }

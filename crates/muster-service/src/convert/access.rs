@@ -5,7 +5,7 @@ use muster_proto::v1;
 
 use super::time::TimeOfDay;
 
-/// The permission for a node to join.
+/// Converts a token that permits a node to join the cluster.
 pub(crate) fn join_token(row: &muster_core::JoinTokenRow, time: TimeOfDay) -> v1::JoinToken {
     v1::JoinToken {
         node_id: row.node,
@@ -18,7 +18,7 @@ pub(crate) fn join_token(row: &muster_core::JoinTokenRow, time: TimeOfDay) -> v1
     }
 }
 
-/// The right for people and programs, by its name in the declarations: `manage keys`.
+/// Returns the name of a right for error messages and error metadata, such as `manage keys`.
 pub(crate) fn right_name(right: Right) -> &'static str {
     match right {
         Right::Find => "find nodes",

@@ -5,11 +5,11 @@ use muster_proto::v1;
 
 use crate::convert::{self, TimeOfDay};
 
-/// The attempts that have ended, oldest first.
+/// Returns the job's finished attempts, oldest first.
 pub(crate) fn ended(row: &JobRow) -> Vec<v1::Attempt> {
     let time = TimeOfDay(row.clock_offset);
     let mut attempts: Vec<_> = row.past.iter().map(|past| attempt(row, past, time)).collect();
-    // One that succeeds at once is told by the job itself.
+    // A job that succeeds on its first attempt has no attempt history, so build the attempt from the job's own fields.
     if attempts.is_empty() && row.state == JobState::Succeeded {
         let (worker, node_id) = row.sole_worker.clone().unwrap_or_default();
         attempts.push(v1::Attempt {
@@ -56,11 +56,11 @@ fn attempt(row: &JobRow, (attempt, error): (&Attempt, &JobError), time: TimeOfDa
     }
 }
 
-/// What the attempt under this lease logged.
+/// Returns the log of the attempt with this lease.
 pub(crate) fn logged(row: &JobRow, lease: LeaseId) -> Option<v1::JobLog> {
     let log = &row.logs.iter().find(|log| log.lease == lease)?.log;
     let line = |line: &LogLine| v1::LogLine {
-        // By the worker's clock, so nothing is added.
+        // The timestamp comes from the worker's clock, so no offset is added.
         at: convert::timestamp(line.at),
         text: line.text.to_string(),
     };
@@ -70,7 +70,7 @@ pub(crate) fn logged(row: &JobRow, lease: LeaseId) -> Option<v1::JobLog> {
     })
 }
 
-/// What became of the job's cancel.
+/// Converts the outcome of the job's cancellation.
 pub(crate) fn cancel_outcome(row: &JobRow) -> i32 {
     match row.cancel_outcome() {
         None => v1::CancelOutcome::Unspecified,

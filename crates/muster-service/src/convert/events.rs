@@ -5,7 +5,7 @@ use muster_proto::v1;
 
 use crate::convert;
 
-/// What a job waits for, as it was given.
+/// Converts a job's event wait, as it was specified at enqueue.
 pub(crate) fn wait(wait: &EventWait) -> v1::EventWait {
     v1::EventWait {
         name: wait.name.to_string(),
@@ -16,7 +16,7 @@ pub(crate) fn wait(wait: &EventWait) -> v1::EventWait {
     }
 }
 
-/// The event that a job waited for, if it has come.
+/// Returns the event that a job waited for, if it has arrived.
 pub(crate) fn received(spec: &JobSpec, with_payload: bool) -> Option<v1::ReceivedEvent> {
     let wait = spec.wait()?;
     let event = wait.event.as_ref()?;

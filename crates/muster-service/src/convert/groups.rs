@@ -5,7 +5,7 @@ use muster_core::{GroupId, OTHER_GROUP};
 /// The name of [`OTHER_GROUP`].
 pub(crate) const OTHER: &str = "other";
 
-/// A group as people write it; 0 is none.
+/// Returns the public name of a group, or an empty string for the id 0, which means no group.
 pub(crate) fn group_name(id: GroupId) -> String {
     match id {
         0 => String::new(),

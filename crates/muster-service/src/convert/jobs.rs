@@ -12,7 +12,7 @@ use super::groups::group_name;
 use super::time::{TimeOfDay, some_millis};
 use super::{attempts, events, options};
 
-/// The state's number in the proto, which is the core's.
+/// Converts a job state to its protobuf number, which equals its number in the core.
 pub(crate) fn state(state: JobState) -> i32 {
     match state {
         JobState::Scheduled => v1::JobState::Scheduled,
@@ -28,7 +28,7 @@ pub(crate) fn state(state: JobState) -> i32 {
     .into()
 }
 
-/// The state as people write it.
+/// Returns the name of a job state, for messages.
 pub(crate) fn state_name(state: JobState) -> &'static str {
     match state {
         JobState::Scheduled => "scheduled",
@@ -43,7 +43,6 @@ pub(crate) fn state_name(state: JobState) -> &'static str {
     }
 }
 
-/// Urgency.
 pub(crate) fn priority(priority: Priority) -> i32 {
     match priority {
         Priority::Critical => v1::Priority::Critical,
@@ -55,7 +54,7 @@ pub(crate) fn priority(priority: Priority) -> i32 {
     .into()
 }
 
-/// What the handler gets; the bytes are shared, not copied.
+/// Converts a payload. The bytes are shared, not copied.
 pub(crate) fn payload(payload: &Payload) -> v1::Payload {
     v1::Payload {
         data: payload.data.clone(),
@@ -71,7 +70,7 @@ pub(crate) fn payload(payload: &Payload) -> v1::Payload {
     }
 }
 
-/// Pairs.
+/// Converts key-value pairs to a protobuf map.
 pub(crate) fn pairs(pairs: &[(Name, Name)]) -> HashMap<String, String> {
     pairs
         .iter()
@@ -79,7 +78,7 @@ pub(crate) fn pairs(pairs: &[(Name, Name)]) -> HashMap<String, String> {
         .collect()
 }
 
-/// A job as it stands.
+/// Converts a job, including its payload, result and attempts.
 pub(crate) fn job(row: &JobRow) -> v1::Job {
     v1::Job {
         payload: Some(v1::Payload {
@@ -96,7 +95,7 @@ pub(crate) fn job(row: &JobRow) -> v1::Job {
     }
 }
 
-/// A job with its attempts, for somebody who may not see payloads and results.
+/// Converts a job and its attempts for a caller that may not see payloads and results.
 pub(crate) fn job_withheld(row: &JobRow) -> v1::Job {
     v1::Job {
         data_withheld: true,
@@ -115,7 +114,7 @@ fn job_with_details(row: &JobRow) -> v1::Job {
     }
 }
 
-/// A job as lists show it: without payload and result.
+/// Converts a job for a list, without its payload and result.
 pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
     let spec = &row.spec;
     let (error, attempt_error) = errors(row.state, row.error.as_ref(), row.returned.as_ref(), job_error);
@@ -206,17 +205,17 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
     }
 }
 
-/// The job that is enqueued if this one is cancelled.
+/// Returns the job that is enqueued if this job is cancelled.
 pub(super) fn on_cancel(spec: &JobSpec) -> Option<&JobSpec> {
     spec.extras.as_ref()?.on_cancel.as_deref()
 }
 
-/// An id as text; empty for none.
+/// Formats an optional id. `None` becomes an empty string.
 pub(crate) fn id(id: Option<JobId>) -> String {
     id.map(|id| id.to_string()).unwrap_or_default()
 }
 
-/// A failure with its stack trace.
+/// Converts an error, including its stack trace.
 pub(crate) fn detailed_error(error: &JobError) -> v1::JobError {
     v1::JobError {
         details: error.details.to_string(),
@@ -224,7 +223,7 @@ pub(crate) fn detailed_error(error: &JobError) -> v1::JobError {
     }
 }
 
-/// A failure without its stack trace.
+/// Converts an error without its stack trace.
 fn job_error(error: &JobError) -> v1::JobError {
     v1::JobError {
         class: error.class.to_string(),
@@ -233,7 +232,7 @@ fn job_error(error: &JobError) -> v1::JobError {
     }
 }
 
-/// The error of a job, and that of its last attempt that went wrong. A job that succeeded has none of its own.
+/// Returns the job's error and the error of its last unsuccessful attempt. A job that succeeded has only the latter.
 fn errors(
     state: JobState,
     failure: Option<&JobError>,
@@ -248,7 +247,7 @@ fn errors(
     (failure.clone(), returned.or(failure))
 }
 
-/// The key; empty without one.
+/// Returns the job's ordering key, or an empty string if it has none.
 pub(crate) fn ordering_key(spec: &JobSpec) -> String {
     spec.ordering
         .as_ref()
@@ -256,7 +255,7 @@ pub(crate) fn ordering_key(spec: &JobSpec) -> String {
         .unwrap_or_default()
 }
 
-/// What becomes of those behind it.
+/// Converts the job's ordering policy, which determines whether a dead job blocks later jobs with the same key.
 pub(crate) fn ordering_policy(spec: &JobSpec) -> i32 {
     match spec.ordering.as_ref().map(|ordering| ordering.policy) {
         None => v1::OrderingPolicy::Unspecified,
@@ -266,12 +265,12 @@ pub(crate) fn ordering_policy(spec: &JobSpec) -> i32 {
     .into()
 }
 
-/// A place in an order is nobody's business without one.
+/// Returns the sequence number if the job has an ordering key. Otherwise the number is internal and is reported as 0.
 pub(super) fn sequence(spec: &JobSpec, sequence: u64) -> u64 {
     if spec.ordering.is_some() { sequence } else { 0 }
 }
 
-/// An accepted job.
+/// Converts the result of a successful enqueue.
 pub(crate) fn enqueued(enqueued: &muster_core::Enqueued) -> v1::Enqueued {
     v1::Enqueued {
         id: enqueued.job.to_string(),
@@ -280,7 +279,7 @@ pub(crate) fn enqueued(enqueued: &muster_core::Enqueued) -> v1::Enqueued {
     }
 }
 
-/// As jobs and leases show them.
+/// Converts the saved steps of a job or a leased job.
 pub(super) fn steps(steps: &[muster_core::Step]) -> Vec<v1::Step> {
     let step = |step: &muster_core::Step| v1::Step {
         name: step.name.to_string(),
@@ -289,7 +288,7 @@ pub(super) fn steps(steps: &[muster_core::Step]) -> Vec<v1::Step> {
     steps.iter().map(step).collect()
 }
 
-/// How a parent ended, for the worker of its child.
+/// Converts the outcome of a parent job for the worker that runs its child.
 pub(super) fn parent(end: &ParentEnd) -> v1::ParentResult {
     v1::ParentResult {
         name: end.name.to_string(),
@@ -307,7 +306,7 @@ pub(super) fn parent(end: &ParentEnd) -> v1::ParentResult {
     }
 }
 
-/// Its number in the proto.
+/// Converts a job's origin to its protobuf number.
 pub(crate) fn origin(origin: Origin) -> i32 {
     match origin {
         Origin::Api => v1::JobOrigin::Api,

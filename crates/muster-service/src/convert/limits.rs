@@ -13,7 +13,7 @@ pub(crate) fn rate(rate: RateLimit) -> v1::RateLimit {
     }
 }
 
-/// The level's number in the proto.
+/// Converts a limit level to its protobuf number.
 pub(crate) fn level(level: LimitLevel) -> i32 {
     match level {
         LimitLevel::Cluster => v1::LimitLevel::Cluster,
@@ -25,7 +25,7 @@ pub(crate) fn level(level: LimitLevel) -> i32 {
     .into()
 }
 
-/// A rule, with what goes on behind it if that is told.
+/// Converts a limit rule, with the total usage of its limiters if `summed` is given.
 pub(crate) fn limit(rule: &LimitRule, summed: Option<LimitUse>) -> v1::Limit {
     let selector = &rule.selector;
     v1::Limit {

@@ -6,10 +6,10 @@ use muster_proto::v1;
 use crate::convert::jobs::on_cancel;
 use crate::convert::{self, TimeOfDay, millis, pairs, priority, timestamp};
 
-/// A job that is not there yet, as it can be given again.
+/// Converts the specification of a job that has not been enqueued yet, in a form that can be submitted again.
 pub(crate) fn spec(spec: &JobSpec, with_payload: bool) -> v1::JobSpec {
     let options = &spec.options;
-    // What it leaves open is left out: given again, it would count as named.
+    // Omit the options that are left to defaults. If the job were submitted again, they would count as explicitly set.
     let open = spec.open_options();
     let said = |option: OptionSet, value: u32| if open.has(option) { 0 } else { value };
     v1::JobSpec {
@@ -56,7 +56,7 @@ pub(crate) fn spec(spec: &JobSpec, with_payload: bool) -> v1::JobSpec {
     }
 }
 
-/// Limits in which its starts take part.
+/// Converts the job's limit keys and their costs.
 pub(crate) fn limit_keys(spec: &JobSpec) -> Vec<v1::LimitKey> {
     let keys = spec.options.limits.keys.iter().map(|key| v1::LimitKey {
         key: key.key.to_string(),
@@ -65,7 +65,6 @@ pub(crate) fn limit_keys(spec: &JobSpec) -> Vec<v1::LimitKey> {
     keys.collect()
 }
 
-/// Wait between attempts.
 pub(crate) fn backoff(backoff: &Backoff) -> v1::Backoff {
     use v1::backoff::Policy;
     let policy = match *backoff {
@@ -92,7 +91,7 @@ pub(crate) fn backoff(backoff: &Backoff) -> v1::Backoff {
     v1::Backoff { policy: Some(policy) }
 }
 
-/// How a job is unique.
+/// Converts a job's unique key and conflict policy.
 pub(crate) fn unique(unique: &Unique) -> v1::Unique {
     let (until, hold_for) = until(unique.until);
     v1::Unique {
@@ -112,7 +111,7 @@ fn until(until: Until) -> (v1::UniqueUntil, Option<prost_types::Duration>) {
     }
 }
 
-/// What a queue or kind gives to its jobs; `None`: nothing.
+/// Converts the job defaults of a queue or kind. Returns `None` if no default is set.
 pub(crate) fn defaults(defaults: &JobDefaults) -> Option<v1::JobDefaults> {
     if *defaults == JobDefaults::default() {
         return None;
@@ -146,7 +145,7 @@ fn on_conflict(policy: OnConflict) -> v1::OnConflict {
     }
 }
 
-/// The instant that a job was to wait for, if its caller named one or a delay.
+/// Returns the job's scheduled start time, if the caller specified a time or a delay.
 pub(crate) fn run_at(spec: &JobSpec, time: TimeOfDay) -> Option<prost_types::Timestamp> {
     match spec.start {
         Start::Available => None,

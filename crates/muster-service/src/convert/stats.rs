@@ -5,7 +5,7 @@ use muster_proto::v1;
 
 use super::{millis, timestamp};
 
-/// The share of failed attempts, from 0 to 1.
+/// Returns the fraction of attempts that failed, from 0 to 1.
 pub(crate) fn failure_rate(failed: u64, succeeded: u64) -> f64 {
     failed as f64 / (failed + succeeded).max(1) as f64
 }
@@ -21,7 +21,7 @@ pub(crate) fn percentiles(histogram: &Histogram) -> Option<v1::Percentiles> {
     })
 }
 
-/// The activity during the period of this length that starts at `from`.
+/// Converts the counts of the period that starts at `from` and lasts for `length`.
 pub(crate) fn activity(counts: &Counts, from: Timestamp, length: Millis) -> v1::Activity {
     v1::Activity {
         from: timestamp(from),

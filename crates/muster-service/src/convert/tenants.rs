@@ -9,7 +9,7 @@ use super::limits::rate;
 use super::options;
 use super::time::millis;
 
-/// A queue at replicated time `now`.
+/// Converts a queue as of the replicated time `now`.
 pub(crate) fn queue(view: &QueueView, now: Timestamp) -> v1::Queue {
     let waiting = (view.oldest_available_at != 0).then(|| now.saturating_sub(view.oldest_available_at));
     v1::Queue {
@@ -28,7 +28,7 @@ pub(crate) fn queue(view: &QueueView, now: Timestamp) -> v1::Queue {
     }
 }
 
-/// A tenant at `now`.
+/// Converts a tenant as of `now`.
 pub(crate) fn tenant(view: &TenantView, now: Timestamp) -> v1::Tenant {
     let settings = &view.settings;
     let totals = &view.totals;
@@ -78,7 +78,6 @@ pub(crate) fn tenant(view: &TenantView, now: Timestamp) -> v1::Tenant {
     }
 }
 
-/// A kind.
 pub(crate) fn kind_of(view: &KindView) -> v1::Kind {
     v1::Kind {
         name: view.name.to_string(),
@@ -92,7 +91,7 @@ pub(crate) fn kind_of(view: &KindView) -> v1::Kind {
     }
 }
 
-/// A held ordering key.
+/// Converts an ordering key that a dead job is blocking.
 pub(crate) fn held_order(view: &OrderView) -> v1::HeldOrder {
     v1::HeldOrder {
         ordering_key: view.key.to_string(),
@@ -102,7 +101,7 @@ pub(crate) fn held_order(view: &OrderView) -> v1::HeldOrder {
     }
 }
 
-/// The same, as it is shown; absent if there are none.
+/// Converts retention rules. Returns `None` if there are no rules.
 pub(crate) fn retention(keeps: &[Keep]) -> Option<v1::Retention> {
     let rule = |keep: &Keep| v1::RetentionRule {
         queue: keep.queue.to_string(),

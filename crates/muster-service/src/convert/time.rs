@@ -9,12 +9,12 @@ use crate::bounds::FAR_MAX;
 /// The last millisecond of the year 9999. Protobuf has no later timestamps, and one would fail a whole JSON response.
 const TIMESTAMP_MAX: Timestamp = 253_402_300_799_999;
 
-/// A length of time.
+/// Converts a duration, truncating it to milliseconds.
 pub(crate) fn duration(duration: Duration) -> prost_types::Duration {
     millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// A duration in milliseconds, capped at the 10,000 years that protobuf allows.
+/// Converts a duration in milliseconds, capped at the 10,000 years that protobuf allows.
 pub(crate) fn millis(millis: Millis) -> prost_types::Duration {
     let millis = millis.min(FAR_MAX);
     prost_types::Duration {
@@ -23,12 +23,12 @@ pub(crate) fn millis(millis: Millis) -> prost_types::Duration {
     }
 }
 
-/// The same, with 0 for none.
+/// Like `millis`, but returns `None` for 0.
 pub(crate) fn some_millis(length: Millis) -> Option<prost_types::Duration> {
     (length != 0).then(|| millis(length))
 }
 
-/// A timestamp, capped at the end of the year 9999. 0 means "never" and becomes absent.
+/// Converts a timestamp, capped at the end of the year 9999. 0 means "never" and becomes `None`.
 pub(crate) fn timestamp(at: Timestamp) -> Option<prost_types::Timestamp> {
     let at = at.min(TIMESTAMP_MAX);
     (at != 0).then(|| prost_types::Timestamp {
@@ -37,18 +37,18 @@ pub(crate) fn timestamp(at: Timestamp) -> Option<prost_types::Timestamp> {
     })
 }
 
-/// What is added to times of the state for the time of day, in milliseconds.
+/// The offset from replicated time to wall-clock time, in milliseconds.
 #[derive(Clone, Copy)]
 pub(crate) struct TimeOfDay(pub(crate) i64);
 
 impl TimeOfDay {
-    /// An instant as people's clocks show it; 0 and the last one stand for "never" and become absent.
+    /// Converts a replicated timestamp to wall-clock time. 0 and the maximum timestamp mean "never" and become `None`.
     pub(crate) fn of(self, at: Timestamp) -> Option<prost_types::Timestamp> {
         let known = (at != Timestamp::MAX).then_some(at)?;
         timestamp(known).and(timestamp(at.saturating_add_signed(self.0).max(1)))
     }
 
-    /// An estimated time; absent if it is after the year 9999.
+    /// Converts an estimated time. Returns `None` if it is after the year 9999.
     pub(crate) fn estimate(self, at: Timestamp) -> Option<prost_types::Timestamp> {
         self.of(at)
             .filter(|_| at.saturating_add_signed(self.0) <= TIMESTAMP_MAX)

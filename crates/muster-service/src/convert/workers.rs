@@ -7,7 +7,7 @@ use super::jobs::{id, ordering_key, pairs, parent, payload, sequence, state, ste
 use super::time::{TimeOfDay, millis, some_millis};
 use super::{events, routing};
 
-/// How far sessions match a job.
+/// Converts the counts of the sessions that match each of a job's requirements.
 pub(crate) fn worker_match(workers: &WorkerMatch) -> v1::WorkerMatch {
     v1::WorkerMatch {
         other_build: workers.other_build,
@@ -25,7 +25,7 @@ pub(crate) fn worker_match(workers: &WorkerMatch) -> v1::WorkerMatch {
     }
 }
 
-/// Jobs that no session accepts, at replicated time `now`.
+/// Converts a group of jobs that no session accepts, as of the replicated time `now`.
 pub(crate) fn unroutable(view: &UnroutableView, now: Timestamp, time: TimeOfDay) -> v1::UnroutableJobs {
     v1::UnroutableJobs {
         queue: view.what.queue.to_string(),
@@ -40,7 +40,7 @@ pub(crate) fn unroutable(view: &UnroutableView, now: Timestamp, time: TimeOfDay)
     }
 }
 
-/// An open session.
+/// Converts an open worker session.
 pub(crate) fn worker(view: &SessionView, time: TimeOfDay) -> v1::WorkerInfo {
     let row = &view.row;
     let class = &row.spec.class;
@@ -75,12 +75,12 @@ fn kind(kind: &KindVersions) -> v1::WorkerKind {
     }
 }
 
-/// A session's id as text.
+/// Formats a session id as a UUID.
 pub(crate) fn session_id(id: u128) -> String {
     uuid::Uuid::from_u128(id).to_string()
 }
 
-/// A job handed to a worker. `now`: replicated time.
+/// Converts a job that is leased to a worker. `now` is the replicated time.
 pub(crate) fn leased(assignment: &muster_core::Assignment, now: Timestamp) -> v1::LeasedJob {
     let spec = &assignment.spec;
     let time = TimeOfDay(assignment.clock_offset);
@@ -119,7 +119,7 @@ pub(crate) fn leased(assignment: &muster_core::Assignment, now: Timestamp) -> v1
     }
 }
 
-/// Answer to a report.
+/// Returns the acknowledgement of an attempt report.
 pub(crate) fn ack(job: JobId, fence: u64, reply: ReportReply) -> v1::ReportAck {
     use v1::report_ack::Result as Taken;
     let (result, state_now) = match reply {
@@ -197,7 +197,7 @@ mod tests {
                 spec: std::sync::Arc::new(validate::job_spec(job, &mut context).expect("valid")),
                 precaution: None,
             };
-            // In a frame of jobs its tag and length come before it.
+            // In a frame, each job is preceded by its tag and length.
             let frame = v1::NodeFrame {
                 jobs: vec![leased(&assignment, 0)],
                 ..Default::default()

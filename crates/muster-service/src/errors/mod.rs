@@ -40,17 +40,17 @@ impl From<Error> for StreamError {
     }
 }
 
-/// A malformed field: which, what it is, and what it may be.
+/// An invalid request field, with its value and the allowed values.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field} is {value}; expected {allowed}")]
 pub struct Violation {
-    /// Path in the request, as in the proto, e.g. `jobs[3].kind`.
+    /// The field's protobuf path in the request, such as `jobs[3].kind`.
     pub field: String,
-    /// The value, shortened.
+    /// The value, truncated if it is long.
     pub value: String,
-    /// What is allowed.
+    /// A description of the allowed values.
     pub allowed: String,
-    /// For programs.
+    /// The machine-readable reason.
     pub reason: Reason,
 }
 
@@ -63,7 +63,7 @@ impl Violation {
         ]
     }
 
-    /// `value` as people should see it.
+    /// Creates a violation. `value` must already be formatted for display.
     pub fn new(reason: Reason, field: impl Into<String>, value: impl Into<String>, allowed: impl Into<String>) -> Self {
         Self {
             field: field.into(),
@@ -73,7 +73,7 @@ impl Violation {
         }
     }
 
-    /// The same, with the field below `path`.
+    /// Prefixes the field's path with `path`.
     #[must_use]
     pub fn within(mut self, path: &str) -> Self {
         self.field = format!("{path}.{}", self.field);
@@ -88,7 +88,7 @@ impl From<OutOfRange> for Violation {
 }
 
 impl Error {
-    /// The same, with the field that it names below `path`.
+    /// Prefixes the path of the error's field, if any, with `path`.
     #[must_use]
     pub(crate) fn within(self, path: &str) -> Self {
         match self {
@@ -111,7 +111,7 @@ impl Error {
         metrics::counter!("muster_api_errors_total", "reason" => reason.as_str()).increment(1);
     }
 
-    /// As one item's result in a call of many jobs.
+    /// Converts the error to the result of one item in a call with many jobs.
     pub(crate) fn item(&self) -> v1::ItemError {
         let reason = self.reason();
         v1::ItemError {
@@ -177,7 +177,7 @@ impl From<ProposeError> for Error {
                 lag_max,
                 retry_after,
             },
-            // Commands already handed over may still take effect.
+            // Commands that were already submitted may still take effect.
             ProposeError::Stopped => Self::Unknown("the node is shutting down".to_owned()),
         }
     }
@@ -220,7 +220,7 @@ impl From<muster_node::Error> for Error {
                 retry_after: Duration::from_secs(1),
             },
             muster_node::Error::Refused(refusal) => refusal.into(),
-            // A session that may have been opened, and that nobody serves, is closed by its time to live.
+            // If the session was opened after all, nothing serves it, so it closes when its TTL expires.
             muster_node::Error::Propose(ProposeError::Unknown { reason }) => Self::NotDone(reason),
             muster_node::Error::Propose(error) => error.into(),
             other => Self::Internal(other.to_string()),

@@ -60,7 +60,7 @@ errors! {
             optional_facts(login.iter().cloned());
     }
     KeyInvalid "KEY_INVALID" Unauthenticated {
-        // The message does not say which, so that it reveals nothing about existing keys.
+        // The message does not distinguish these cases, so that it reveals nothing about existing keys.
         KeyInvalid => ("the API key is mistyped, has been revoked, or belongs to another cluster");
     }
     KeyExpired "KEY_EXPIRED" Unauthenticated {

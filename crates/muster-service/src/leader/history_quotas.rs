@@ -15,11 +15,11 @@ use crate::services::jobs::list::HISTORY_BUDGET;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The deadline for reading one page, and for a proposal.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The jobs that are read at a time. Each can have a payload of several MiB.
+/// The number of jobs per read. Each can have a payload of several MiB.
 const PAGE: usize = 32;
 /// Measuring reads up to a whole quota, so it is repeated only after the history has grown by this fraction of the quota.
 const GROWTH_DIVISOR: u64 = 10;
-/// The most jobs that one command can delete by id.
+/// The maximum number of jobs that one command can delete by id.
 const DELETE_MAX: usize = 1_000;
 
 /// The finished jobs that do not fit into a quota.
@@ -109,7 +109,7 @@ impl Api {
         Ok(())
     }
 
-    /// Sums the newest jobs that fit into the quota, and finds the others.
+    /// Returns the total size of the newest jobs that fit into the quota, and the jobs that do not fit.
     async fn measure_history(&self, quota: HistoryQuotaRow) -> Result<(u64, Excess), Error> {
         let (mut size, mut excess, mut cursor) = (0, Excess::default(), None);
         let mut full_at = None;

@@ -9,7 +9,7 @@ use super::runner::LeaderTask;
 use crate::api::Api;
 use crate::errors::Error;
 
-/// Between two looks at all payloads.
+/// The interval between sweeps.
 const PERIOD: Duration = Duration::from_hours(1);
 
 /// Runs only on the leader, so that only one node lists the object store.

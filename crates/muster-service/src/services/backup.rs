@@ -13,14 +13,14 @@ use crate::caller::{Answers, CallContext, Caller};
 use crate::convert;
 use crate::errors::{Error, StreamError};
 
-/// Between two reports of progress.
+/// The minimum interval between progress reports.
 const REPORT: Duration = Duration::from_millis(200);
 
-/// A backup under way.
+/// A backup in progress.
 struct RunningBackup {
     progress: watch::Receiver<Option<Progress>>,
     made: JoinHandle<muster_object_storage::Result<Created>>,
-    /// The caller goes away: so does the backup.
+    /// Cancels the backup when the caller disconnects.
     _stop: DropGuard,
 }
 
@@ -40,7 +40,7 @@ impl Api {
         self.linearize(caller.deadline).await?;
         let making = Some(make(backups));
         let answers = futures::stream::unfold(making, move |making| {
-            // Held until the stream is dropped.
+            // Hold the permit until the stream is dropped.
             let _ = &permit;
             next(making)
         });
@@ -108,10 +108,10 @@ async fn next(making: Option<RunningBackup>) -> Option<(Answer, Option<RunningBa
     Some((answer, None))
 }
 
-/// Waits for news, not more often than they are worth sending.
+/// Waits for the progress to change, and then pauses to limit the rate of reports.
 async fn changed(progress: &mut watch::Receiver<Option<Progress>>) {
     if progress.changed().await.is_err() {
-        // The task is about to end.
+        // The sender has been dropped, so the task is about to finish.
         std::future::pending::<()>().await;
     }
     tokio::time::sleep(REPORT).await;

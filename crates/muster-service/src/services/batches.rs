@@ -117,7 +117,7 @@ impl Api {
         for (at, outcome) in outcomes.into_iter().enumerate() {
             match outcome {
                 Ok(job) => jobs.push(convert::enqueued(&job)),
-                // The one that says why comes later.
+                // Skip to the job whose error caused the rejection.
                 Err(Error::Refused(Refusal::OtherItemRefused { .. })) => {}
                 Err(error) => return Err(error.within(&format!("jobs[{at}]"))),
             }
@@ -132,7 +132,8 @@ impl Api {
     ) -> Result<v1::GetBatchResponse, Error> {
         let row = self.batch(&caller, validate::job_id("id", &request.id)?).await?;
         let now = self.raft().clock();
-        // Read anew, together with its retries: between two looks one may have come and gone.
+        // Read the batch again under the same lock as its retries, because a retry could start and finish between two
+        // reads.
         let batch = self
             .raft()
             .read(|core| shown(core, core.batch(row.tenant, row.id).unwrap_or(&row), now));
@@ -223,7 +224,8 @@ impl Api {
 fn shown(core: &Core, row: &BatchRow, now: Timestamp) -> v1::Batch {
     let (time, counts) = (TimeOfDay(core.clock_offset()), row.counts);
     let is_retried = || core.retries(row.tenant, |batch| batch == row.id).next().is_some();
-    // Who waits for its end after a retry must not be told the one before.
+    // A batch that is being retried counts as running, so that a caller waiting for it does not see the previous
+    // outcome.
     let goes_on = row.ended_at == 0 || (counts.failed() > 0 && is_retried());
     let state = match () {
         () if !row.sealed => v1::BatchState::Open,

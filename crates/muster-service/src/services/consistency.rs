@@ -10,10 +10,10 @@ use crate::convert::{self, TimeOfDay};
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
-/// A read that may look at this node's state now.
+/// Indicates that a read may now use this node's state.
 pub(crate) struct Read(Option<Stale>);
 
-/// What is said of a stale answer. Taken before the state is looked at, so that it never promises too much.
+/// The freshness reported with a stale read. It is captured before the state is read, so that it is never overstated.
 struct Stale {
     freshness: Freshness,
     applied_at: Timestamp,
@@ -22,7 +22,7 @@ struct Stale {
 }
 
 impl Read {
-    /// For the answer; `None` when it is linearizable.
+    /// Returns the freshness for the response, or `None` for a linearizable read.
     pub(crate) fn freshness(&self) -> Option<v1::Freshness> {
         let stale = self.0.as_ref()?;
         Some(v1::Freshness {
@@ -35,8 +35,8 @@ impl Read {
 }
 
 impl Api {
-    /// Waits until this node may answer: for a linearizable read until it has applied all that was acknowledged before
-    /// the call, for a stale one not at all.
+    /// Waits until this node may serve a read. A linearizable read waits until the node has applied every change that
+    /// was acknowledged before the call. A stale read does not wait.
     pub(crate) async fn begin_read(&self, consistency: i32, deadline: Instant) -> Result<Read, Error> {
         match v1::Consistency::try_from(consistency) {
             Ok(v1::Consistency::Unspecified) => {
@@ -63,7 +63,8 @@ impl Api {
         }
     }
 
-    /// The tenant as the read sees it. A linearizable read sees every tenant there is; a stale one need not.
+    /// Looks up a tenant in this node's state. A linearizable read sees every tenant, but a stale read may miss a new
+    /// one.
     pub(crate) fn tenant_of_read(&self, name: &Name) -> Result<TenantId, Error> {
         let id = self.raft().read(|core| core.tenant_id(name));
         id.ok_or_else(|| Error::TenantNotFound(name.clone()))

@@ -20,7 +20,7 @@ use crate::validate;
 const TTL_MIN: Millis = 60_000;
 const TTL_MAX: Millis = 3_650 * 24 * 3_600_000;
 const GRANTS_MAX: usize = 64;
-/// Keys looked at under one lock of the state.
+/// The maximum number of keys examined per acquisition of the state lock.
 const LOOK: usize = 2_000;
 
 impl Api {
@@ -51,7 +51,7 @@ impl Api {
             expires_at: row.expires_at,
         };
         AuditContext::concerns(self.owner_of(&row.grants), Some(id_text(row.id)));
-        // Not under the request's id: a repeat needs a key of its own, as the secret of the first is not kept.
+        // Do not deduplicate by request id. A retry needs a new key, because the secret of the first key is not stored.
         match self
             .propose(Command::Identity(Box::new(command)), caller.deadline)
             .await?
@@ -107,7 +107,7 @@ impl Api {
         let id = id_of("id", &request.id)?;
         self.linearize(caller.deadline).await?;
         let is_own = |row: &KeyRow| caller.access.covers(Right::ManageKeys, &row.grants);
-        // A repeat finds nothing to revoke and is answered as the first time.
+        // A retry finds no key to revoke, but must succeed like the original request.
         let found = self
             .raft()
             .read(|core| core.key(id).map_or_else(|| core.has_done(caller.request), is_own));
@@ -122,7 +122,7 @@ impl Api {
         Ok(v1::RevokeKeyResponse {})
     }
 
-    /// Every node knows the keys, so this needs no leader.
+    /// Describes the caller. Every node has the keys, so this call needs no leader.
     #[allow(clippy::unused_async, reason = "all calls are awaited")]
     pub(crate) async fn get_caller(
         &self,
@@ -137,14 +137,14 @@ impl Api {
         })
     }
 
-    /// The tenant of a key that has roles in one alone.
+    /// Returns the tenant of a key whose grants are all in a single tenant.
     fn owner_of(&self, grants: &[Grant]) -> Option<Name> {
         let first = grants.first()?.tenant;
         let only = first.filter(|_| grants.iter().all(|grant| grant.tenant == first))?;
         self.raft().read(|core| core.tenant_name(only).cloned())
     }
 
-    /// The grants of a new key, if the caller may give them.
+    /// Validates the grants of a new key, and checks that the caller may issue them.
     async fn grants(&self, caller: &Caller, given: &[v1::Grant]) -> Result<Arc<[Grant]>, Error> {
         if given.is_empty() {
             return Err(validate::required("grants", "1 to 64 roles, each with its tenant").into());
@@ -230,13 +230,13 @@ fn role(path: &str, number: i32) -> Result<Role, Violation> {
 
 fn id_of(path: &str, text: &str) -> Result<KeyId, Violation> {
     key_id(text).ok_or_else(|| {
-        // Whoever gives the whole key by mistake must not find it in a log.
+        // Do not echo the value. It may be a whole key that was passed by mistake, which must not appear in a log.
         let allowed = "the 11 letters and digits after `mst_`, as shown by `muster key list`";
         Violation::new(Reason::IdInvalid, path, "malformed", allowed)
     })
 }
 
-/// A role as it goes over the wire.
+/// Converts a role to protobuf.
 fn wire_role(role: Role) -> v1::Role {
     match role {
         Role::Viewer => v1::Role::Viewer,

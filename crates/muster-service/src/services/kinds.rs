@@ -14,10 +14,10 @@ use crate::caller::Caller;
 use crate::errors::Error;
 use crate::{convert, validate};
 
-/// Lanes looked at under one lock of the state.
+/// The maximum number of lanes examined per acquisition of the state lock.
 const LOOK_BUDGET: usize = 2_000;
 
-/// For so long after its report a worker that fetches is taken to ask again.
+/// How long after its last report a fetching worker is still expected to fetch again.
 const BETWEEN_FETCHES: Millis = 10_000;
 
 impl Api {
@@ -91,7 +91,8 @@ impl Api {
         })
     }
 
-    /// Sums over lanes, in looks so short that apply does not notice. False: there were more groups than are counted.
+    /// Groups the unroutable jobs of all lanes, holding the state lock only briefly so that applying entries is not
+    /// delayed. The flag is `false` if there were too many groups to count them all.
     async fn unroutable_groups(
         &self,
         tenant: TenantId,
@@ -118,7 +119,8 @@ impl Api {
             if Instant::now() >= deadline {
                 return Err(Error::DeadlinePassed("timed out counting unroutable jobs"));
             }
-            // The looks of one call are as many as the cluster has lanes: other calls come in between.
+            // The number of iterations grows with the number of lanes in the cluster, so let other calls run in
+            // between.
             tokio::task::yield_now().await;
         }
         Ok((groups.into_values().collect(), all))

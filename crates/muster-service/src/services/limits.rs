@@ -13,12 +13,13 @@ use crate::convert::{self, TimeOfDay};
 use crate::errors::Error;
 use crate::validate;
 
-/// Limiters, or leases, looked at under one lock of the state.
+/// The maximum number of limiters or leases examined per acquisition of the state lock.
 const LOOK_BUDGET: usize = 2_000;
-/// Locks of the state to find those who hold a limiter; beyond, the list is short.
+/// The maximum number of lock acquisitions for finding the jobs that hold a limiter. If that is not enough, the list is
+/// incomplete.
 const HOLDER_LOOKS: usize = 50;
 
-/// The tenant of a rule that is for one alone.
+/// Returns the tenant of a rule that applies to exactly one tenant.
 fn owner(selector: &LimitSelector) -> Option<Name> {
     let tenants = &selector.tenants;
     (!tenants.is_empty() && !tenants.ends_with('*')).then(|| tenants.clone())
@@ -49,7 +50,7 @@ impl Api {
         check(&caller, &selector)?;
         AuditContext::concerns(owner(&selector), None);
         self.linearize(caller.deadline).await?;
-        // A repeat finds nothing to delete and is answered as the first time.
+        // A retry finds no rule to delete, but must succeed like the original request.
         if self
             .raft()
             .read(|core| core.limit(&selector).is_none() && !core.has_done(caller.request))
@@ -90,7 +91,8 @@ impl Api {
         })
     }
 
-    /// Sums over limiters, in looks so short that apply does not notice.
+    /// Sums the usage of each rule's limiters, holding the state lock only briefly so that applying entries is not
+    /// delayed.
     fn limit_uses(&self, tenant: Option<TenantId>) -> BTreeMap<LimitSelector, LimitUse> {
         let mut sums: BTreeMap<LimitSelector, LimitUse> = BTreeMap::new();
         let mut from = 0;
@@ -119,7 +121,7 @@ impl Api {
         let name = validate::limiter_name(level, "name", &request.name)?;
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
-        // Those of the cluster's limiter are of all tenants.
+        // The jobs of the cluster's limiter belong to all tenants.
         let shows_jobs = level != LimitLevel::Cluster || caller.access.check_all(Right::Read).is_ok();
         let most = if shows_jobs { EXPLAINED_JOBS_MAX } else { 0 };
         let mut view = self
@@ -137,7 +139,7 @@ impl Api {
         Ok(explanation(&view, holders, self.time_of_day()))
     }
 
-    /// Running jobs behind a limiter, at most so many.
+    /// Returns the ids of up to `most` running jobs that hold a limiter.
     pub(crate) fn holders(&self, level: LimitLevel, tenant: TenantId, name: &Name, most: usize) -> Vec<String> {
         let mut holders = Vec::new();
         let mut after = None;
@@ -166,7 +168,7 @@ impl Api {
         Ok(v1::OpenLimitKeyResponse {})
     }
 
-    /// Proposes an administrative command that answers with nothing.
+    /// Proposes an administrative command whose reply carries no data.
     pub(crate) async fn done(&self, command: Command, caller: Caller) -> Result<(), Error> {
         match self.propose_once(caller.request, command, caller.deadline).await? {
             Reply::Done => Ok(()),
@@ -175,7 +177,8 @@ impl Api {
     }
 }
 
-/// Within its tenant a caller limits what it likes. A limit of the tenant as a whole, or of others too, is set for it.
+/// Checks that the caller may change a limit. A queue, kind or key limit in one tenant needs the `Limit` right in that
+/// tenant. A limit on a whole tenant, on several tenants or on the cluster needs that right in all tenants.
 fn check(caller: &Caller, selector: &LimitSelector) -> Result<(), Error> {
     let is_within = !matches!(selector.level, LimitLevel::Cluster | LimitLevel::Tenant);
     if is_within && !selector.tenants.contains('*') {

@@ -15,7 +15,7 @@ use crate::convert::{self, TimeOfDay};
 use crate::errors::{Error, Reason, Violation};
 use crate::validate;
 
-/// The longest value of a label.
+/// The maximum length of a build name, which is the value of a label.
 const BUILD_BYTES_MAX: usize = 256;
 
 impl Api {
@@ -85,7 +85,7 @@ impl Api {
         Ok(v1::DeleteRolloutResponse {})
     }
 
-    /// Applies the action, and returns the rollout as it is afterwards.
+    /// Applies the action, and returns the updated rollout.
     async fn change_rollout(
         &self,
         caller: Caller,
@@ -170,7 +170,8 @@ fn tenant_names(list: &v1::TenantList) -> Result<Vec<Name>, Violation> {
     list.names.iter().map(|name| validate::name("tenants", name)).collect()
 }
 
-/// `with_backlog` also searches the available jobs for problems, which examines every lane.
+/// Converts a rollout to protobuf. With `with_backlog`, also searches the available jobs for problems, which examines
+/// every lane.
 fn described(core: &Core, row: &RolloutRow, with_backlog: bool) -> v1::Rollout {
     let (key, time) = (
         (row.tenant, row.level, row.name.clone()),

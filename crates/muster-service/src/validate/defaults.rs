@@ -8,7 +8,7 @@ use crate::bounds::{FAR_MAX, SPAN_MAX};
 use crate::errors::Reason;
 use crate::errors::Violation;
 
-/// Defaults of a queue or kind.
+/// Validates the job defaults of a queue or kind.
 pub(crate) fn defaults(given: v1::JobDefaults) -> Result<JobDefaults, Violation> {
     let span = |name, value: Option<prost_types::Duration>, most| {
         let span = value.map(|value| field::span(name, Some(&value), 1, most, 0));
@@ -43,7 +43,7 @@ pub(crate) fn defaults(given: v1::JobDefaults) -> Result<JobDefaults, Violation>
     Ok(defaults)
 }
 
-/// Options by the names of their fields.
+/// Parses a list of option field names.
 pub(crate) fn option_names(path: &str, names: &[String]) -> Result<OptionSet, Violation> {
     field::count(path, names.len(), OptionSet::ALL.len())?;
     let mut options = OptionSet::NONE;
@@ -58,7 +58,7 @@ pub(crate) fn option_names(path: &str, names: &[String]) -> Result<OptionSet, Vi
     Ok(options)
 }
 
-/// The options that a job names.
+/// Returns the options that a job sets explicitly.
 pub(super) fn named(job: &v1::JobSpec) -> OptionSet {
     let unique = job.unique.as_ref();
     let until = unique.is_some_and(|unique| unique.until != 0 || unique.hold_for.is_some());

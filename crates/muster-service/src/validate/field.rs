@@ -9,13 +9,13 @@ use crate::bounds::{LABEL_BYTES_MAX, LABELS_MAX};
 use crate::errors::Reason;
 use crate::errors::Violation;
 
-/// What names are made of, for people.
+/// The syntax of names, for error messages.
 const NAME_RULE: &str = "1 to 128 characters from A-Z a-z 0-9 . _ -";
 
-/// Longest part of a value shown in an error.
+/// The maximum number of characters of a value that an error shows.
 const SHOWN_CHARS: usize = 64;
 
-/// A value from outside as an error shows it: quoted, escaped, cut.
+/// Formats an untrusted value for an error message: quoted, escaped and truncated.
 pub fn shown(value: &str) -> String {
     match value.char_indices().nth(SHOWN_CHARS) {
         Some((end, _)) => format!("{:?}… ({} bytes)", &value[..end], value.len()),
@@ -23,7 +23,7 @@ pub fn shown(value: &str) -> String {
     }
 }
 
-/// A name of people's choice.
+/// Validates a user-chosen name.
 pub(crate) fn name(field: &str, value: &str) -> Result<Name, Violation> {
     if is_name(value) {
         Ok(Name::from(value))
@@ -32,7 +32,7 @@ pub(crate) fn name(field: &str, value: &str) -> Result<Name, Violation> {
     }
 }
 
-/// Identity of a job.
+/// Parses a required job id.
 pub(crate) fn job_id(field: &str, value: &str) -> Result<JobId, Violation> {
     if value.is_empty() {
         return Err(required(field, "a UUID"));
@@ -42,12 +42,12 @@ pub(crate) fn job_id(field: &str, value: &str) -> Result<JobId, Violation> {
         .map_err(|_| Violation::new(Reason::IdInvalid, field, shown(value), "a UUID"))
 }
 
-/// The same, if one is given.
+/// Parses an optional job id.
 pub(crate) fn optional_id(field: &str, value: &str) -> Result<Option<JobId>, Violation> {
     (!value.is_empty()).then(|| job_id(field, value)).transpose()
 }
 
-/// Refuses the first of these fields that is given. `allowed`: why it must be absent.
+/// Rejects the first of these fields that is set. `allowed` explains why it must be absent.
 pub(crate) fn absent(fields: &[(&str, bool)], allowed: &str) -> Result<(), Violation> {
     match fields.iter().find(|(_, given)| *given) {
         Some((field, _)) => Err(Violation::new(Reason::FieldsExclusive, *field, "given", allowed)),
@@ -55,7 +55,7 @@ pub(crate) fn absent(fields: &[(&str, bool)], allowed: &str) -> Result<(), Viola
     }
 }
 
-/// Identity of a node.
+/// Validates a node id.
 pub(crate) fn node(field: &str, value: u64) -> Result<NodeId, Violation> {
     if value == 0 {
         return Err(required(field, "a node id of 1 or greater"));
@@ -63,7 +63,7 @@ pub(crate) fn node(field: &str, value: u64) -> Result<NodeId, Violation> {
     Ok(value)
 }
 
-/// Where a node is; empty: not given.
+/// Validates a node's address. An empty value means that no address is given.
 pub(crate) fn optional_address(field: &str, value: &str) -> Result<Name, Violation> {
     let bad = |allowed: &str| Violation::new(Reason::AddressInvalid, field, shown(value), allowed);
     if value.is_empty() {
@@ -78,18 +78,18 @@ pub(crate) fn optional_address(field: &str, value: &str) -> Result<Name, Violati
     Ok(address.to_string().into())
 }
 
-/// A field that must be there.
+/// Returns the violation for a missing required field.
 pub(crate) fn required(field: &str, allowed: &str) -> Violation {
     Violation::new(Reason::FieldRequired, field, "empty", allowed)
 }
 
-/// A text of bounded length.
+/// Checks the length of a text, and converts it to a `Name`.
 pub(crate) fn text(field: &str, value: &str, bytes_max: usize) -> Result<Name, Violation> {
     within_bytes(field, value.len(), bytes_max)?;
     Ok(Name::from(value))
 }
 
-/// A length in bytes.
+/// Checks that a length does not exceed `bytes_max`.
 pub(crate) fn within_bytes(field: &str, bytes: usize, bytes_max: usize) -> Result<(), Violation> {
     if bytes <= bytes_max {
         return Ok(());
@@ -102,7 +102,7 @@ pub(crate) fn within_bytes(field: &str, bytes: usize, bytes_max: usize) -> Resul
     ))
 }
 
-/// A number of items.
+/// Checks that a list has at most `items_max` items.
 pub(crate) fn count(field: &str, items: usize, items_max: usize) -> Result<(), Violation> {
     if items <= items_max {
         return Ok(());
@@ -115,12 +115,12 @@ pub(crate) fn count(field: &str, items: usize, items_max: usize) -> Result<(), V
     ))
 }
 
-/// A number, 0 standing for `default`.
+/// Returns `value`, or `default` if `value` is 0.
 pub(crate) fn given(value: u32, default: u32) -> u32 {
     if value == 0 { default } else { value }
 }
 
-/// A number within its range, 0 standing for `default`.
+/// Checks that a number is in range. 0 means `default`.
 pub(crate) fn number(field: &str, value: u32, least: u32, most: u32, default: u32) -> Result<u32, Violation> {
     if value == 0 {
         return Ok(default);
@@ -136,7 +136,8 @@ pub(crate) fn number(field: &str, value: u32, least: u32, most: u32, default: u3
     ))
 }
 
-/// A length of time within its range, in whole milliseconds; what is finer is rounded up, so that 1 ns is not "none".
+/// Converts a duration to milliseconds and checks that it is in range. Fractions are rounded up, so that 1 ns does not
+/// become 0, which means "none".
 pub(crate) fn span(
     field: &str,
     value: Option<&prost_types::Duration>,
@@ -169,7 +170,7 @@ fn readable(millis: Millis) -> String {
     }
 }
 
-/// An instant; what lies before 1970 is as good as now.
+/// Converts a timestamp to milliseconds. A time before 1970 becomes 0, which is also in the past.
 pub(crate) fn instant(field: &str, value: &prost_types::Timestamp) -> Result<Timestamp, Violation> {
     // The range that protobuf defines: years 1 to 9999.
     const SECONDS: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
@@ -189,7 +190,7 @@ pub(crate) fn instant(field: &str, value: &prost_types::Timestamp) -> Result<Tim
     Ok(Timestamp::try_from(millis).unwrap_or(0))
 }
 
-/// Labels, sorted by key.
+/// Validates labels, and sorts them by key.
 pub(crate) fn labels(field: &str, map: HashMap<String, String>) -> Result<Vec<(Name, Name)>, Violation> {
     count(field, map.len(), LABELS_MAX)?;
     let mut pairs = Vec::with_capacity(map.len());
@@ -210,7 +211,7 @@ pub(crate) fn labels(field: &str, map: HashMap<String, String>) -> Result<Vec<(N
     Ok(pairs)
 }
 
-/// `text` cut to at most `bytes_max` bytes at a character's border.
+/// Truncates `text` to at most `bytes_max` bytes, at a character boundary.
 pub(crate) fn cut(text: &str, bytes_max: usize) -> &str {
     if text.len() <= bytes_max {
         return text;

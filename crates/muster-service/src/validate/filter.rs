@@ -11,7 +11,7 @@ use crate::errors::Violation;
 use crate::validate;
 use muster_core::{GroupId, Name, OTHER_GROUP};
 
-/// A filter of the fields that have these names.
+/// Builds a filter from the request fields `batch`, `parent` and `origin`.
 pub(crate) fn filter(batch: &str, parent: &str, origin: i32) -> Result<JobFilter, Violation> {
     let origin = match v1::JobOrigin::try_from(origin) {
         Ok(v1::JobOrigin::Unspecified) => None,
@@ -41,7 +41,7 @@ pub(crate) fn filter(batch: &str, parent: &str, origin: i32) -> Result<JobFilter
     })
 }
 
-/// The group of that name; empty: 0.
+/// Parses the name of a dead-job group. An empty name yields 0.
 pub(crate) fn group_id(field: &str, name: &str) -> Result<GroupId, Violation> {
     match name {
         "" => return Ok(0),
@@ -57,7 +57,7 @@ pub(crate) fn group_id(field: &str, name: &str) -> Result<GroupId, Violation> {
     })
 }
 
-/// The value and the number of bits of an id's last digits, if any are given.
+/// Parses the trailing digits of an id into their value and number of bits. Returns `None` if `digits` is empty.
 pub(crate) fn id_suffix(digits: &str) -> Result<Option<(u64, u32)>, Violation> {
     let is_valid = (6..=12).contains(&digits.len()) && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
     match u64::from_str_radix(digits, 16) {
@@ -72,13 +72,13 @@ pub(crate) fn id_suffix(digits: &str) -> Result<Option<(u64, u32)>, Violation> {
     }
 }
 
-/// A text by which jobs are found, if one is given.
+/// Validates an optional search text.
 pub(crate) fn optional_text(field: &str, value: &str) -> Result<Option<Name>, Error> {
     let text = validate::text(field, value, METADATA_BYTES_MAX)?;
     Ok(Some(text).filter(|text| !text.is_empty()))
 }
 
-/// A name, if one is given.
+/// Validates an optional name.
 pub(crate) fn optional_name(field: &str, value: &str) -> Result<Option<Name>, Error> {
     if value.is_empty() {
         return Ok(None);

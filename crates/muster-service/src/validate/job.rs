@@ -18,18 +18,18 @@ use crate::errors::Violation;
 use crate::ids::IdGenerator;
 use crate::validate::large_payload::Large;
 
-/// What the jobs of one call have in common. It remembers the last queue and kind, since the jobs of a call are mostly
-/// alike, so that their names are allocated once.
+/// The state shared by the jobs of one call during validation. It caches the last queue and kind, because the jobs of a
+/// call usually share them, so that each name is allocated once.
 pub(crate) struct Context {
     tenant: Name,
     payload_bytes_max: u32,
-    /// What becomes of larger ones.
+    /// How payloads above `payload_bytes_max` are handled.
     pub(crate) large: Large,
-    /// The time that goes into new ids.
+    /// The timestamp for generated ids.
     pub(crate) now: Timestamp,
-    /// Applied index before any search of the history.
+    /// The applied index from before any search of the history.
     pub(crate) applied: LogIndex,
-    /// The caller that the jobs record.
+    /// The caller's name, which is recorded in the jobs.
     pub(crate) enqueued_by: Option<Name>,
     queue: Name,
     kind: Name,
@@ -38,7 +38,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// For jobs at `now`; of whom, [`Self::serve`] tells.
+    /// Creates a context for jobs that are enqueued at `now`. Call [`Self::use_tenant`] to set their tenant.
     pub(crate) fn new(now: Timestamp, applied: LogIndex) -> Self {
         let empty = Name::from("");
         Self {
@@ -55,14 +55,14 @@ impl Context {
         }
     }
 
-    /// The next jobs are of this tenant, whose payloads may have so many bytes.
+    /// Sets the tenant and the payload size limit for the following jobs.
     pub(crate) fn serve(&mut self, tenant: &Name, payload_bytes_max: u32) {
         self.tenant.clone_from(tenant);
         self.payload_bytes_max = payload_bytes_max;
     }
 }
 
-/// One job. `field` names of errors are relative to the job.
+/// Validates one job. Field names in errors are relative to the job.
 pub(crate) fn job_spec(mut job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violation> {
     let on_cancel = job.on_cancel.take();
     let mut spec = plain_spec(job, context)?;
@@ -73,7 +73,8 @@ pub(crate) fn job_spec(mut job: v1::JobSpec, context: &mut Context) -> Result<Jo
     Ok(spec)
 }
 
-/// What the cluster is to make jobs of later. A repeat of the call gives the same.
+/// Validates a template from which the cluster creates jobs later. The result is deterministic, so a retry of the call
+/// yields the same template.
 pub(crate) fn template(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violation> {
     let given = [
         ("id", !job.id.is_empty()),
@@ -90,7 +91,7 @@ pub(crate) fn template(job: v1::JobSpec, context: &mut Context) -> Result<JobSpe
     })
 }
 
-/// The job that is enqueued when `parent` ends as cancelled.
+/// Validates the job that is enqueued if `parent` is cancelled.
 fn on_cancel_spec(job: v1::JobSpec, parent: &JobSpec, context: &mut Context) -> Result<JobSpec, Violation> {
     let given = [
         ("id", !job.id.is_empty()),
@@ -103,7 +104,7 @@ fn on_cancel_spec(job: v1::JobSpec, parent: &JobSpec, context: &mut Context) -> 
         ("tenant", !job.tenant.is_empty() && *job.tenant != *parent.tenant),
     ];
     field::absent(&given, "no value, because the job is enqueued by the cancellation")?;
-    // It lies in the log with its parent.
+    // This job is stored in the log with its parent, so it cannot have a large payload.
     let large = std::mem::take(&mut context.large);
     let spec = plain_spec(job, context);
     context.large = large;
@@ -145,7 +146,7 @@ fn plain_spec(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violat
     };
     options.check()?;
     let unique = unique::unique(job.unique)?;
-    // A payload that takes the place of another one would outlive the call that it belongs to.
+    // A large payload is stored under its own job's id, so it cannot replace the payload of another job.
     let large = match &unique {
         Some(unique) if unique.on_conflict.changes_holder() => Large::Refused,
         _ => context.large,
@@ -212,9 +213,9 @@ fn event_wait(wait: v1::EventWait) -> Result<EventWait, Violation> {
     })
 }
 
-/// The states of a filter.
+/// Validates the states in a filter.
 pub(crate) fn states(numbers: &[i32]) -> Result<Vec<JobState>, Violation> {
-    // More would only repeat themselves.
+    // A longer list could only contain duplicates.
     field::count("states", numbers.len(), 16)?;
     numbers.iter().map(|number| state(*number)).collect()
 }
@@ -298,7 +299,7 @@ fn payload(payload: Option<v1::Payload>, large: Large, context: &mut Context) ->
             ));
         }
     };
-    // A small payload is copied out of the frame, which it would otherwise keep in memory as long as the job lives.
+    // Copy a small payload, because a slice would keep the whole frame in memory for the lifetime of the job.
     Ok(Payload {
         data: if is_large {
             payload.data
@@ -311,7 +312,7 @@ fn payload(payload: Option<v1::Payload>, large: Large, context: &mut Context) ->
     })
 }
 
-/// A priority; 0 is the default.
+/// Validates a priority. 0 means the default.
 pub(crate) fn priority(number: i32) -> Result<Priority, Violation> {
     match v1::Priority::try_from(number) {
         Ok(v1::Priority::Unspecified | v1::Priority::Normal) => Ok(Priority::Normal),
@@ -366,7 +367,7 @@ fn idempotency_key(key: &str) -> Result<Option<Name>, Violation> {
     field::text("idempotency_key", key, IDEMPOTENCY_KEY_BYTES_MAX).map(Some)
 }
 
-/// Limit keys in ascending order.
+/// Validates limit keys, and sorts them in ascending order.
 fn limit_keys(given: &[v1::LimitKey]) -> Result<Vec<LimitKey>, Violation> {
     if given.is_empty() {
         return Ok(Vec::new());
@@ -418,7 +419,7 @@ fn ordering(key: &str, policy: i32) -> Result<Option<Box<OrderingKey>>, Violatio
     }
 }
 
-/// An ordering key.
+/// Validates a required ordering key.
 pub(crate) fn ordering_key(path: &str, key: &str) -> Result<Name, Violation> {
     if key.is_empty() {
         return Err(field::required(path, "an ordering key"));
@@ -466,7 +467,8 @@ pub(super) fn backoff(backoff: Option<v1::Backoff>) -> Result<Backoff, Violation
     })
 }
 
-/// First and longest wait. The longest is no shorter than the first, and what is not given follows what is.
+/// Validates the base and cap of a backoff. The cap must be at least the base, and an omitted value is adjusted to fit
+/// the given one.
 fn growth(
     [base_field, cap_field]: [&str; 2],
     base: Option<&prost_types::Duration>,
@@ -513,7 +515,7 @@ fn metadata(
     Ok(pairs)
 }
 
-/// Tags are kept in the metadata, where workers and older programs look for them.
+/// Adds tags to their metadata entry, where workers and older versions expect them.
 fn add_tags(all: &mut String, tags: &[String]) -> Result<(), Violation> {
     for tag in tags.iter().map(|tag| tag.trim()) {
         if tag.is_empty() || tag.contains(',') {

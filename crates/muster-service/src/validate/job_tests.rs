@@ -106,7 +106,8 @@ fn a_larger_payload_is_taken_where_there_is_a_place_for_it() {
     refused(Large::NoPlace, |_| (), "payload.data", "[payloads]");
     refused(Large::Later, |_| (), "payload.data", "muster cluster upgrade");
     refused(Large::Stored(1 << 20), |_| (), "payload.data", "1048576");
-    // These would outlive the job that they belong to.
+    // A replacing job and an `on_cancel` job cannot have a large payload, which would outlive the job that it is stored
+    // for.
     let replaces: fn(&mut v1::JobSpec) = |job| {
         job.unique = Some(v1::Unique {
             key: "k".into(),
@@ -322,7 +323,7 @@ fn a_deadline_leaves_time_to_start() {
 
 #[test]
 fn lagging_node_clock_does_not_reject_deadline_with_run_at() {
-    // The node's clock shows second 1,000.
+    // The node's clock is at 1,000 seconds.
     let run_at = Some(prost_types::Timestamp {
         seconds: 1_300,
         nanos: 0,
@@ -333,7 +334,7 @@ fn lagging_node_clock_does_not_reject_deadline_with_run_at() {
 
 #[test]
 fn lagging_node_clock_does_not_reject_max_wait_with_run_at() {
-    // The node's clock shows second 1,000.
+    // The node's clock is at 1,000 seconds.
     let run_at = Some(prost_types::Timestamp {
         seconds: 1_300,
         nanos: 0,

@@ -1,21 +1,21 @@
 //! Decides whether a payload is stored in the log or in the object store.
 
-/// What becomes of payloads that are over their tenant's limit.
+/// How payloads that exceed their tenant's limit are handled.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) enum Large {
-    /// They are refused.
+    /// Large payloads are rejected.
     #[default]
     Refused,
-    /// They would be stored if there were a place for them.
+    /// Large payloads are rejected because no object store is configured.
     NoPlace,
-    /// They would be stored if the cluster were upgraded.
+    /// Large payloads are rejected until the cluster is upgraded.
     Later,
-    /// They are stored, up to so many bytes.
+    /// Large payloads of up to this many bytes are stored in the object store.
     Stored(usize),
 }
 
 impl Large {
-    /// What is allowed besides small ones, for people.
+    /// Returns the advice to append to the error for an oversized payload.
     pub(crate) fn advice(self) -> String {
         match self {
             Self::Refused => String::new(),

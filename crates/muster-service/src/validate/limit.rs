@@ -9,13 +9,13 @@ use crate::bounds::{LIMIT_KEY_BYTES_MAX, NOTE_BYTES_MAX, RATE_PERIOD_DEFAULT};
 use crate::errors::Reason;
 use crate::errors::Violation;
 
-/// What limit keys are made of, for people.
+/// The syntax of limit keys, for error messages.
 const KEY_RULE: &str = "1 to 128 visible ASCII characters other than *";
-/// What patterns are made of, for people.
+/// The syntax of patterns, for error messages.
 const NAME_PATTERN_RULE: &str = "a name made of A-Z a-z 0-9 . _ -, or a prefix followed by *";
 const KEY_PATTERN_RULE: &str = "a key made of visible ASCII characters, or a prefix followed by *";
 
-/// A rule; `tenant` is that of the call.
+/// Validates a limit rule. `tenant` is the tenant of the call.
 pub(crate) fn limit(limit: Option<v1::Limit>, tenant: &Name) -> Result<LimitRule, Violation> {
     let Some(limit) = limit else {
         return Err(field::required(
@@ -51,7 +51,7 @@ fn rule(limit: &v1::Limit, tenant: &Name) -> Result<LimitRule, Violation> {
     Ok(rule)
 }
 
-/// Level and patterns.
+/// Validates the level and patterns of a rule.
 pub(crate) fn selector(number: i32, tenants: &str, names: &str, tenant: &Name) -> Result<LimitSelector, Violation> {
     let level = level("level", number)?;
     let whole = |path: &str, value: &str| match value {
@@ -76,7 +76,7 @@ pub(crate) fn selector(number: i32, tenants: &str, names: &str, tenant: &Name) -
     Ok(LimitSelector { level, tenants, names })
 }
 
-/// A level by its number.
+/// Validates a limit level.
 pub(crate) fn level(path: &str, number: i32) -> Result<LimitLevel, Violation> {
     match v1::LimitLevel::try_from(number) {
         Ok(v1::LimitLevel::Cluster) => Ok(LimitLevel::Cluster),
@@ -93,7 +93,7 @@ pub(crate) fn level(path: &str, number: i32) -> Result<LimitLevel, Violation> {
     }
 }
 
-/// The name of a limiter.
+/// Validates the name of a limiter at the given level.
 pub(crate) fn limiter_name(level: LimitLevel, path: &str, name: &str) -> Result<Name, Violation> {
     match level {
         LimitLevel::Cluster | LimitLevel::Tenant if name.is_empty() => Ok(Name::from("")),
@@ -108,7 +108,7 @@ pub(crate) fn limiter_name(level: LimitLevel, path: &str, name: &str) -> Result<
     }
 }
 
-/// A limit key.
+/// Validates a limit key.
 pub(crate) fn limit_key(path: &str, key: &str) -> Result<Name, Violation> {
     if is_key(key) {
         return Ok(Name::from(key));
@@ -120,7 +120,7 @@ fn is_key(key: &str) -> bool {
     (1..=LIMIT_KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'*')
 }
 
-/// A pattern that can match something.
+/// Validates a pattern. A pattern that could never match a valid name is rejected.
 fn pattern(path: &str, given: &str, allowed: &str, is_name: fn(&str) -> bool) -> Result<Name, Violation> {
     let good = match given.strip_suffix('*') {
         Some(start) => start.is_empty() || is_name(start),
@@ -135,7 +135,7 @@ fn pattern(path: &str, given: &str, allowed: &str, is_name: fn(&str) -> bool) ->
     Err(Violation::new(Reason::NameInvalid, path, field::shown(given), allowed))
 }
 
-/// The rate in the field `path`.
+/// Validates the rate limit in the field `path`.
 pub(crate) fn rate_limit(path: &str, limit: &v1::RateLimit) -> Result<RateLimit, Violation> {
     let (least, most) = RATE_PERIOD.into_inner();
     let period = field::span("period", limit.period.as_ref(), least, most, RATE_PERIOD_DEFAULT);
@@ -211,7 +211,7 @@ mod tests {
             "limit.names",
             Reason::NameInvalid,
         );
-        // No queue has such a name: the rule would never apply.
+        // A queue name cannot contain a colon, so the rule would never apply.
         refused(
             |limit| {
                 limit.level = v1::LimitLevel::Queue.into();

@@ -7,7 +7,8 @@ use muster_proto::v1;
 use crate::errors::Violation;
 use crate::validate;
 
-/// Rules of retention, which are still to be checked. `path`: of the message that has them.
+/// Converts retention rules, which the caller must still check as a whole. `path` is the field prefix of the enclosing
+/// message.
 pub(crate) fn keeps(path: &str, retention: &v1::Retention) -> Result<Vec<Keep>, Violation> {
     validate::count(&format!("{path}retention.rules"), retention.rules.len(), KEEP_RULES_MAX)?;
     let rules = retention.rules.iter().enumerate();

@@ -10,7 +10,7 @@ use crate::errors::Reason;
 use crate::errors::Violation;
 use crate::validate::retention::keeps;
 
-/// A new tenant.
+/// Validates a new tenant.
 pub(crate) fn create_tenant(tenant: Option<v1::Tenant>) -> Result<(Name, TenantSettings), Violation> {
     let Some(tenant) = tenant else {
         return Err(field::required("tenant", "a tenant with a name"));
@@ -39,7 +39,7 @@ pub(crate) fn create_tenant(tenant: Option<v1::Tenant>) -> Result<(Name, TenantS
     Ok((name, settings))
 }
 
-/// Changes of a tenant.
+/// Validates the changes to a tenant.
 pub(crate) fn update_tenant(request: &v1::UpdateTenantRequest) -> Result<TenantChanges, Violation> {
     let order = request.priority_order.is_some() || request.aging.is_some();
     let order = order.then(|| aging("", request.priority_order.unwrap_or_default(), request.aging.as_ref()));
@@ -54,12 +54,13 @@ pub(crate) fn update_tenant(request: &v1::UpdateTenantRequest) -> Result<TenantC
         retention: request.retention.as_ref().map(|rules| keeps("", rules)).transpose()?,
         schedules_max: request.schedules_max,
     };
-    // What is not changed is in its range already.
+    // Check the changes against the default settings, because the unchanged settings are already in range.
     changes.on(&TenantSettings::default()).check()?;
     Ok(changes)
 }
 
-/// A rate whose count is 0 is none. The rest of it must not look as if something else was meant.
+/// Validates a rate, where a count of 0 removes the limit. The other fields are still validated, and a burst without a
+/// count is rejected as a likely mistake.
 fn rate_or_none(rate: &v1::RateLimit) -> Result<Option<RateLimit>, Violation> {
     let none = rate.count == 0 && rate.burst == 0;
     let shown = v1::RateLimit {
@@ -75,7 +76,7 @@ fn enqueue_rate(path: &str, rate: Option<&v1::RateLimit>) -> Result<Option<RateL
         .transpose()
 }
 
-/// A name that a tenant may be given.
+/// Validates the name of a new tenant, which must not be reserved.
 fn own_name(path: &str, value: &str) -> Result<Name, Violation> {
     let name = field::name(path, value)?;
     if name.starts_with('_') {
@@ -85,7 +86,8 @@ fn own_name(path: &str, value: &str) -> Result<Name, Violation> {
     Ok(name)
 }
 
-/// What a priority level is worth, from the order and its aging. `path`: of the message that has them.
+/// Returns the waiting time that equals one priority level, given the priority order and its aging interval. `path` is
+/// the field prefix of the enclosing message.
 fn aging(path: &str, order: i32, aging: Option<&prost_types::Duration>) -> Result<Millis, Violation> {
     let default = TenantSettings::default().aging;
     let without = match v1::PriorityOrder::try_from(order) {
@@ -122,7 +124,7 @@ fn payload_bytes(given: u32) -> u32 {
 mod tests {
     use super::*;
 
-    /// What becomes of settings.
+    /// Returns the settings that result from applying a request to `before`.
     fn update(request: &v1::UpdateTenantRequest, before: &TenantSettings) -> Result<TenantSettings, Violation> {
         update_tenant(request).map(|changes| changes.on(before))
     }

@@ -8,7 +8,7 @@ use super::field;
 use crate::errors::Reason;
 use crate::errors::Violation;
 
-/// How a job is to be unique, if it is.
+/// Validates a job's uniqueness options, if it has any.
 pub(super) fn unique(unique: Option<v1::Unique>) -> Result<Option<Unique>, Violation> {
     let Some(unique) = unique else { return Ok(None) };
     if unique.key.is_empty() {
@@ -55,7 +55,8 @@ pub(super) fn check_max_wait(unique: Option<&Unique>, start: Start) -> Result<()
     }
 }
 
-/// How long a job holds its key, if that is said. `fields`: the names of the two.
+/// Validates how long a job holds its unique key. Returns `None` if neither `until` nor `hold_for` is set. `fields` has
+/// the names of those two fields, for errors.
 pub(super) fn until(
     until: i32,
     hold_for: Option<&prost_types::Duration>,

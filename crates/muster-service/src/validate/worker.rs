@@ -20,7 +20,7 @@ use crate::bounds::{
 use crate::errors::Reason;
 use crate::errors::Violation;
 
-/// The first frame. `tenant` is that of the call.
+/// Validates the first frame of a worker's stream. `tenant` is the tenant of the call.
 pub(crate) fn hello(hello: v1::WorkerHello, tenant: &Name) -> Result<SessionHello, Violation> {
     let name = if hello.name.is_empty() { "worker" } else { &hello.name };
     Ok(SessionHello {
@@ -39,7 +39,7 @@ pub(crate) fn hello(hello: v1::WorkerHello, tenant: &Name) -> Result<SessionHell
             SESSION_TTL_MAX,
             SESSION_TTL_DEFAULT,
         )?,
-        // The node itself sends no larger messages.
+        // Cap the value at the largest message that the node sends.
         message_bytes_max: MESSAGE_BYTES_MAX.min(field::number(
             "hello.message_bytes_max",
             hello.message_bytes_max,
@@ -51,9 +51,9 @@ pub(crate) fn hello(hello: v1::WorkerHello, tenant: &Name) -> Result<SessionHell
     })
 }
 
-/// A worker that asks for jobs by a call of its own.
+/// Validates the request of a polling worker, and converts it to the equivalent hello.
 pub(crate) fn fetch(request: v1::FetchJobsRequest, tenant: &Name) -> Result<SessionHello, Violation> {
-    // An empty request must not take somebody's job.
+    // Require kinds, so that an empty request does not lease an arbitrary job.
     if request.kinds.is_empty() {
         return Err(field::required(
             "kinds",
@@ -110,7 +110,7 @@ fn queues(given: &[String]) -> Result<Vec<Name>, Violation> {
         }
         names.push(Name::from(pattern.as_str()));
     }
-    // `*` alone is what an empty list says.
+    // A bare `*` matches all queues, which is represented by an empty list.
     if names.len() < given.len() {
         return Ok(Vec::new());
     }
@@ -162,7 +162,8 @@ fn kinds(given: &[v1::WorkerKind]) -> Result<Vec<KindVersions>, Violation> {
     Ok(kinds)
 }
 
-/// A frame after the first. It is never refused as a whole: that would end the stream, and take all jobs of the worker along.
+/// Validates a frame that follows the hello. A frame is never rejected as a whole, because that would end the stream
+/// and interrupt all of the worker's jobs.
 pub(crate) fn frame(frame: v1::WorkerFrame) -> SessionInput {
     let mut notes = Vec::with_capacity(frame.notes.len());
     let mut reports: Vec<AttemptReport> = frame.reports.into_iter().map(report).collect();
@@ -186,20 +187,21 @@ pub(crate) fn frame(frame: v1::WorkerFrame) -> SessionInput {
     }
 }
 
-/// An attempt whose report is not valid has failed, and the report's fault is the reason.
+/// Converts a report from a stream. An invalid report becomes a failed attempt, with the violation as its error.
 fn report(report: v1::AttemptReport) -> AttemptReport {
     use v1::attempt_report::Outcome;
-    // After a success the next attempt would do the same work again, and its result would be refused as well.
+    // Do not retry after an invalid success report. The next attempt would repeat the work, and its result would be
+    // rejected too.
     let retryable = !matches!(report.outcome, Some(Outcome::Succeeded(_)));
     AttemptReport {
-        // Without an id the session finds the job by its lease.
+        // If the id is missing or invalid, the session finds the job by its lease.
         job: field::job_id("job_id", &report.job_id).unwrap_or(JobId(0)),
         lease: LeaseId::from_fence(report.fence),
         outcome: outcome(report.outcome).unwrap_or_else(|violation| invalid(&violation, retryable)),
     }
 }
 
-/// The same by a call of its own, which can be refused.
+/// Validates the report of a unary call. Unlike a report on a stream, it can be rejected.
 pub(crate) fn ended_attempt(report: Option<v1::AttemptReport>) -> Result<AttemptReport, Violation> {
     let report = report.unwrap_or_default();
     if report.fence == 0 {
@@ -227,7 +229,7 @@ fn invalid(violation: &Violation, retryable: bool) -> AttemptOutcome {
     }
 }
 
-/// What a running attempt says.
+/// Validates a note from a running attempt.
 pub(crate) fn note(note: v1::JobNote) -> Result<Note, Violation> {
     if note.fence == 0 {
         return Err(field::required(
@@ -240,7 +242,7 @@ pub(crate) fn note(note: v1::JobNote) -> Result<Note, Violation> {
     Ok(Note {
         job: field::job_id("note.job_id", &note.job_id)?,
         lease: LeaseId::from_fence(note.fence),
-        // Copied, so that it does not keep its whole frame in memory.
+        // Copy the checkpoint, so that it does not keep the whole frame in memory.
         checkpoint: note.checkpoint.map(|state| Bytes::copy_from_slice(&state)),
         progress: note.progress.map(|progress| Progress {
             done: progress.done,
@@ -258,7 +260,7 @@ fn outcome(outcome: Option<v1::attempt_report::Outcome>) -> Result<AttemptOutcom
         None => return Err(field::required("outcome", "the outcome of the attempt")),
         Some(Outcome::Succeeded(succeeded)) => {
             field::within_bytes("succeeded.result", succeeded.result.len(), RESULT_BYTES_MAX)?;
-            // Copied, so that a small result does not keep its whole frame in memory.
+            // Copy the result, so that a small result does not keep the whole frame in memory.
             AttemptOutcome::Succeeded {
                 result: Bytes::copy_from_slice(&succeeded.result),
             }
@@ -291,7 +293,7 @@ fn outcome(outcome: Option<v1::attempt_report::Outcome>) -> Result<AttemptOutcom
     })
 }
 
-/// The handler's own error stands, whatever the time that came with it.
+/// Converts a failure. An invalid `retry_after` is ignored, so that the handler's own error is preserved.
 fn failed_outcome(failed: v1::Failed) -> AttemptOutcome {
     let mut error = failed.error.unwrap_or_default();
     let retry_after = field::span("failed.retry_after", failed.retry_after.as_ref(), 0, SPAN_MAX, 0);

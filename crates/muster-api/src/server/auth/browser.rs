@@ -18,11 +18,12 @@ use tonic::codegen::http::{Request, header};
 use crate::server::json::JsonLayer;
 use crate::server::status::to_status;
 
-/// Longest request. Refresh tokens of large providers take a few KiB.
+/// The maximum size of a request. Refresh tokens of large providers take a few KiB.
 const BYTES_MAX: usize = 16 << 10;
-/// How long one may take to arrive.
+/// The timeout for receiving a request.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Steps under way: anybody can ask for one, and the provider is not to be flooded.
+/// The maximum number of login steps in flight. Any caller can request a step, so this protects the provider from a
+/// flood.
 const STEPS_MAX: usize = 16;
 
 #[derive(Deserialize)]
@@ -30,11 +31,11 @@ const STEPS_MAX: usize = 16;
 enum LoginAction {
     Begin(Departure),
     Redeem(LoginGrant),
-    /// With the refresh token.
+    /// Logs out the holder of this refresh token.
     End(String),
 }
 
-/// Answers `POST /login`.
+/// Returns the router for `POST /login`.
 pub(crate) fn logins(guard: &Arc<Guard>, json: &JsonLayer) -> Router {
     let shared = Arc::new((Arc::clone(guard), json.clone(), Semaphore::new(STEPS_MAX)));
     let answer = move |request: Request<Body>| async move {

@@ -14,16 +14,16 @@ use tower::{Layer, Service, ServiceExt};
 use crate::server::json::JsonLayer;
 use crate::server::status::to_status;
 
-/// Probes of load balancers have no key.
+/// The path prefix of health checks. They skip authentication, because load balancer probes have no key.
 const HEALTH: &str = "/grpc.health.v1.Health/";
 
-/// How much of a denied call's request is read for its audit record, and for how long.
+/// The size and time limits for reading a denied call's request for its audit record.
 const DENIED_BYTES_MAX: usize = 64 << 10;
 const DENIED_TIMEOUT: Duration = Duration::from_secs(1);
 /// The flag and length that precede a gRPC message.
 const FRAME_HEADER: usize = 5;
 
-/// Lets calls in.
+/// A layer that authenticates and authorises calls.
 #[derive(Clone)]
 pub(crate) struct AuthMiddleware {
     guard: Arc<Guard>,
@@ -32,7 +32,8 @@ pub(crate) struct AuthMiddleware {
 }
 
 impl AuthMiddleware {
-    /// `json` words refusals for callers without gRPC. `local`: for the socket in the data directory, which only administrators can open.
+    /// Creates the layer. `json` formats errors for non-gRPC callers. `local` is true for the Unix socket in the data
+    /// directory, which only administrators can open.
     pub(crate) fn new(guard: &Arc<Guard>, json: &JsonLayer, local: bool) -> Self {
         Self {
             guard: Arc::clone(guard),
@@ -41,7 +42,8 @@ impl AuthMiddleware {
         }
     }
 
-    /// The object and parameters of a denied call. `None` if its request is a stream, too large, too slow or malformed.
+    /// Returns the object and parameters of a denied call, or `None` if its request is a stream, too large, too slow or
+    /// malformed.
     async fn describe(&self, request: Request<Body>, is_grpc: bool) -> Option<(String, String)> {
         let (parts, body) = request.into_parts();
         let kind = self.json.request_of(parts.uri.path())?;
@@ -67,7 +69,7 @@ impl<S> Layer<S> for AuthMiddleware {
     }
 }
 
-/// Services behind a door.
+/// A service wrapped by the authentication middleware.
 #[derive(Clone)]
 pub(crate) struct Guarded<S> {
     door: AuthMiddleware,

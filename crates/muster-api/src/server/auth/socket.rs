@@ -9,10 +9,10 @@ use std::time::Duration;
 use futures::Stream;
 use tokio::net::{UnixListener, UnixStream};
 
-/// Wait after a connection could not be accepted.
+/// The delay after a failure to accept a connection.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Accepts whoever the node itself runs as, and root.
+/// Listens on a Unix socket, accepting only connections from root and from the user that the node runs as.
 pub(crate) fn listen(path: &Path) -> io::Result<impl Stream<Item = io::Result<UnixStream>> + Send + use<>> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -24,7 +24,7 @@ pub(crate) fn listen(path: &Path) -> io::Result<impl Stream<Item = io::Result<Un
     Ok(futures::stream::unfold(listener, move |listener| async move {
         loop {
             match listener.accept().await {
-                // The permissions came a moment after the socket.
+                // Check the peer's user too, because the socket briefly existed before its permissions were set.
                 Ok((stream, _)) if stream.peer_cred().is_ok_and(|peer| [0, owner].contains(&peer.uid())) => {
                     return Some((Ok(stream), listener));
                 }

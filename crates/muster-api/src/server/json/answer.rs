@@ -28,14 +28,14 @@ pub(super) async fn one(calls: &Calls, call: &Call, answer: Answer) -> Result<An
     parts
         .headers
         .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    // A proxy may keep the answer to a GET, and would give it to a caller of another tenant.
+    // Otherwise a proxy could cache the response to a GET and serve it to a caller of another tenant.
     parts
         .headers
         .insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(Answer::from_parts(parts, Body::from(text)))
 }
 
-/// The status, unless the call was done.
+/// Returns the gRPC status in the headers, unless it is absent or `OK`.
 pub(super) fn failure(headers: &HeaderMap) -> Option<Status> {
     Status::from_header_map(headers).filter(|status| status.code() != tonic::Code::Ok)
 }

@@ -14,25 +14,25 @@ use url::form_urlencoded;
 use super::JsonGateway;
 use super::calls::Call;
 
-/// Longest request that does not say how long it is.
+/// The maximum size of a request without a `Content-Length` header.
 const UNSAID_MAX: usize = 1 << 20;
-/// So many times its length a request takes while it is read.
+/// The memory that parsing a request takes, as a multiple of the request's length.
 const COPIES: usize = 4;
-/// Bytes before each message of gRPC: a flag and the length.
+/// The length of the header before each gRPC message: a flag byte and the message length.
 pub(super) const HEADER: usize = 5;
-/// How long the caller waits.
+/// The header that carries the caller's timeout.
 const TIMEOUT: &str = "connect-timeout-ms";
 
-/// How the answers are written.
+/// The format of the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
-    /// The one answer.
+    /// A single JSON object, for a unary call.
     One,
-    /// A line for each.
+    /// One JSON object per line.
     Lines,
     /// Server-sent events, for the `EventSource` of browsers.
     Events,
-    /// As the Connect protocol has streams.
+    /// The stream framing of the Connect protocol.
     Connect,
 }
 
@@ -67,13 +67,17 @@ impl Form {
     }
 }
 
-/// `curl -d` says that it sends a form. Pages of other sites can say so too, without asking first; those are told by what browsers add.
+/// Returns whether a request has no content type or a form content type, as `curl -d` sends, and does not come from a
+/// browser.
+///
+/// Pages of other sites can send such requests without a CORS preflight, so they are recognised by the headers that
+/// browsers add.
 fn typed_by_hand(kind: &str, headers: &HeaderMap) -> bool {
     let browser = [header::ORIGIN.as_str(), "sec-fetch-site", header::COOKIE.as_str()];
     ["", "application/x-www-form-urlencoded"].contains(&kind) && !browser.iter().any(|name| headers.contains_key(*name))
 }
 
-/// Browsers name the origin of their page in every POST, and no page can leave that out.
+/// Rejects a request from a browser. Browsers send an `Origin` header with every POST, and a page cannot suppress it.
 pub(super) fn refuse_browsers(headers: &HeaderMap) -> Result<(), Error> {
     if !headers.contains_key(header::ORIGIN) {
         return Ok(());
@@ -99,7 +103,7 @@ impl super::JsonLayer {
 }
 
 impl JsonGateway {
-    /// The text of a request, when it is here, and what it holds of the memory for such.
+    /// Receives a request. Returns its head, its JSON text and the permit that accounts for its memory.
     pub(super) async fn arrive(
         &self,
         call: &Call,
@@ -145,7 +149,8 @@ fn too_large(length: usize, allowed: usize) -> Error {
     .into()
 }
 
-/// The request in the address of a GET: whole, as `message`, or its fields one by one.
+/// Converts the query string of a GET to a JSON request. The query contains either the whole request in `message`, or
+/// one parameter per field.
 fn query(kind: &MessageDescriptor, query: &str) -> Result<String, Error> {
     let mut fields = Map::new();
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
@@ -160,13 +165,13 @@ fn query(kind: &MessageDescriptor, query: &str) -> Result<String, Error> {
                 Value::Array(items) => items.push(value.into()),
                 other => *other = value.into(),
             },
-            // JSON takes a text for every other plain type.
+            // Protobuf JSON accepts a string for every other scalar type.
             Some(field) if field.kind() == Kind::Bool => {
                 let truth = value.parse().map_err(|_| refused(&name, &value, "true or false"))?;
                 fields.insert(name.into_owned(), Value::Bool(truth));
             }
             Some(_) => drop(fields.insert(name.into_owned(), value.into())),
-            // Parts of the Connect protocol.
+            // These parameters belong to the Connect protocol.
             None if ["connect", "encoding"].contains(&&*name) => {}
             None => return Err(refused("query", &name, "the name of a request field")),
         }
@@ -174,7 +179,7 @@ fn query(kind: &MessageDescriptor, query: &str) -> Result<String, Error> {
     Ok(Value::Object(fields).to_string())
 }
 
-/// The same call in gRPC.
+/// Builds the equivalent gRPC request.
 pub(super) fn grpc(mut parts: Parts, message: &[u8]) -> Result<Request<Body>, Error> {
     let length = u32::try_from(message.len()).map_err(|_| too_large(message.len(), MESSAGE_BYTES_MAX))?;
     let mut frame = BytesMut::with_capacity(HEADER + message.len());

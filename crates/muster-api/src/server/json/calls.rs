@@ -12,30 +12,31 @@ use serde_json::value::RawValue;
 use super::parse::parse;
 use super::payload::{self, Direction};
 
-/// The services that are for the public.
+/// The protobuf package of the public services.
 const PACKAGE: &str = "muster.v1";
-/// Up to this length an error is looked for in the text as it was sent, so that line and column are right.
+/// The maximum length of a request that is parsed again in its original form after an error, so that the reported line
+/// and column are correct.
 const EXACT_MAX: usize = 64 << 10;
 
-/// All calls, by their paths.
+/// All calls, by path.
 pub(super) struct Calls {
     pub(super) pool: DescriptorPool,
     by_path: HashMap<String, Call>,
-    /// Messages that hold bytes which are shown as JSON, themselves or further down.
+    /// The messages that contain, directly or in a nested message, a bytes field with an inline JSON form.
     pub(super) holders: HashSet<String>,
     pub(super) openapi: OnceLock<String>,
 }
 
-/// A call.
+/// An RPC that is available as JSON.
 #[derive(Clone)]
 pub(super) struct Call {
     pub(super) input: MessageDescriptor,
     pub(super) output: MessageDescriptor,
-    /// It has many answers.
+    /// Whether the response is a stream.
     pub(super) streams: bool,
-    /// It changes nothing, so it may be a GET.
+    /// Whether the call is read-only, and therefore accepts GET.
     pub(super) reads: bool,
-    /// What its caller needs.
+    /// The right that the caller needs.
     pub(super) right: Right,
 }
 
@@ -44,7 +45,7 @@ impl Calls {
         Self::decode(muster_proto::BARE_DESCRIPTORS)
     }
 
-    /// The same table with the comments of the `.proto` files, which only the OpenAPI description needs.
+    /// Builds the table including the comments of the `.proto` files, which only the OpenAPI description needs.
     pub(super) fn with_comments() -> Result<Self, DescriptorError> {
         Self::decode(muster_proto::DESCRIPTORS)
     }
@@ -78,9 +79,9 @@ impl Calls {
         self.by_path.get(path)
     }
 
-    /// A message of gRPC from its JSON.
+    /// Converts a JSON message to its protobuf encoding.
     pub(super) fn read(&self, kind: &MessageDescriptor, text: &str) -> Result<Vec<u8>, Error> {
-        // Editors of Windows begin files so, and `curl -d @file` sends them as they are.
+        // Windows editors start files with a byte order mark, and `curl -d @file` sends it unchanged.
         let text = text.trim_start_matches('\u{feff}');
         let text = if text.trim().is_empty() { "{}" } else { text };
         let whole: &RawValue = serde_json::from_str(text).map_err(|error| Error::Unreadable(error.to_string()))?;
@@ -92,7 +93,7 @@ impl Calls {
         Ok(message.encode_to_vec())
     }
 
-    /// The JSON of a message of gRPC.
+    /// Converts an encoded protobuf message to JSON.
     pub(super) fn write(&self, kind: &MessageDescriptor, message: &[u8]) -> Result<String, Error> {
         let failed =
             |error: &dyn std::error::Error| Error::Internal(format!("could not encode the response as JSON: {error}"));

@@ -22,7 +22,7 @@ const REQUESTS: [&str; 7] = [
 
 static CALLS: LazyLock<Calls> = LazyLock::new(|| Calls::new().expect("the descriptors are valid"));
 
-/// Any text is either rejected or becomes a valid protobuf message, which converts back to valid JSON.
+/// Checks that any text is either rejected or becomes a valid protobuf message, which converts back to valid JSON.
 pub(crate) fn request(bytes: &[u8]) {
     let Some((choice, text)) = bytes.split_first() else {
         return;

@@ -8,7 +8,8 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use muster_service::{Error, Reason, Violation};
 use tonic::codegen::http::{Request, Version, header};
 
-/// Checks the name by which the node was called. Only HTTP/1.1 needs it: browsers speak nothing else without TLS.
+/// Checks that the request's `Host` is a loopback name. Only HTTP/1.1 needs the check, because browsers do not use
+/// HTTP/2 without TLS.
 pub(super) fn check<B>(request: &Request<B>) -> Result<(), Error> {
     if request.version() >= Version::HTTP_2 {
         return Ok(());

@@ -34,28 +34,30 @@ use self::ask::Form;
 use self::calls::{Call, Calls};
 use crate::server::status::to_status;
 
-/// Where the description of all calls is, for tools that read OpenAPI.
+/// The path of the OpenAPI description.
 const OPENAPI: &str = "/openapi.json";
 
-/// Puts the JSON door before the services of gRPC. Cheap to clone.
+/// A layer that adds the JSON gateway in front of the gRPC services. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct JsonLayer(Arc<JsonGateway>);
 
 struct JsonGateway {
     calls: Calls,
-    /// Bounds the memory of requests that arrive and are read.
+    /// Limits the memory of requests that are being received and parsed.
     arriving: Permits,
-    /// How long a request may take to arrive.
+    /// The timeout for receiving a request.
     patience: Duration,
-    /// Browsers may change nothing.
+    /// Whether browsers are restricted to read-only calls.
     read_only: bool,
     /// Skips the check of the `Host` header.
     any_host: bool,
 }
 
 impl JsonLayer {
+    /// Creates the layer.
+    ///
     /// # Errors
-    /// When the descriptors built into the program cannot be read, which a test rules out.
+    /// Fails if the descriptors built into the binary cannot be decoded, which a test rules out.
     pub(crate) fn new(options: &ApiOptions) -> Result<Self, DescriptorError> {
         Ok(Self(Arc::new(JsonGateway {
             calls: Calls::new()?,
@@ -70,7 +72,7 @@ impl JsonLayer {
         })))
     }
 
-    /// What the request of a call consists of, by its path. `None`: a stream, or no call of ours.
+    /// Returns the request type of the RPC at `path`, or `None` if the RPC is client-streaming or unknown.
     pub(crate) fn request_of(&self, path: &str) -> Option<MessageDescriptor> {
         Some(self.0.calls.get(path)?.input.clone())
     }
@@ -80,7 +82,7 @@ impl JsonLayer {
         &self.0.calls.pool
     }
 
-    /// What a caller is told that is not let in.
+    /// Builds the JSON error response for a rejected request.
     pub(crate) fn refuse(&self, status: &Status) -> Response<Body> {
         refusal::answer(&self.0.calls, status)
     }
@@ -97,14 +99,14 @@ impl<S> Layer<S> for JsonLayer {
     }
 }
 
-/// The services of gRPC, with JSON beside it.
+/// A service that accepts both gRPC and JSON requests.
 #[derive(Clone)]
 pub(crate) struct Json<S> {
     inner: S,
     door: Arc<JsonGateway>,
 }
 
-/// An answer of either door.
+/// A gRPC or JSON response.
 type Answer = Response<Body>;
 
 impl<S> Service<Request<Body>> for Json<S>
@@ -121,7 +123,7 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        // A page of another site has no key.
+        // An authenticated call needs no `Host` check, because a page of another site has no key.
         let is_known = request.extensions().get::<Access>().is_some_and(Access::is_known);
         if !is_known
             && !self.door.any_host

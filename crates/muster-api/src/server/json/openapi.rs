@@ -28,7 +28,7 @@ impl Calls {
     }
 }
 
-/// The whole document.
+/// Builds the OpenAPI document.
 pub(super) fn document(calls: &Calls) -> Value {
     let mut schemas = Schemas::default();
     let mut paths = Map::new();
@@ -49,7 +49,7 @@ pub(super) fn document(calls: &Calls) -> Value {
         "openapi": "3.1.0",
         "info": { "title": "Muster", "version": env!("CARGO_PKG_VERSION"), "description": ABOUT },
         "paths": paths,
-        // The empty one: clusters on loopback need no key.
+        // The empty requirement makes the key optional, because clusters on loopback addresses need none.
         "security": [{ "key": [] }, {}],
         "components": {
             "schemas": made,
@@ -101,7 +101,7 @@ fn error() -> Value {
     })
 }
 
-/// Schemas of messages and enums, and those that are still to be written.
+/// The schemas generated for messages and enums, and the messages whose schemas are still pending.
 #[derive(Default)]
 struct Schemas {
     made: BTreeMap<String, Value>,
@@ -149,7 +149,7 @@ impl Schemas {
             Kind::Double | Kind::Float => json!({ "type": "number" }),
             Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => json!({ "type": "integer", "format": "int32" }),
             Kind::Uint32 | Kind::Fixed32 => json!({ "type": "integer", "minimum": 0, "maximum": u32::MAX }),
-            // As text, since many programs keep numbers in 53 bits.
+            // 64-bit integers are strings, because many JSON parsers have only 53 bits of precision.
             Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => json!({ "type": "string", "format": "int64" }),
             Kind::Uint64 | Kind::Fixed64 => json!({ "type": "string", "format": "uint64" }),
             Kind::Bool => json!({ "type": "boolean" }),
@@ -181,7 +181,7 @@ impl Schemas {
                 let name = name(full);
                 let reference = reference(&name);
                 if let Entry::Vacant(place) = self.made.entry(name) {
-                    // Held also in a message that leads to itself.
+                    // Insert a placeholder, so that a recursive message is queued only once.
                     place.insert(Value::Null);
                     self.open.push(kind.clone());
                 }
@@ -199,7 +199,7 @@ fn reference(name: &str) -> Value {
     json!({ "$ref": format!("#/components/schemas/{name}") })
 }
 
-/// What the .proto says above a declaration.
+/// Returns the comment above a declaration in a `.proto` file.
 fn comment(file: &FileDescriptor, path: &[i32]) -> String {
     let info = file.file_descriptor_proto().source_code_info.as_ref();
     let location = info.and_then(|info| info.location.iter().find(|location| location.path == path));

@@ -18,7 +18,7 @@ pub(super) fn parse(kind: &MessageDescriptor, text: &str) -> Result<DynamicMessa
     })
 }
 
-/// For a field whose form nobody can guess.
+/// Returns a violation that describes the expected format, if the field at `path` is an enum, duration or timestamp.
 fn violation(message: &MessageDescriptor, text: &str, path: &Path) -> Option<Violation> {
     let whole: Value = serde_json::from_str(text).ok()?;
     let (mut kind, mut value) = (Kind::Message(message.clone()), &whole);

@@ -23,11 +23,11 @@ const KEYS_MAX: usize = 256;
 /// limits of common parsers (64 in .NET, 100 in Ruby).
 const INLINE_DEPTH_MAX: usize = 48;
 
-/// Bytes that are shown as JSON where they are JSON.
+/// A bytes field that is represented as inline JSON when its content is valid JSON.
 struct JsonBytesField {
     message: &'static str,
     bytes: &'static str,
-    /// The field that stands for them.
+    /// The name of the field that holds the inline form.
     json: &'static str,
 }
 
@@ -64,14 +64,15 @@ const SHOWN: [JsonBytesField; 6] = [
     },
 ];
 
-/// To the bytes, or from them.
+/// The direction of a conversion: `In` from inline JSON to bytes, and `Out` from bytes to inline JSON.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Direction {
     In,
     Out,
 }
 
-/// Names of the messages that lead to bytes which are shown. Maps have none.
+/// Returns the names of the messages that contain an inline JSON field, directly or in a nested message. Maps are not
+/// searched, because they contain none.
 pub(super) fn holders(pool: &DescriptorPool) -> HashSet<String> {
     let mut found: HashSet<String> = SHOWN.iter().map(|shown| shown.message.to_owned()).collect();
     loop {
@@ -91,7 +92,8 @@ pub(super) fn holders(pool: &DescriptorPool) -> HashSet<String> {
     }
 }
 
-/// Writes a message anew, with its payloads moved. What is not as the message has it stays as it is, for the reader to refuse.
+/// Rewrites a JSON message, converting its payloads in the given direction. Values that do not match the schema are
+/// copied unchanged, so that the parser rejects them.
 pub(super) fn walk(
     holders: &HashSet<String>,
     way: Direction,
@@ -115,9 +117,9 @@ struct Walk<'a> {
     way: Direction,
     /// The output so far.
     text: String,
-    /// How much of the output is payloads.
+    /// The number of bytes in the output that belong to payloads.
     payload_bytes: usize,
-    /// How many messages enclose the current value.
+    /// The number of messages that enclose the current value.
     depth: usize,
 }
 
@@ -131,7 +133,7 @@ impl Walk<'_> {
         self.text.push_str(text);
     }
 
-    /// Rejects a request that is too long with `more` bytes added to the output.
+    /// Rejects a request if adding `more` bytes to the output would make it too long.
     fn check_length(&self, more: usize) -> Result<(), Error> {
         let length = (self.text.len() + more).saturating_sub(self.payload_bytes);
         if self.way == Direction::In && length > REQUEST_BYTES_MAX {
@@ -226,7 +228,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Writes a field in its other form, if it is one that has another.
+    /// Writes a payload field in its converted form, if it has one. Returns whether the field was written.
     fn moves(
         &mut self,
         kind: &MessageDescriptor,
@@ -285,14 +287,14 @@ impl Walk<'_> {
     }
 }
 
-/// The payload on one line, if it is JSON that any client can parse.
+/// Returns a base64 payload as JSON on one line, if it is JSON that any client can parse.
 fn json(bytes: &RawValue) -> Option<String> {
     let data: &str = serde_json::from_str(bytes.get()).ok()?;
     let text = String::from_utf8(BASE64_STANDARD.decode(data).ok()?).ok()?;
     let mut reader = serde_json::Deserializer::from_str(&text);
     Portable(INLINE_DEPTH_MAX).deserialize(&mut reader).ok()?;
     reader.end().ok()?;
-    // Between its parts they mean as much as spaces, and inside of a text there are none.
+    // In valid JSON, line breaks occur only as whitespace between tokens, never inside a string.
     Some(text.replace(['\n', '\r'], " "))
 }
 

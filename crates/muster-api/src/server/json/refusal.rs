@@ -16,7 +16,7 @@ use super::Answer;
 use super::calls::Calls;
 use crate::server::status::to_status;
 
-/// The code's name, and the HTTP status that goes with it.
+/// Returns the Connect name of a gRPC code, and the corresponding HTTP status.
 fn code(code: Code) -> (&'static str, u16) {
     match code {
         Code::Ok => ("ok", 200),
@@ -52,14 +52,14 @@ pub(super) fn answer(calls: &Calls, status: &Status) -> Answer {
     }
     let wait = status.get_details_retry_info().and_then(|info| info.retry_delay);
     if let Some(wait) = wait {
-        // Whole seconds, and never too early.
+        // `Retry-After` is in whole seconds. Round up, so that the client never retries too early.
         let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
         headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds));
     }
     answer
 }
 
-/// For an address at which there is nothing. gRPC says so with the status 200, which `curl` would take for success.
+/// Builds a 404 response for an unknown path. gRPC would use the HTTP status 200, which `curl` would treat as success.
 pub(super) fn nowhere(calls: &Calls, path: &str) -> Answer {
     let why = format!(
         "{} is not a method of the HTTP API; see {} for the available methods",

@@ -17,13 +17,13 @@ use super::calls::Call;
 use super::{Answer, JsonGateway, refusal};
 use crate::server::status::to_status;
 
-/// Something is sent this often, so that neither this node nor a proxy on the way takes the silence for an end.
+/// The keepalive interval of an idle stream, so that neither this node nor a proxy closes the connection.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
 
 pub(super) fn many(door: Arc<JsonGateway>, call: Call, form: Form, answer: Answer) -> Answer {
     let (mut parts, mut body) = answer.into_parts();
     let mut end = failure(&parts.headers);
-    // Connect and `EventSource` read an error in the body. Others look at the status.
+    // Connect clients and `EventSource` read errors from the body. Other clients check the HTTP status.
     if let (Form::Lines, Some(status)) = (form, &end) {
         return refusal::answer(&door.calls, status);
     }
@@ -75,7 +75,7 @@ pub(super) fn many(door: Arc<JsonGateway>, call: Call, form: Form, answer: Answe
     Answer::from_parts(parts, Body::from_stream(answers))
 }
 
-/// The next whole message of gRPC.
+/// Removes and returns the next complete gRPC message from the buffer.
 fn next(arrived: &mut BytesMut) -> Option<BytesMut> {
     let [_, length @ ..] = *arrived.first_chunk::<HEADER>()?;
     let length = u32::from_be_bytes(length) as usize;
@@ -103,7 +103,7 @@ fn last(form: Form, error: Option<serde_json::Value>) -> Option<Bytes> {
                 .to_string(),
         )),
         (Form::Events, Some(error)) => Some(format!("event: failed\ndata: {error}\n\n").into()),
-        // `EventSource` connects again after an end that nobody told it of.
+        // Without an explicit end event, `EventSource` would reconnect.
         (Form::Events, None) => Some(Bytes::from_static(b"event: end\ndata: {}\n\n")),
         (_, Some(error)) => Some(format!("{}\n", json!({ "error": error })).into()),
         (_, None) => None,

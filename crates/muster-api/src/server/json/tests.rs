@@ -11,11 +11,11 @@ use tonic::service::Routes;
 
 use super::*;
 
-/// Answers as JSON does not: what it gets goes back as a job.
+/// A `JobService` stub that echoes parts of each request in its response.
 #[derive(Clone)]
 struct Echo;
 
-/// The service from what it does, and the names of what it does not.
+/// Implements `JobService` from the given methods and a list of unimplemented RPCs.
 macro_rules! service {
     ({$($done:tt)*} $($call:ident $request:ident $response:ident;)+) => {
         #[tonic::async_trait]
@@ -155,7 +155,7 @@ async fn done(request: Request<Body>) -> String {
     text
 }
 
-/// Status, code, reason and message of a refusal.
+/// Sends a request, and returns the HTTP status, code, reason and message of the error response.
 async fn refused(request: Request<Body>) -> (u16, String, String, String) {
     let (status, text) = ask(request).await;
     let error: Value = serde_json::from_str(&text).expect("an error as JSON");

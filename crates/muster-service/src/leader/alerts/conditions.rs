@@ -14,7 +14,7 @@ pub(super) struct Waiting {
     available: u64,
     /// The longest wait of a job that is not paused.
     longest: Option<Millis>,
-    /// The same among the jobs that no worker accepts.
+    /// The longest wait of a job that is not paused and that no worker accepts.
     longest_unserved: Option<Millis>,
 }
 
@@ -41,10 +41,10 @@ impl Waiting {
 /// The state against which one tenant's rules are evaluated.
 #[derive(Default)]
 pub(super) struct Observations {
-    /// The time of day.
+    /// The current wall-clock time.
     pub(super) now: Timestamp,
     pub(super) minutes: Vec<StatsRow>,
-    /// By queue and kind.
+    /// The available jobs, by queue and kind.
     pub(super) waiting: BTreeMap<(Name, Name), Waiting>,
     /// The schedules that have a failed run or a missed tick.
     pub(super) schedules: Vec<ScheduleView>,
@@ -56,7 +56,7 @@ fn readable(time: Millis) -> String {
     muster_text::duration::show(Duration::from_secs(time / 1_000))
 }
 
-/// Names the jobs of a subject, as the end of a phrase such as "3 jobs".
+/// Describes the jobs of a subject, as a suffix for a phrase such as "3 jobs".
 fn scope(rule: &AlertRule, subject: &str) -> String {
     let name = |grouping, selected: &str| {
         if rule.grouping == grouping {
@@ -75,7 +75,7 @@ fn scope(rule: &AlertRule, subject: &str) -> String {
     part("of kind", name(AlertGrouping::Kind, &rule.kind)) + &part("in queue", name(AlertGrouping::Queue, &rule.queue))
 }
 
-/// The problem of a schedule, if it has one. `from` is the time of day since which missed ticks count.
+/// Describes the problem of a schedule, if it has one. Missed ticks count only since the wall-clock time `from`.
 pub(super) fn schedule_problem(schedule: &ScheduleView, from: Timestamp) -> Option<String> {
     let name = &schedule.row.name;
     let mut recent = schedule
@@ -115,7 +115,7 @@ pub(super) fn schedule_problem(schedule: &ScheduleView, from: Timestamp) -> Opti
 }
 
 impl Observations {
-    /// The subject under which a rule counts a queue and kind, unless it ignores them.
+    /// Returns the subject under which a rule counts a queue and kind, or `None` if the rule ignores them.
     fn subject(&self, rule: &AlertRule, queue: &Name, kind: &Name) -> Option<Name> {
         let selects = |selected: &Name, name: &Name| selected.is_empty() || selected == name;
         let is_selected = selects(&rule.queue, queue) && selects(&rule.kind, kind);
@@ -126,7 +126,7 @@ impl Observations {
         })
     }
 
-    /// The subjects for which the rule's condition holds, each with a description of the problem.
+    /// Returns the subjects for which the rule's condition holds, each with a description of the problem.
     pub(super) fn problems(&self, row: &AlertRow) -> BTreeMap<Name, String> {
         let rule = &row.rule;
         let from = self.now.saturating_sub(rule.window);

@@ -22,7 +22,7 @@ use crate::services::alerts::notify::{EVENTS, Notice, Status, route};
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The deadline for counting waiting jobs, and for evaluating one tenant.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The schedules that are examined under one lock of the state.
+/// The maximum number of schedules examined per acquisition of the state lock.
 const SCHEDULES_PER_LOCK: usize = 200;
 
 /// Evaluates all rules.
@@ -37,18 +37,18 @@ impl LeaderTask for AlertEvaluation {
     }
 
     fn pause(&self, elapsed: Duration) -> Sleep {
-        // With very many rules, evaluation takes at most a fifth of the time.
+        // Even with very many rules, spend at most a fifth of the time on evaluation.
         tokio::time::sleep(INTERVAL.max(elapsed.min(TIMEOUT) * 4))
     }
 }
 
-/// The first tenant after `tenant` that has rules.
+/// Returns the first tenant after `tenant` that has rules.
 fn next_with_rules(core: &Core, tenant: TenantId) -> Option<TenantId> {
     let mut later = core.alert_rules_after(Some((TenantId(tenant.0 + 1), Name::default())));
     later.next().map(|row| row.tenant)
 }
 
-/// The queues and kinds of the jobs that alerts create in a tenant, directly or through event rules.
+/// Returns the queues and kinds of the jobs that alerts create in a tenant, directly or through event rules.
 fn notification_routes(core: &Core, tenant: TenantId) -> BTreeSet<(Name, Name)> {
     let direct = core
         .alert_rules(tenant)
@@ -160,7 +160,7 @@ impl Api {
         }
     }
 
-    /// The differences between a rule's firing alerts and its current problems.
+    /// Returns the differences between a rule's firing alerts and its current problems.
     fn changes(
         &self,
         tenant: &Name,

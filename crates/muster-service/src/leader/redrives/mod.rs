@@ -1,5 +1,7 @@
-//! Runs bulk redrives on the leader. Every bulk retry takes this path: of a dead-job group, a filter or a batch, and a replay. The position of each
-//! redrive is replicated, so that the next leader continues from there.
+//! Runs bulk redrives on the leader, including retries of a dead-job group, a filter or a batch, and replays.
+//!
+//! A redrive proceeds in parts of limited size. Its position is replicated, so that the next leader continues from
+//! there.
 
 mod order;
 
@@ -21,31 +23,33 @@ use crate::errors::{Error, Violation};
 use crate::ids::IdGenerator;
 use crate::services::dead::merge::merged;
 
-/// Between two looks at what is under way, and after something was in the way.
+/// The interval at which active redrives are polled, and the delay after an error.
 const LOOK: Duration = Duration::from_millis(250);
 const PATIENCE: Duration = Duration::from_secs(2);
-/// For one part.
+/// The timeout for one part.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Jobs of one part, and bytes of their payloads.
+/// The maximum number of jobs in one part, and the maximum total size of their payloads.
 const JOBS_MAX: u32 = 500;
 const BYTES_MAX: usize = 4 << 20;
-/// Copies of large payloads in one part.
+/// The maximum number of large payloads copied in one part.
 const COPIES_MAX: usize = 16;
-/// Jobs of one ordering key in one part. Each is proposed only after the previous one was accepted.
+/// The maximum number of jobs with the same ordering key in one part. Each is proposed only after the previous one was
+/// accepted.
 const ROUNDS_MAX: usize = 16;
-/// Longest reason that is kept.
+/// The maximum length of a stored reason, in bytes.
 const REASON_MAX: usize = 300;
 
-/// What became of a part.
+/// The outcome of one part of a redrive.
 #[derive(PartialEq, Eq)]
 enum Part {
-    /// There may be more to do at once.
+    /// The part is complete, and the next one can start immediately.
     Done,
-    /// Nothing can be done now.
+    /// The redrive cannot make progress now.
     Waits,
 }
 
-/// Payloads that were copied for jobs which have not been accepted yet, by those jobs: a redrive that waits tries again and again.
+/// The large payloads copied for new jobs that have not been accepted yet, by job id. A blocked redrive retries
+/// repeatedly, and reuses these copies.
 type Copies = HashMap<JobId, Blob>;
 
 /// Advances all running redrives.
@@ -74,11 +78,12 @@ impl LeaderTask for Redrives {
 }
 
 impl Api {
-    /// Goes on with each redrive, so that none waits for the end of another. Returns how long there is nothing to do.
+    /// Runs one part of each redrive, so that no redrive waits for another to finish. Returns the delay until the next
+    /// round.
     async fn redrive_parts(&self, copies: &mut Copies, sortings: &mut HashMap<RedriveId, Sorting>) -> Duration {
         let (mut pause, now) = (LOOK, self.raft().clock());
         copies.retain(|_, blob| now < blob.stored_at + BLOB_WAIT_MAX / 2);
-        // Only redrives that are still running are put back.
+        // Keep the sorting state only for redrives that are still running.
         let mut earlier = std::mem::take(sortings);
         let under_way = |row: &&RedriveRow| row.ended_at == 0;
         let rows = |core: &Core| core.redrives().filter(under_way).cloned().collect::<Vec<_>>();
@@ -102,7 +107,7 @@ impl Api {
     async fn redrive_part(&self, row: &RedriveRow, copies: &mut Copies, sorting: &mut Sorting) -> Result<Part, Error> {
         let deadline = Instant::now() + TIMEOUT;
         let what = &row.what;
-        // What was in the way is tried with one job.
+        // A blocked redrive retries with a single job.
         let most = if row.waits.is_empty() { JOBS_MAX } else { 1 };
         let most = row.allowance(self.raft().clock(), most);
         if what.limit != 0 && row.revived >= what.limit {
@@ -111,13 +116,15 @@ impl Api {
         if most == 0 {
             return Ok(Part::Waits);
         }
-        // Read before the history is searched: what ends later, the core knows itself.
+        // Read the applied index before searching the history. The core itself checks the jobs that finish after that
+        // index.
         let searched = self.raft().read(|core| core.meta().applied);
         let (store, redrive, mut taken) = (self.history().clone(), row.clone(), std::mem::take(sorting));
         let read = blocking(move || {
             let mut page = taken.page(&store, &redrive, most as usize)?;
             if let Some(page) = &mut page {
-                // Replays do not mark their originals, and neither did the redrives of release 0.1.
+                // Skip jobs whose new job already exists. Replays do not mark their originals, and neither did the
+                // redrives of release 0.1.
                 let mut jobs = Vec::with_capacity(page.jobs.len());
                 for (position, job) in page.jobs.drain(..) {
                     if store.known_job(redrive.what.new_id(job.spec.id))?.is_none() {
@@ -176,7 +183,7 @@ impl Api {
                 job.revived(id, mint.seed(), searched, level)
             };
             let mut spec = with_payload(&job, spec, row.what.payload.as_ref(), bytes_max);
-            // Copying a large payload takes time, whatever its size.
+            // Copying a large payload takes time regardless of its size, so each copy has a minimum cost.
             let copied = |spec: &JobSpec| {
                 spec.blob()
                     .map_or(0, |blob| (blob.bytes as usize).max(BYTES_MAX / COPIES_MAX))
@@ -208,7 +215,7 @@ impl Api {
         Ok((visits, page.next))
     }
 
-    /// As [`Self::copy_payload`], unless an earlier try has done it.
+    /// Like [`Self::copy_payload`], but reuses the copy from an earlier try.
     async fn copy_once(&self, spec: &mut JobSpec, copies: &mut Copies, deadline: Instant) -> Result<bool, Error> {
         if let Some(copy) = spec.blob().and(copies.get(&spec.id)) {
             spec.set_blob(Some(copy.clone()));
@@ -259,7 +266,7 @@ impl Api {
         Ok(tried)
     }
 
-    /// Notes how far a redrive has come; `None`: it is through.
+    /// Records the progress of a redrive. `to` is the new position, or `None` if the redrive is complete.
     async fn advance(
         &self,
         row: &RedriveRow,
@@ -284,7 +291,7 @@ impl Api {
                 Vec::new()
             },
         };
-        // A refusal says that somebody stopped it, or that another leader went on.
+        // A rejection means that the redrive was stopped, or that another leader has advanced it.
         self.raft()
             .propose(DeadCommand::Advance(Box::new(advance)).into(), deadline)
             .await?;
@@ -313,10 +320,10 @@ impl Visit {
 /// The result of a part.
 #[derive(Default)]
 struct Tried {
-    /// Jobs that count for the rate.
+    /// The number of jobs that count towards the redrive's rate limit.
     jobs: u32,
     skipped: Vec<Skipped>,
-    /// What the remaining jobs wait for.
+    /// The reason why the remaining jobs are blocked, or empty if they are not.
     waits: Name,
 }
 
@@ -337,7 +344,8 @@ fn shortened(text: &str) -> Name {
     text[..text.floor_char_boundary(REASON_MAX)].into()
 }
 
-/// Gives `spec`, the redrive of `job`, the payload that the redrive asks for. An error is the reason for skipping the job.
+/// Applies the redrive's payload change, if any, to `spec`, the new job for `job`. An error is the reason for skipping
+/// the job.
 fn with_payload(job: &JobRow, mut spec: JobSpec, new: Option<&NewPayload>, bytes_max: usize) -> Result<JobSpec, Error> {
     if let Some(workflow) = job.retried_with(spec.id) {
         let job = job.spec.id;

@@ -12,9 +12,9 @@ use muster_store::{HistoryCursor, StateStore};
 
 use crate::services::jobs::list::HISTORY_BUDGET;
 
-/// Jobs that are sorted at a time. A larger redrive scans the history again for the next ones.
+/// The maximum number of jobs that are sorted at a time. A larger redrive scans the history again for the next jobs.
 const SORTED_MAX: usize = 50_000;
-/// The least number of jobs that one read asks for, so that a pass skips the jobs of the other pass quickly.
+/// The minimum number of jobs per read, so that a pass skips the jobs of the other pass quickly.
 const READ_MIN: usize = 100;
 
 /// The start of the second pass.
@@ -93,7 +93,7 @@ impl Sorting {
     }
 }
 
-/// A page of the first pass.
+/// Reads a page of the first pass.
 fn unordered(store: &StateStore, row: &RedriveRow, most: usize) -> muster_store::Result<Page> {
     let from = HistoryCursor {
         ended_index: row.seen.ended_index,
@@ -120,7 +120,7 @@ fn unordered(store: &StateStore, row: &RedriveRow, most: usize) -> muster_store:
     Ok(Page { jobs, next })
 }
 
-/// The redrive's filter, limited to the jobs that had finished when it started.
+/// Returns the redrive's filter, limited to the jobs that had finished when the redrive started.
 fn finished_before_start(row: &RedriveRow) -> JobFilter {
     let mut filter = row.what.jobs.clone();
     if filter.ended_before == 0 || filter.ended_before > row.begun_at {

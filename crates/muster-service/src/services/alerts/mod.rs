@@ -101,7 +101,7 @@ impl Api {
         };
         let jobs = notice.jobs(self.webhooks(), self.raft().read(|core| core.meta().applied))?;
         let job_ids = jobs.iter().map(|job| job.id.to_string()).collect();
-        // The ids of the jobs follow from the request, which makes a retry harmless.
+        // The job ids are derived from the request id, so a retry is harmless.
         let command = AlertCommand {
             tenant: caller.tenant.clone(),
             rule: name,

@@ -40,7 +40,7 @@ pub enum WebhookFormat {
 /// A webhook that alert rules can name.
 #[derive(Clone, Debug)]
 pub struct Webhook {
-    /// The name.
+    /// The name by which rules refer to the webhook.
     pub name: Name,
     /// The format of the request body.
     pub format: WebhookFormat,
@@ -61,9 +61,9 @@ pub(crate) enum Status {
     Test,
 }
 
-/// A change of an alert, as its recipients see it. The times are times of day.
+/// A change of an alert, as its recipients see it. Its timestamps are wall-clock times.
 pub(crate) struct Notice<'a> {
-    /// Unique to this change.
+    /// A unique id for this change.
     pub(crate) id: u128,
     pub(crate) status: Status,
     pub(crate) tenant: &'a Name,
@@ -74,7 +74,7 @@ pub(crate) struct Notice<'a> {
     pub(crate) at: Timestamp,
 }
 
-/// The queue and kind of the jobs that deliver notifications to a destination.
+/// Returns the queue and kind of the jobs that deliver notifications to a destination.
 pub(crate) fn route(destination: &AlertDestination) -> (Name, Name) {
     match destination {
         AlertDestination::Webhook(name) => (ALERTS_QUEUE.into(), name.clone()),
@@ -189,12 +189,12 @@ impl Notice<'_> {
         ))
     }
 
-    /// One job per destination. A webhook that the tenant may no longer use gets none.
+    /// Builds one job per destination, skipping any webhook that the tenant may no longer use.
     pub(crate) fn jobs(&self, webhooks: &[Webhook], applied: LogIndex) -> Result<Vec<JobSpec>, Violation> {
         let mut jobs = Vec::new();
         for (position, destination) in (1..).zip(&self.rule.notify) {
             let (queue, kind) = route(destination);
-            // The key delivers an alert's resolution after its firing.
+            // The ordering key ensures that an alert's resolution is delivered after its firing.
             let alert = blake3::hash(format!("{} {} {} {kind}", self.tenant, self.rule.name, self.subject).as_bytes());
             let mut job = v1::JobSpec {
                 queue: queue.to_string(),

@@ -17,7 +17,7 @@ use crate::services::audit::search::{Of, Search};
 use crate::validate;
 use crate::validate::filter::optional_text;
 
-/// Records of one part of a check.
+/// The maximum number of records that one `VerifyAudit` call checks.
 const PART: usize = 20_000;
 
 impl Api {
@@ -69,7 +69,8 @@ impl Api {
         let row = self.raft().read(|core| core.audit().clone());
         let (number, hash) = match request.number {
             0 => (row.first() - 1, row.before()),
-            // What was checked last has left meanwhile: its hash is known.
+            // The last verified record has been removed since, so restart at the oldest record, whose predecessor's
+            // hash is known.
             number if number < row.first() - 1 => (row.first() - 1, row.before()),
             number => (number, digits("hash", &request.hash)?),
         };
@@ -105,7 +106,7 @@ impl Api {
         };
         set.check().map_err(Violation::from)?;
         self.done(AuditCommand::Set(set).into(), caller).await?;
-        // It is set, whatever becomes of the look at it.
+        // The change has been applied, so a failure to read it back must not be reported as "not done".
         let seen = self.linearize(deadline).await;
         seen.map_err(|error| Error::Unknown(format!("reading the stored value: {error}")))?;
         Ok(v1::SetAuditResponse {
@@ -113,7 +114,7 @@ impl Api {
         })
     }
 
-    /// One record, if it is there.
+    /// Returns the audit record with this number, if it exists.
     pub(crate) async fn recorded(&self, number: u64, deadline: Instant) -> Result<Option<v1::AuditRecord>, Error> {
         let look = move |store: &StateStore| store.audit(number..number + 1, false, 1);
         let record = self.audited(deadline, look).await?.pop();
@@ -148,7 +149,7 @@ impl Api {
     }
 }
 
-/// Checks records that come after the `number`th one, which has this hash.
+/// Verifies the hash chain of the records that follow record `number`, whose hash is `hash`.
 fn follow(
     records: &[std::sync::Arc<AuditRecord>],
     mut number: u64,

@@ -7,37 +7,38 @@ use muster_store::StateStore;
 
 use crate::caller::key::id_text;
 
-/// Records read at a time, and looked at for one page.
+/// The number of records per read, and the maximum number examined for one page.
 const CHUNK: usize = 500;
 const BUDGET: usize = 10_000;
 
-/// Whose records are shown.
+/// The tenants whose records are returned.
 pub(super) enum Of {
-    /// All.
+    /// All tenants.
     All,
-    /// Those of tenants that were called so.
+    /// Every tenant that has had this name.
     Name(Name),
-    /// Those of this very tenant.
+    /// The tenant with this id.
     Id(TenantId),
 }
 
-/// What is looked for; what is empty matches all.
+/// The criteria of a search. An empty field matches every record.
 pub(super) struct Search {
     pub(super) of: Of,
     pub(super) caller: Name,
     pub(super) action: Name,
     pub(super) object: Name,
-    /// Times of the state; 0: all.
+    /// The range of replicated time to search. 0 leaves that end unbounded.
     pub(super) from: Timestamp,
     pub(super) before: Timestamp,
     pub(super) oldest_first: bool,
-    /// Number of the record before the first one; 0: from the beginning.
+    /// The number of the last record of the previous page, or 0 for the first page.
     pub(super) after: u64,
     pub(super) limit: usize,
 }
 
 impl Search {
-    /// Looks among the records from `first` to `last`. Returns those that match, and where to go on; 0: that is all.
+    /// Searches the records from `first` to `last`. Returns the matches and the cursor for the next page, which is 0 if
+    /// there is none.
     pub(super) fn run(
         &self,
         store: &StateStore,
@@ -73,7 +74,7 @@ impl Search {
                     return Ok((found, record.number));
                 }
             }
-            // Those that are missing have left meanwhile.
+            // The remaining records have been removed since the search started.
             if records.is_empty() {
                 break;
             }
@@ -101,13 +102,13 @@ impl Search {
     }
 }
 
-/// Number of the first record from this time on.
+/// Returns the number of the first record at or after the time `at`.
 fn since(store: &StateStore, at: Timestamp, first: u64, last: u64) -> muster_store::Result<u64> {
     let (mut low, mut high) = (first, last + 1);
     while low < high {
         let middle = low + (high - low) / 2;
         let record = store.audit(middle..middle + 1, false, 1)?.pop();
-        // One that has left meanwhile is older.
+        // A record that has been removed in the meantime counts as older.
         if record.is_some_and(|record| record.at >= at) {
             high = middle;
         } else {

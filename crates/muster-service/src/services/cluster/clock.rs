@@ -1,4 +1,4 @@
-//! Resets the cluster's time of day from the clocks of its nodes.
+//! Resets the cluster's wall-clock time from the clocks of its nodes.
 
 use muster_core::{ClusterCommand, Timestamp};
 use muster_proto::v1;
@@ -10,16 +10,16 @@ use crate::convert::TimeOfDay;
 use crate::errors::{Error, Violation};
 use crate::validate;
 
-/// Time that is off by less is right, in milliseconds.
+/// The clock skew below which the cluster's time counts as correct, in milliseconds.
 const RIGHT: u64 = 1_000;
 
 impl Api {
-    /// To show times of the state.
+    /// Returns the converter from replicated time to wall-clock time.
     pub(crate) fn time_of_day(&self) -> TimeOfDay {
         TimeOfDay(self.raft().clock_offset())
     }
 
-    /// An instant of the past as the state has it; absent: 0.
+    /// Validates a wall-clock timestamp and converts it to replicated time. Returns 0 if it is absent.
     pub(crate) fn instant(&self, field: &str, at: Option<&prost_types::Timestamp>) -> Result<Timestamp, Violation> {
         let Some(at) = at else { return Ok(0) };
         let at = validate::instant(field, at)?;
@@ -33,7 +33,7 @@ impl Api {
         caller: Caller,
         _: v1::ResetClockRequest,
     ) -> Result<v1::ResetClockResponse, Error> {
-        // So that what was set before is known here.
+        // Catch up first, so that the offset includes any earlier reset.
         self.linearize(caller.deadline).await?;
         let ahead_ms = ahead(&self.raft().clocks())?;
         if ahead_ms != 0 {
@@ -45,7 +45,8 @@ impl Api {
     }
 }
 
-/// By how much the cluster's time is ahead of the clocks of most voters; 0: it is right.
+/// Returns how many milliseconds the cluster's time is ahead of the clocks of a majority of voters, or 0 if it is
+/// within the tolerance.
 fn ahead(clocks: &ClockStatus) -> Result<i64, Error> {
     let ahead = clocks.cluster.filter(|_| clocks.agree).ok_or_else(|| {
         let show = |(node, ahead): (&u64, &i64)| format!("node {node}: {ahead} ms");

@@ -30,7 +30,8 @@ impl Api {
             peer: validate::optional_address("peer_address", &request.peer_address)?,
             api: validate::optional_address("api_address", &request.api_address)?,
         };
-        // Not under the request's id: a repeat needs a token of its own, as the secret of the first is not kept.
+        // Do not deduplicate by request id. A retry needs a new token, because the secret of the first token is not
+        // stored.
         match self
             .propose(Command::Cluster(Box::new(command)), caller.deadline)
             .await?
@@ -204,9 +205,11 @@ impl Api {
         self.propose_once(caller.request, command, caller.deadline).await
     }
 
-    /// Refuses to take a vote away if the voters that are left and answer are no majority of those that are left: the
-    /// change would never be completed, or the cluster would stand still after it. There is no forcing it, since it
-    /// could not come to an end; what does not answer has to go or to come back first.
+    /// Rejects the removal or demotion of a voter unless a majority of the remaining voters is reachable.
+    ///
+    /// Otherwise the change would never complete, or the cluster would stall afterwards. The check cannot be
+    /// overridden, because a forced change could not complete either. Unreachable voters must first be removed or
+    /// restarted.
     async fn quorum_without(&self, node: NodeId, deadline: Instant) -> Result<(), Error> {
         let membership = self.raft().membership();
         if !membership.is_voter(node) {
@@ -223,7 +226,7 @@ impl Api {
         let left: Vec<NodeId> = voters.into_iter().filter(|voter| *voter != node).collect();
         let (answering, silent): (Vec<NodeId>, Vec<NodeId>) = left.iter().partition(|voter| answers(voter));
         let needed = left.len() / 2 + 1;
-        // That it is the last one is the core's to say.
+        // The core rejects the removal of the last voter.
         if left.is_empty() || answering.len() >= needed {
             return Ok(());
         }

@@ -16,7 +16,7 @@ use crate::caller::Caller;
 use crate::convert::TimeOfDay;
 use crate::errors::Error;
 
-/// What `OK` means here.
+/// The durability guarantee of an acknowledged call.
 const DURABILITY: &str = "synced to disk on a majority of nodes and applied on the leader";
 
 impl Api {
@@ -50,7 +50,7 @@ impl Api {
             .filter(|_| raft.live_leader().is_some())
             .unwrap_or(0);
         let joint = membership.is_joint();
-        // The leader knows who answers it; all nodes hear from each other.
+        // Only the leader has replication results. For the other members, use the status that all nodes exchange.
         for other in raft.member_levels() {
             let heard = other.understands.is_some();
             status.answered.entry(other.node).or_insert(heard);
@@ -119,7 +119,7 @@ impl Api {
     }
 }
 
-/// By node: drained, why, worker sessions.
+/// For each node: whether it is drained, the drain note, and the number of worker sessions.
 type Nodes = BTreeMap<NodeId, (bool, muster_core::Name, usize)>;
 
 fn change(row: &ChangeRow, time: TimeOfDay) -> v1::MembershipChange {

@@ -28,7 +28,7 @@ impl Api {
         caller: Caller,
         request: v1::UpgradeRequest,
     ) -> Result<v1::UpgradeResponse, Error> {
-        // So that the level before is not one of long ago.
+        // Catch up first, so that `level_before` is not stale.
         self.linearize(caller.deadline).await?;
         let level_before = self.raft().read(muster_core::Core::level);
         let level = allowed(&self.raft().member_levels(), request.level)?;
@@ -39,7 +39,7 @@ impl Api {
     }
 }
 
-/// The highest level that all understand; `None` while one has not been heard of.
+/// Returns the highest level that all members support, or `None` if any member has not reported recently.
 fn possible(members: &[MemberLevel]) -> Option<u32> {
     let levels: Option<Vec<u32>> = members
         .iter()
@@ -48,7 +48,7 @@ fn possible(members: &[MemberLevel]) -> Option<u32> {
     levels?.into_iter().min()
 }
 
-/// The level to bring into force, if every member understands it.
+/// Returns the level to activate, if every member supports it. A request for 0 selects the highest such level.
 fn allowed(members: &[MemberLevel], asked: u32) -> Result<u32, Error> {
     let stands_against = |member: &MemberLevel| match &member.understands {
         None => Some(format!("node {} has not responded recently", member.node)),

@@ -13,7 +13,7 @@ use crate::convert;
 use crate::convert::groups::group_name;
 use crate::errors::Error;
 
-/// Groups in one answer.
+/// The maximum number of groups in one response.
 const GROUPS_MAX: usize = 1_000;
 
 impl Api {

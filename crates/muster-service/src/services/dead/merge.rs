@@ -6,10 +6,11 @@ use serde_json::value::RawValue;
 
 use crate::json_fields::{Fields, fields_up_to};
 
-/// Objects within objects that are merged.
+/// The maximum nesting depth of the objects in a patch.
 const DEPTH_MAX: usize = 32;
 
-/// `json` with the changes; `None` if one of the two is no JSON, or the changes are nested too deeply.
+/// Applies the patch `changes` to `json`. Returns `None` if either is invalid JSON, or if the patch is nested too
+/// deeply.
 pub(crate) fn merged(json: &[u8], changes: &[u8]) -> Option<Vec<u8>> {
     let json: &RawValue = serde_json::from_slice(json).ok()?;
     let changes: &RawValue = serde_json::from_slice(changes).ok()?;
@@ -22,7 +23,7 @@ fn fields(json: &RawValue) -> Option<Fields<'_>> {
     fields_up_to(json, usize::MAX)
 }
 
-/// Writes `json` with the changes.
+/// Appends `json` to `text` with the patch applied.
 fn merge(json: Option<&RawValue>, changes: &RawValue, depth: usize, text: &mut String) -> Option<()> {
     let Some(changes) = fields(changes) else {
         text.push_str(changes.get());

@@ -33,7 +33,7 @@ impl Api {
         let payload = match (request.payload, request.merge_json.as_str()) {
             (None, "") => None,
             (Some(payload), "") => {
-                // Looked at as that of a new job is.
+                // Validate the payload like that of a new job.
                 let mut context = Context::new(self.raft().clock(), 0);
                 context.serve(&caller.tenant, settings.payload_bytes_max);
                 let job = v1::JobSpec {
@@ -57,7 +57,7 @@ impl Api {
                 return Err(Violation::new(Reason::FieldsExclusive, "merge_json", given, "only one of the two").into());
             }
         };
-        // A repeat of the request has the same.
+        // Derive the id from the request id, so that a retry has the same id.
         let id = (caller.request.0 as RedriveId).max(1);
         let redrive = Redrive {
             id,

@@ -15,7 +15,8 @@ use crate::validate;
 
 const IDS_MAX: usize = 100;
 
-/// The id of the replay that a call starts. A retry of the call has the same id, and so creates no further jobs.
+/// Returns the id of the replay that a call starts. A retry of the call gets the same id, and so creates no further
+/// jobs.
 fn replay_id(caller: &Caller) -> RedriveId {
     (caller.request.0 as RedriveId).max(1)
 }

@@ -17,7 +17,8 @@ use crate::convert;
 use crate::errors::{Error, Violation};
 use crate::validate::{self, Context};
 
-/// How long an event with a key is kept unless it says so: enough for a job that was on its way, also through a few retries of its producer.
+/// The default retention of an event with a key. It is long enough for a job whose enqueue is in flight, even if the
+/// producer retries a few times.
 const KEPT_DEFAULT: Millis = 600_000;
 
 impl Api {
@@ -60,12 +61,13 @@ impl Api {
         }
     }
 
-    /// Whether the history has this event. It is an error if the history has another event with the same id.
+    /// Returns whether the history contains this event. Fails if it contains a different event with the same id.
     async fn was_published(&self, tenant: TenantId, event: &NewEvent) -> Result<bool, Error> {
         let now = self.raft().read(|core| core.meta().now);
         let wanted = vec![DuplicateQuery::new(tenant, event.call.clone(), false)];
         let (_, mut found) = duplicates::search(self.history(), now, wanted).await?;
-        // The search compares the fingerprint without the key, under which release 0.2 stored events.
+        // The search compares fingerprints without the event key, as release 0.2 stored them. After a conflict, compare
+        // the fingerprint that includes the key.
         let first = match found.pop().flatten() {
             Some(Err(Error::Refused(Refusal::Conflict { first, .. }))) => self.history().known_job(first)?,
             found => return Ok(found.transpose()?.is_some()),
@@ -82,7 +84,7 @@ fn described(request: v1::PublishEventRequest, context: &mut Context) -> Result<
     let key = validate::text("key", &request.key, EVENT_KEY_BYTES_MAX)?;
     let kept = if key.is_empty() { 0 } else { KEPT_DEFAULT };
     let keep_for = validate::span("keep_for", request.keep_for.as_ref(), 0, EVENT_KEPT_MAX, kept)?;
-    // Payload and metadata become those of jobs, and have their bounds.
+    // The payload and metadata are passed on to jobs, so validate them against the limits of a job.
     let call = v1::JobSpec {
         kind: request.name,
         payload: request.payload,

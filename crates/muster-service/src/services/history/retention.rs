@@ -38,7 +38,7 @@ impl Api {
         };
         set.check().map_err(Violation::from)?;
         self.done(HistoryCommand::Set(set).into(), caller).await?;
-        // It is set, whatever becomes of the look at it.
+        // The change has been applied, so a failure to read it back must not be reported as "not done".
         let seen = self.linearize(deadline).await;
         seen.map_err(|error| Error::Unknown(format!("reading the stored value: {error}")))?;
         Ok(v1::SetHistoryResponse {

@@ -39,7 +39,7 @@ impl Api {
         let state = if let Some(state) = states.first().copied().flatten() {
             state
         } else {
-            // It may have ended so long ago that the core forgot it: then its state is the answer.
+            // The job may have finished so long ago that the core no longer has it. Report its state from the history.
             self.linearize(caller.deadline).await?;
             self.find(tenant, job, caller.deadline).await?.state
         };
@@ -81,7 +81,7 @@ impl Api {
         } else {
             self.cancel_each(&caller, jobs.clone(), grace).await?
         };
-        // A job that is named twice counts once.
+        // Count a job that is listed twice only once.
         let distinct: HashMap<_, _> = jobs.iter().zip(&states).collect();
         count(&mut answer, distinct.into_values().copied().flatten());
         if by_id {
@@ -149,7 +149,7 @@ impl Api {
     }
 }
 
-/// How long a running job has, if that is said.
+/// Validates the grace period for running jobs, if one is given.
 pub(crate) fn grace(given: Option<&prost_types::Duration>) -> Result<Option<Millis>, Error> {
     if given.is_none() {
         return Ok(None);
@@ -158,7 +158,7 @@ pub(crate) fn grace(given: Option<&prost_types::Duration>) -> Result<Option<Mill
     Ok(Some(grace))
 }
 
-/// The state in which a cancel would leave a live job.
+/// Returns the state that a live job would have immediately after a cancellation.
 fn after(state: JobState) -> JobState {
     if state == JobState::Running {
         state

@@ -53,8 +53,8 @@ impl Api {
         })
     }
 
-    /// Accepts the jobs of one call or frame, those of each tenant in one proposal; an outcome for each, in order. A malformed job
-    /// of an all-or-nothing call fails the whole call.
+    /// Enqueues the jobs of one call or frame, with one proposal per tenant. Returns each job's outcome, in order. In
+    /// an atomic enqueue, one invalid job fails the whole call.
     pub(crate) async fn accept(
         &self,
         caller: &Access,
@@ -65,7 +65,7 @@ impl Api {
         self.accept_as(caller, deadline, jobs, all_or_nothing, |_| {}).await
     }
 
-    /// The same, with something more that is said of each job.
+    /// Like `accept`, but applies `amend` to each job after validation.
     pub(crate) async fn accept_as(
         &self,
         caller: &Access,
@@ -140,7 +140,7 @@ impl Api {
             .collect()
     }
 
-    /// Searches, proposes, and does so again for jobs whose search was too old.
+    /// Searches the history and proposes the jobs, and repeats this for any job whose search was stale.
     async fn settle<'o>(
         &self,
         pending: Pending,
@@ -168,7 +168,8 @@ impl Api {
         self.search_and_propose(deadline, (pending, outcomes), attempt).await
     }
 
-    /// A job that this very call made is new, also if the call or its proposal was repeated and met its own first try.
+    /// Clears `existed` for each job that this same call created. Such a job looks like a duplicate if the call or its
+    /// proposal was retried.
     async fn know_own(&self, wanted: &[DuplicateQuery], outcomes: &mut [Outcome], deadline: Instant) {
         let mut looked = false;
         for (wanted, outcome) in wanted.iter().zip(outcomes) {
@@ -176,7 +177,7 @@ impl Api {
             if !job.existed {
                 continue;
             }
-            // The answer came from the leader; this node may not have applied it yet.
+            // The reply came from the leader, and this node may not have applied the entry yet.
             if !std::mem::replace(&mut looked, true) && self.linearize(deadline).await.is_err() {
                 return;
             }
@@ -184,14 +185,14 @@ impl Api {
         }
     }
 
-    /// Whether the job was made by the call that has this seed for it.
+    /// Returns whether the job was created by the call that supplied this seed.
     pub(crate) async fn is_own(&self, tenant: TenantId, job: JobId, seed: u64, deadline: Instant) -> bool {
         let known = self.known(tenant, job, deadline).await;
         known.is_ok_and(|known| known.is_some_and(|known| known.seed == seed))
     }
 
-    /// A command for the jobs of each tenant, so that what stands against one holds up no other. Fails if there is one tenant and
-    /// nothing is known of any of its jobs.
+    /// Proposes one command per tenant, so that one tenant's rejection does not affect the others. Fails if there is
+    /// only one tenant and its whole proposal fails.
     async fn propose_jobs(&self, pending: &Pending, deadline: Instant) -> Result<Vec<Outcome>, Error> {
         let parts: Vec<&[DuplicateQuery]> = pending.wanted.chunk_by(|a, b| a.tenant == b.tenant).collect();
         let command = |part: &&[DuplicateQuery]| Command::EnqueueMany {
@@ -220,7 +221,8 @@ impl Api {
         Ok(outcomes)
     }
 
-    /// A call that was made before may have changed another job, which may live or have ended since.
+    /// Refreshes the state of a duplicate's original job. The earlier call may have been merged into another job, which
+    /// may still be live or may have finished since.
     fn as_it_stands(&self, first: Enqueued) -> Result<Enqueued, Error> {
         let live = self.raft().read(|core| core.job(first.job).map(|job| job.state));
         let state = match live {
@@ -233,14 +235,14 @@ impl Api {
         Ok(Enqueued { state, ..first })
     }
 
-    /// Answers the jobs that are found in the history; the others stay.
+    /// Records the outcomes of the jobs that are found in the history, and returns the remaining jobs.
     async fn search(&self, mut pending: Pending, outcomes: &mut [Option<Outcome>]) -> Result<Pending, Error> {
         let now = self.raft().read(|core| {
             pending.wanted.iter_mut().for_each(|wanted| wanted.ask(core));
             core.meta().now
         });
         let (wanted, found) = duplicates::search(self.history(), now, pending.wanted).await?;
-        // One conflict refuses all: nothing is proposed.
+        // In an atomic enqueue, one conflict rejects all jobs and nothing is proposed.
         let conflict = found.iter().position(|found| matches!(found, Some(Err(_))));
         let refuse_all = conflict.filter(|_| pending.all_or_nothing);
         let mut rest = Pending {
@@ -268,14 +270,15 @@ impl Api {
     }
 }
 
-/// Whether the job has a `run_at` that can contradict its other fields. Only the core can tell, because this node's clock may lag.
+/// Returns whether the job has a `run_at` that could contradict its other fields. Only the core can check this, because
+/// this node's clock may lag.
 fn has_bounded_run_at(job: &v1::JobSpec) -> bool {
     let has_max_wait = job.unique.as_ref().is_some_and(|unique| unique.max_wait.is_some());
     job.run_at.is_some() && (job.deadline.is_some() || has_max_wait)
 }
 
-/// An error on the way is that of the whole call, unless some of its jobs are accepted already: then it is that of those which have no
-/// outcome yet. Who is told "not done" must be able to rely on it.
+/// Fails the whole call with `error`, unless some jobs have already been accepted. In that case the error applies only
+/// to the jobs without an outcome, because a caller must be able to rely on "not done".
 fn fail_rest(error: Error, outcomes: &mut [Option<Outcome>]) -> Result<(), Error> {
     if !outcomes.iter().any(|outcome| matches!(outcome, Some(Ok(_)))) {
         return Err(error);
@@ -286,7 +289,7 @@ fn fail_rest(error: Error, outcomes: &mut [Option<Outcome>]) -> Result<(), Error
     Ok(())
 }
 
-/// One job's result.
+/// Converts one job's outcome to protobuf.
 pub(crate) fn result(outcome: Outcome) -> v1::EnqueueResult {
     use v1::enqueue_result::Result as Of;
     let result = match outcome {
@@ -317,7 +320,7 @@ mod tests {
         Pending {
             all_or_nothing,
             wanted: (0..3).map(wanted).collect(),
-            // The first job of the call has its outcome already.
+            // The first job of the call already has an outcome.
             positions: vec![1, 2, 3],
         }
     }

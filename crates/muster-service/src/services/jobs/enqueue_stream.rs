@@ -15,9 +15,10 @@ use crate::errors::{Error, StreamError};
 use crate::services::jobs::enqueue::result;
 
 impl Api {
-    /// Answers frames as their entries are applied, not in order. The stream is read no further while
-    /// [`STREAM_FRAMES_MAX`] frames are under way. All of it runs in the task that sends the answers: a frame costs no
-    /// task, a job no future.
+    /// Serves an enqueue stream. Each frame is acknowledged when its entry is applied, which may be out of order.
+    /// Reading pauses while [`STREAM_FRAMES_MAX`] frames are in flight.
+    ///
+    /// All work runs in the task that sends the responses, so there is no task per frame and no future per job.
     #[expect(clippy::unused_async, reason = "like every call")]
     pub(crate) async fn enqueue_stream(
         &self,
@@ -30,7 +31,7 @@ impl Api {
         let api = self.clone();
         let stopping = self.stopping().clone();
         let answers = frames
-            // What is under way when the node stops is still answered.
+            // Frames that are in flight when the node stops still receive a response.
             .take_until(stopping.clone().cancelled_owned())
             .map(move |frame| {
                 let (api, access) = (api.clone(), access.clone());
@@ -42,7 +43,7 @@ impl Api {
                 stopping.is_cancelled().then(|| Err(Error::Stopping.into()))
             }))
             .filter_map(move |answer| {
-                // Held until the stream is dropped.
+                // Hold the permit until the stream is dropped.
                 let _ = &permit;
                 futures::future::ready(answer)
             });
@@ -60,7 +61,7 @@ impl Api {
         let deadline = deadline::of_message(frame.timeout, self.call_timeout());
         let results = match self.accept(access, deadline, frame.jobs, false).await {
             Ok(outcomes) => outcomes.into_iter().map(result).collect(),
-            // Whatever befell the frame befell each of its jobs.
+            // A frame error applies to every job in the frame.
             Err(error) => vec![result(Err(error)); number],
         };
         metrics::histogram!("muster_api_call_seconds", "call" => "enqueue_frame")
@@ -72,7 +73,7 @@ impl Api {
         })
     }
 
-    /// Public address of the leader when it is another node.
+    /// Returns the leader's API address if another node is the leader, and otherwise an empty string.
     fn other_leader(&self) -> String {
         let raft = self.raft();
         match raft.leader() {
@@ -82,7 +83,7 @@ impl Api {
     }
 }
 
-/// Passes on up to the first error and no further.
+/// Forwards a stream up to and including its first error.
 fn end_after_error<T: Send + 'static>(
     answers: impl Stream<Item = Result<T, StreamError>> + Send + 'static,
 ) -> Answers<T> {

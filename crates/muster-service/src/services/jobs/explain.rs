@@ -125,7 +125,7 @@ impl Api {
     }
 
     fn limit_wait(&self, tenant: TenantId, wait: &LimitWait) -> v1::LimitWait {
-        // Whom they run for is nobody else's business.
+        // The holders of the cluster's limiter belong to all tenants, so do not list them.
         let holders = if wait.cause == LimitCause::Full && wait.level != LimitLevel::Cluster {
             self.holders(wait.level, tenant, &wait.name, EXPLAINED_HOLDERS_MAX)
         } else {

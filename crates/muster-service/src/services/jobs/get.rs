@@ -15,7 +15,8 @@ use crate::convert;
 use crate::errors::Error;
 use crate::validate;
 
-/// What a node that hears no leader answers after that has no payloads: a key that it takes may be revoked.
+/// How long this node can be without a leader before `GetJob` withholds payloads, because the caller's key may have
+/// been revoked in the meantime.
 const CUT_OFF: Duration = Duration::from_secs(10);
 
 impl Api {
@@ -49,22 +50,24 @@ impl Api {
         })
     }
 
-    /// True when no leader was heard for so long that a key may have been revoked without this node's knowing.
+    /// Returns whether this node has been without a leader for so long that it may have missed the revocation of a key.
     fn is_cut_off(&self) -> bool {
         self.raft().freshness().age.is_none_or(|age| age > CUT_OFF)
     }
 
-    /// A job of the tenant as this node knows it: first the live ones, since a job goes from there to the history.
+    /// Looks up a job of the tenant on this node. Live jobs are checked first, because a job moves from the live state
+    /// to the history.
     pub(crate) async fn find(&self, tenant: TenantId, id: JobId, deadline: Instant) -> Result<Arc<JobRow>, Error> {
         let row = match self.raft().read(|core| core.job(id)) {
             Some(row) => Some(row),
             None => self.ended(deadline, move |store| store.history_job(id)).await?,
         };
-        // Another tenant's job is as good as none.
+        // Treat another tenant's job as nonexistent.
         row.filter(|row| row.tenant == tenant).ok_or(Error::JobNotFound(id))
     }
 
-    /// What is known of a job of the tenant, also when it has ended and its row has left the history.
+    /// Returns the summary of a tenant's job, which is available even after the job's row has been removed from the
+    /// history.
     pub(crate) async fn known(
         &self,
         tenant: TenantId,
@@ -78,7 +81,7 @@ impl Api {
         Ok(known.filter(|known| known.tenant == tenant))
     }
 
-    /// Reads the history beside other calls.
+    /// Reads the history on a blocking thread, so that other calls are not delayed.
     pub(crate) async fn ended<T: Send + 'static>(
         &self,
         deadline: Instant,

@@ -12,7 +12,8 @@ use crate::api::Api;
 use crate::errors::Error;
 
 impl Api {
-    /// Says of each of those dead jobs which one revives it. `jobs` are `rows`, converted.
+    /// Sets `redriven_as` for the dead jobs that release 0.1 redrove. `jobs` must be the converted `rows`, in the same
+    /// order.
     pub(crate) async fn tell_revived(
         &self,
         rows: &[Arc<JobRow>],
@@ -25,7 +26,7 @@ impl Api {
         if wanted.is_empty() {
             return Ok(());
         }
-        // Live ones first, since a job goes from there to the history.
+        // Check the live jobs first, because a job moves from the live state to the history.
         let (live, ended): (Vec<_>, Vec<_>) = self
             .raft()
             .read(|core| wanted.into_iter().partition(|(_, id)| core.job(*id).is_some()));

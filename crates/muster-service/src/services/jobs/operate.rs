@@ -16,13 +16,13 @@ use crate::errors::{Error, Violation};
 use crate::services::jobs::selection::{CHOSEN_MAX, Chosen};
 use crate::validate;
 
-/// What is known of a job that does not live.
+/// The status of a job that is not live.
 enum Past {
-    /// It is in the history.
+    /// The job is in the history, with this final state.
     Ended(JobState),
-    /// It was, or left by itself.
+    /// The job existed, but has been deleted or has aged out of the history.
     Gone,
-    /// The tenant never had it, or it ended long ago.
+    /// The job never existed in this tenant, or finished too long ago to be remembered.
     Unknown,
 }
 
@@ -67,7 +67,7 @@ impl Api {
             met(self.propose_once(caller.request, command, caller.deadline).await?)?
         };
         answer.changed = count(&met);
-        // Those that the core does not know may have ended long ago.
+        // Jobs that the core does not know may have finished long ago.
         let unknown = jobs.iter().zip(&met).filter(|(_, met)| met.is_none());
         let unknown = unknown.map(|(job, _)| *job).collect();
         let mut past = self.past(tenant, unknown, caller.deadline).await?.into_iter();
@@ -125,7 +125,7 @@ impl Api {
         }
         answer.deleted += ended.len() as u32;
         if !ended.is_empty() {
-            // Not under the id of the request: a repeat of it meets fewer jobs.
+            // Do not deduplicate by request id, because a retry finds fewer jobs and so builds a different command.
             let command = HistoryCommand::Delete {
                 tenant: caller.tenant,
                 jobs: ended,
@@ -138,7 +138,7 @@ impl Api {
         Ok(answer)
     }
 
-    /// What is known of jobs that do not live, in their order.
+    /// Looks up the history status of each job, in order.
     async fn past(&self, tenant: TenantId, jobs: Vec<JobId>, deadline: Instant) -> Result<Vec<Past>, Error> {
         if jobs.is_empty() {
             return Ok(Vec::new());
@@ -197,7 +197,7 @@ fn waits_for_time(state: JobState) -> bool {
     matches!(state, JobState::Scheduled | JobState::Retrying)
 }
 
-/// The states in which jobs were met.
+/// Extracts from the reply the state that each job had when the command was applied.
 fn met(reply: Reply) -> Result<Vec<Option<JobState>>, Error> {
     match reply {
         Reply::RunNow(met) => Ok(met),

@@ -35,7 +35,7 @@ impl Api {
                     let gone = jobs.iter().filter(|id| !mine(id));
                     gone.map(ToString::to_string).collect()
                 });
-                // With those that have ended: a repeat of the request must be the same command.
+                // Include the jobs that have finished, because a retry must produce the same command.
                 self.propose_once(caller.request, set(jobs), caller.deadline).await?
             }
             Chosen::Filter(filter, page) => {
@@ -46,7 +46,8 @@ impl Api {
                 if jobs.is_empty() {
                     return Ok(answer);
                 }
-                // Not under the id of the request: a repeat of it meets other jobs, since those of the first time are done.
+                // Do not deduplicate by request id. A retry selects different jobs, because the original jobs already
+                // have the new priority.
                 self.propose(set(jobs), caller.deadline).await?
             }
         };

@@ -48,7 +48,7 @@ impl Api {
         if let Some(workflow) = dead.retried_with(id) {
             return Err(Error::JobOfWorkflow { job: from, workflow });
         }
-        // Without a new id a job is redriven only once, even if the first redrive had an id of its own.
+        // Without `new_id`, a job is redriven only once, even if the first redrive used a custom id.
         let earlier = new_id.or(dead.redriven_as).unwrap_or(id);
         if let Some(first) = self.known(tenant, earlier, deadline).await? {
             if first.redriven_from != Some(from) {
@@ -67,7 +67,7 @@ impl Api {
         }
         match self.propose(Command::Redrive { from, spec, by: 0 }, deadline).await? {
             Reply::Enqueued(mut job) => {
-                // A proposal that was resent may have met its own first copy.
+                // If the proposal was resent, its first copy may have created the existing job.
                 job.existed = job.existed
                     && (self.linearize(deadline).await.is_err() || !self.is_own(tenant, id, seed, deadline).await);
                 count_accepted(u64::from(!job.existed));

@@ -11,17 +11,18 @@ use crate::validate;
 use crate::validate::filter;
 use crate::validate::filter::{optional_name, optional_text};
 
-/// Jobs of one call.
+/// The maximum number of jobs that one call selects.
 pub(crate) const CHOSEN_MAX: usize = 1_000;
-/// Live jobs looked at under one lock of the state.
+/// The maximum number of live jobs examined per acquisition of the state lock.
 const LOOK_BUDGET: usize = 2_000;
-/// Locks of the state for one call; it may end before a job was found, with a token to go on.
+/// The maximum number of lock acquisitions per call. A call may reach it before finding any job, and then returns only
+/// a page token.
 const LOOKS: usize = 50;
 
-/// Which jobs are meant.
+/// The jobs that a request selects.
 pub(crate) enum Chosen {
     Ids(Vec<JobId>),
-    /// With the token of the page.
+    /// A filter and a page token.
     Filter(Box<JobFilter>, String),
 }
 
@@ -49,7 +50,7 @@ impl Chosen {
     }
 }
 
-/// The field `filter` of a request.
+/// Validates the `filter` field of a request.
 pub(crate) fn job_filter(filter: &v1::JobFilter) -> Result<JobFilter, Error> {
     Ok(JobFilter {
         queue: optional_name("filter.queue", &filter.queue)?,
@@ -63,7 +64,8 @@ pub(crate) fn job_filter(filter: &v1::JobFilter) -> Result<JobFilter, Error> {
 }
 
 impl Api {
-    /// Live jobs that the filter matches and that are `wanted`, from this page on; and the token of the next one.
+    /// Returns one page of the live jobs that match the filter, mapped and filtered by `wanted`, and the token of the
+    /// next page.
     pub(crate) fn choose<T>(
         &self,
         tenant: TenantId,
@@ -90,7 +92,7 @@ impl Api {
     }
 }
 
-/// Where a page begins. Only live jobs are chosen.
+/// Parses a page token into a position among the live jobs. Rejects a token for finished jobs.
 fn place(token: &str, query: u64) -> Result<Option<Acceptance>, Error> {
     if token.is_empty() {
         return Ok(None);

@@ -9,7 +9,7 @@ use crate::convert::attempts::logged;
 use crate::convert::{self, TimeOfDay};
 
 impl Api {
-    /// A job as it stands, with the attempt in progress, and with as much as the caller may see.
+    /// Converts a job, including its running attempt, and omits the data that the caller may not see.
     pub(crate) fn told(&self, row: &JobRow, access: &Access) -> v1::Job {
         let mut job = if access.sees_payloads() {
             self.notes().shown(access, row);
@@ -24,7 +24,7 @@ impl Api {
         job
     }
 
-    /// Adds the attempt in progress.
+    /// Adds the job's running attempt, if any.
     pub(crate) fn add_running(&self, row: &JobRow, job: &mut v1::Job) {
         let Some(lease) = &row.lease else { return };
         let (id, now) = (row.spec.id, self.raft().clock());

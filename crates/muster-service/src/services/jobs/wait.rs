@@ -24,7 +24,7 @@ impl Api {
         let until = deadline::of_call(&headers, WAIT_MAX);
         let id = validate::job_id("id", &request.id)?;
         let soon = until.min(Instant::now() + self.call_timeout());
-        // Watch first, look then: what changes between the two is not missed.
+        // Subscribe before reading the job, so that no change in between is missed.
         let mut watch = self.node().watch_job(id);
         self.linearize(soon).await?;
         let tenant = self.tenant_id(&access.tenant, soon).await?;
@@ -40,7 +40,7 @@ impl Api {
                 Ok(Some(JobChange::State { .. } | JobChange::Progress)) => {}
                 Ok(Some(JobChange::LookAgain)) => job = self.find(tenant, id, until).await?,
                 Ok(None) => return Err(Error::Stopping),
-                // The time is up: the live job is the answer.
+                // The wait has timed out, so return the job's current state.
                 Err(_) => {
                     job = self.find(tenant, id, until + self.call_timeout()).await?;
                     break;
@@ -75,7 +75,7 @@ impl Api {
         let shown = (job.state, job.attempts);
         let access = caller.access.clone();
         let changes = futures::stream::unfold((self.clone(), next, shown), move |(api, step, shown)| {
-            // Held until the stream is dropped.
+            // Hold the permit until the stream is dropped.
             let _ = &permit;
             let access = access.clone();
             async move {

@@ -17,13 +17,13 @@ use crate::convert;
 use crate::errors::{Error, StreamError};
 use crate::services::jobs::selection::job_filter;
 
-/// Jobs that wait to be told to one reader.
+/// The maximum number of job updates buffered for one client.
 const UNTOLD_MAX: usize = 1_000;
 
-/// How a job stood when it was told: another look at it may find nothing new.
+/// A job's change index and progress time when it was last sent. Used to skip updates that contain nothing new.
 type JobRevision = (LogIndex, Timestamp);
 
-/// What is to be told to a reader.
+/// The updates that have not been sent to a client yet.
 #[derive(Default)]
 struct PendingUpdates {
     jobs: HashMap<JobId, v1::Job>,
@@ -32,7 +32,7 @@ struct PendingUpdates {
     over: Option<Error>,
 }
 
-/// Between the task that hears of changes and the stream that tells them, which waits for its reader.
+/// The buffer between the task that receives changes and the response stream, which advances at the client's pace.
 #[derive(Default)]
 struct Outbox {
     untold: Mutex<PendingUpdates>,
@@ -40,7 +40,8 @@ struct Outbox {
 }
 
 impl PendingUpdates {
-    /// The latest state of a job counts, at its first place.
+    /// Adds an update. A newer update of a buffered job replaces the older one and keeps its position. If the buffer is
+    /// full, the oldest update is dropped.
     fn add(&mut self, id: JobId, job: v1::Job) {
         if self.jobs.insert(id, job).is_some() {
             return;
@@ -67,7 +68,7 @@ impl Outbox {
         self.ready.notify_one();
     }
 
-    /// `None`: it is over.
+    /// Waits for the next update, or for the error that ends the stream.
     async fn next(&self) -> Option<Result<v1::WatchJobsResponse, StreamError>> {
         loop {
             let ready = self.ready.notified();
@@ -96,7 +97,7 @@ impl Api {
         let filter = job_filter(&request.filter.unwrap_or_default())?;
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
-        // From here on nothing is missed.
+        // No change after this point is missed.
         let feed = self.node().follow_jobs(tenant, filter.clone());
         let outbox = Arc::<Outbox>::default();
         let stop = CancellationToken::new();
@@ -113,12 +114,12 @@ impl Api {
             let told = outbox.next().await?;
             Some((told, (outbox, held)))
         });
-        // The caller hears at once that it misses nothing from now on.
+        // An immediate empty response notifies the caller that the subscription is active.
         let begun = futures::stream::once(async { Ok(v1::WatchJobsResponse::default()) });
         Ok(caller.access.hold(begun.chain(answers)))
     }
 
-    /// Reads the jobs that changed, whether anybody takes them or not.
+    /// Reads the changed jobs into the outbox, whether or not the client keeps up.
     async fn pass_on(&self, mut feed: JobFeed, tenant: TenantId, filter: &JobFilter, outbox: &Outbox) {
         let mut before: HashMap<JobId, JobRevision> = HashMap::new();
         while let Some(JobChanges { jobs, missed }) = feed.next().await {

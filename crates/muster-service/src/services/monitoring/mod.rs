@@ -34,7 +34,7 @@ impl Selection {
 }
 
 impl Api {
-    /// The caller's tenant, or `None` if the caller may and wants to read all tenants.
+    /// Returns the caller's tenant, or `None` if the caller requests all tenants and may read them.
     pub(crate) fn tenant_or_all(&self, caller: &Caller, all_tenants: bool) -> Result<Option<TenantId>, Error> {
         if all_tenants {
             return caller.access.check_all(Right::Read).map(|()| None);
@@ -50,7 +50,7 @@ impl Api {
         })
     }
 
-    /// The name of a tenant; empty for an id that stands for all tenants.
+    /// Returns the name of a tenant, or an empty string for the id that means all tenants.
     pub(crate) fn tenant_name(&self, tenant: TenantId) -> String {
         self.raft()
             .read(|core| core.tenant_name(tenant).map(ToString::to_string))

@@ -19,7 +19,7 @@ const PERIOD_DEFAULT: Millis = 3_600_000;
 const PERIOD_MAX: Millis = 30 * 24 * 3_600_000;
 const GROUPS_DEFAULT: u32 = 50;
 const GROUPS_MAX: u32 = 1_000;
-/// The groups that a query tracks. Further ones are added to the unattributed group.
+/// The maximum number of groups that a query tracks. Further groups are merged into the unattributed group.
 const TRACKED_MAX: usize = 20_000;
 
 /// Identifies a group by tenant, queue and kind. `None` is the group of unattributed activity.
@@ -32,7 +32,7 @@ struct Grouping {
 }
 
 impl Grouping {
-    /// The group of a series, unless the request does not select it.
+    /// Returns the group of a series, or `None` if the request does not select the series.
     fn key(&self, tenant: TenantId, queue: &Name, kind: &Name) -> Option<Key> {
         let by = |dimension| self.by.contains(&dimension);
         let name = |dimension, name: &Name| if by(dimension) { name.clone() } else { Name::default() };
@@ -130,7 +130,7 @@ fn dimension(number: i32) -> Result<v1::StatsDimension, Violation> {
     })
 }
 
-/// The requested period in times of day, and the finest resolution that still covers it.
+/// Returns the requested period in wall-clock time, and the finest resolution that still covers it.
 fn period(request: &v1::QueryStatsRequest, now: Timestamp) -> Result<(Range<Timestamp>, Resolution), Violation> {
     let instant = |field, at: Option<&_>| at.map(|at| validate::instant(field, at)).transpose();
     let out_of_range =

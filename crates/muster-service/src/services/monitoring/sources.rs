@@ -8,11 +8,11 @@ use tokio::time::Instant;
 use crate::api::Api;
 use crate::errors::Error;
 
-/// The lanes that are examined under one lock of the state.
+/// The maximum number of lanes examined per acquisition of the state lock.
 const LANES_PER_LOCK: usize = 2_000;
 
 impl Api {
-    /// The cluster's current time of day, by which intervals are labelled.
+    /// Returns the cluster's current wall-clock time, by which intervals are labelled.
     pub(crate) fn now(&self) -> Timestamp {
         let clock = self.raft().clock().saturating_add_signed(self.raft().clock_offset());
         clock.max(self.raft().read(Core::time_of_day))

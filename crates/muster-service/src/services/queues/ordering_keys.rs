@@ -39,7 +39,7 @@ impl Api {
         let key = validate::ordering_key("ordering_key", &request.ordering_key)?;
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
-        // A repeat finds nothing held and is answered as the first time.
+        // A retry finds no held key, but must succeed like the original request.
         let held = self.raft().read(|core| {
             let order = core.order(tenant, &queue, &key);
             order.is_some_and(|order| order.held_by.is_some()) || core.has_done(caller.request)

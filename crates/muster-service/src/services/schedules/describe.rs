@@ -8,10 +8,10 @@ use crate::errors::Reason;
 use crate::errors::Violation;
 use crate::validate::{self, Context, required};
 
-/// Bytes of a cron pattern.
+/// The maximum length of a cron pattern, in bytes.
 const CRON_BYTES_MAX: usize = 256;
 
-/// Name and description. `field` names of errors are relative to the schedule.
+/// Validates a schedule, and returns its name and definition. Field names in errors are relative to the schedule.
 pub(super) fn schedule_spec(given: v1::Schedule, context: &mut Context) -> Result<(Name, ScheduleSpec), Violation> {
     let name = validate::name("name", &given.name)?;
     let Some(job) = given.job else {
@@ -109,7 +109,7 @@ fn catch_up(given: Option<&v1::CatchUp>) -> Result<CatchUp, Violation> {
     }
 }
 
-/// The job that each tick makes, without what only a job has.
+/// Validates the template of the job that each tick enqueues, and clears the fields that are specific to one job.
 fn template(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violation> {
     for (field, given) in [("id", &job.id), ("tenant", &job.tenant)] {
         if !given.is_empty() {
@@ -130,7 +130,8 @@ fn template(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violatio
     })
 }
 
-/// Encrypting twice gives other bytes, but the same digest.
+/// Compares two job templates. Encrypted payloads are compared by digest, because encrypting the same data twice yields
+/// different bytes.
 fn same_job(a: &JobSpec, b: &JobSpec) -> bool {
     if a.payload.digest == 0 || a.payload.digest != b.payload.digest {
         return a == b;
@@ -142,7 +143,7 @@ fn same_job(a: &JobSpec, b: &JobSpec) -> bool {
     open(a) == open(b)
 }
 
-/// What is another in the second one, by the names of the proto.
+/// Returns the protobuf names of the fields that differ between two definitions.
 pub(super) fn changed(before: &ScheduleSpec, after: &ScheduleSpec) -> Vec<&'static str> {
     let cron = |spec: &ScheduleSpec| match &spec.timing {
         Timing::Cron { pattern, .. } => Some(pattern.clone()),
@@ -200,7 +201,7 @@ mod tests {
             (&*least.zone, least.overlap, least.catch_up),
             ("UTC", Overlap::Skip, CatchUp::default())
         );
-        // However often it is described, it is the same.
+        // Validating the same schedule again yields an identical definition.
         assert_eq!(schedule(|_| {}), Ok(least));
         let hour = || {
             Some(prost_types::Duration {

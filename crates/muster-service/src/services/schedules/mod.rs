@@ -24,7 +24,7 @@ use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::validate::{self, Context, required};
 
-/// Instants of one preview or backfill.
+/// The maximum number of ticks in one preview or backfill.
 const INSTANTS_MAX: u32 = 1_000;
 
 impl Api {
@@ -77,7 +77,7 @@ impl Api {
         })
     }
 
-    /// A schedule as a caller describes it, with a pattern and a zone that are known.
+    /// Validates a schedule from a request, including its cron pattern and time zone.
     async fn described(
         &self,
         caller: &Caller,
@@ -108,7 +108,7 @@ impl Api {
         Ok((name, Arc::new(spec)))
     }
 
-    /// The instants of a schedule. One of which none ever comes is a mistake.
+    /// Returns the tick times of a schedule. Rejects a pattern that never matches a future time.
     fn times(&self, tenant: TenantId, spec: &ScheduleSpec) -> Result<Times, Violation> {
         let (days, now) = self
             .raft()
@@ -140,7 +140,7 @@ impl Api {
             .await
     }
 
-    /// It is done, whatever becomes of the look at it.
+    /// Reads a schedule after a change. The change has been applied, so a failure is reported as an unknown outcome.
     async fn read_back(&self, tenant: &Name, name: Name, deadline: Instant) -> Result<v1::Schedule, Error> {
         let read = async {
             self.linearize(deadline).await?;
@@ -370,7 +370,8 @@ impl Api {
         })
     }
 
-    /// Instants are worked out by the zone rules in force alone. While nodes are upgraded they may have different ones.
+    /// Checks that this node has the cluster's active time zone rules, which are the only rules that may be used to
+    /// compute ticks. Nodes can have different rules during an upgrade.
     fn check_zones(&self) -> Result<(), Error> {
         let (own, in_force) = (muster_cron::rules(), self.raft().read(|core| core.zone_rules().clone()));
         if in_force.is_empty() || &*in_force == own {
@@ -380,7 +381,7 @@ impl Api {
         Err(Error::NotDone(why))
     }
 
-    /// When a schedule runs next; 0: never. What no leader has worked out yet is worked out here.
+    /// Returns when a schedule next runs, or 0 for never. Computes the next tick if no leader has done so yet.
     fn next_run(&self, row: &ScheduleRow, done: Timestamp, next: Timestamp) -> Timestamp {
         let next = match next {
             _ if row.paused.is_some() => NEVER,

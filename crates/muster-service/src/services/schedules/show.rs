@@ -13,7 +13,7 @@ use crate::convert;
 use crate::convert::options;
 
 impl Api {
-    /// `whole`: with payload and ticks.
+    /// Converts a schedule to protobuf. `with_details` includes the payload and the recent ticks.
     pub(super) fn show(&self, view: &ScheduleView, whole: bool) -> v1::Schedule {
         let (row, ticks) = (&view.row, &view.ticks);
         let records = ticks.records.iter().rev().filter(|_| whole);
@@ -34,7 +34,7 @@ impl Api {
         }
     }
 
-    /// One that would be made.
+    /// Converts the schedule that a dry run would create.
     pub(super) fn show_new(&self, name: &Name, spec: Arc<ScheduleSpec>) -> v1::Schedule {
         let (now, tenant) = self
             .raft()
@@ -128,7 +128,7 @@ fn tick(record: &TickRecord) -> v1::ScheduleTick {
     }
 }
 
-/// For messages.
+/// Formats a timestamp for an error message.
 pub(super) fn instant(at: Timestamp) -> String {
     muster_core::instant_text(at)
 }

@@ -15,9 +15,9 @@ use crate::errors::Error;
 use crate::services::jobs::list::HISTORY_BUDGET;
 use crate::validate;
 
-/// How long one call purges before it says how much is left.
+/// How long one call purges before it returns the remaining count.
 const PART: Duration = Duration::from_secs(2);
-/// Time of a call that counting the history leaves to the rest.
+/// The time before the deadline at which counting the history stops, so that the call can still complete.
 const REST: Duration = Duration::from_secs(2);
 
 impl Api {
@@ -66,7 +66,7 @@ impl Api {
         let (deadline, pause) = (caller.deadline, Instant::now() + PART);
         let part = |left| v1::PurgeTenantResponse { left, receipt: None };
         self.linearize(deadline).await?;
-        // A repeat finds no tenant of that name and is answered as the first time.
+        // A retry finds no tenant with that name, but must return the original receipt.
         let answered = self.raft().read(|core| core.answer_to(caller.request).cloned());
         if let Some(Reply::Purged(receipt)) = answered {
             return self.purged(&receipt, deadline).await;
@@ -93,7 +93,8 @@ impl Api {
         }
     }
 
-    /// Does a step of many, and says how much is left. The call as a whole is audited, not each of them.
+    /// Runs one step of a multi-step operation, and returns the remaining count. The call as a whole is audited, not
+    /// its individual steps.
     async fn left(&self, step: TenancyCommand, deadline: Instant) -> Result<u64, Error> {
         match self.raft().propose(step.into(), deadline).await? {
             Reply::Left { count } => Ok(count),
@@ -102,7 +103,7 @@ impl Api {
         }
     }
 
-    /// Ended jobs of a tenant, as far as there is time to count them.
+    /// Counts a tenant's finished jobs. The count is incomplete if time runs out.
     async fn count_ended(&self, tenant: TenantId, deadline: Instant) -> Result<u64, Error> {
         let (mut count, mut cursor) = (0, None);
         while Instant::now() + REST < deadline {
@@ -122,9 +123,9 @@ impl Api {
         Ok(count)
     }
 
-    /// The answer to a purge that is done, with its record in the audit log.
+    /// Builds the response for a completed purge, including its audit record.
     async fn purged(&self, receipt: &PurgeReceipt, deadline: Instant) -> Result<v1::PurgeTenantResponse, Error> {
-        // It is done, whatever becomes of the look at its record.
+        // The purge is complete, so a failure to read its record must not be reported as "not done".
         let seen = self.linearize(deadline).await;
         seen.map_err(|error| Error::Unknown(format!("reading the receipt: {error}")))?;
         let record = self.recorded(receipt.record, deadline).await?;
@@ -142,7 +143,7 @@ impl Api {
         })
     }
 
-    /// A tenant as it is after a change that is done.
+    /// Reads a tenant after a change has been applied.
     async fn tenant_again(&self, name: &Name, deadline: Instant) -> Result<v1::Tenant, Error> {
         let read_back = async {
             self.linearize(deadline).await?;

@@ -12,7 +12,7 @@ use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::{convert, validate};
 
-/// As long as a name can be.
+/// The maximum length of a tenant name.
 const TEXT_MAX: usize = 128;
 
 impl Api {
@@ -51,7 +51,7 @@ impl Api {
 struct TenantQuery<'a> {
     size: usize,
     after: &'a str,
-    /// In small letters.
+    /// The substring that names must contain, in lower case.
     part: String,
     order: TenantOrder,
 }
@@ -83,7 +83,7 @@ impl<'a> TenantQuery<'a> {
         })
     }
 
-    /// The same with one extra tenant, which shows whether more follow the page.
+    /// Returns this query with a page size that is one larger. The extra tenant shows whether more follow the page.
     fn with_one_more(&self) -> Self {
         Self {
             size: self.size + 1,
@@ -92,7 +92,7 @@ impl<'a> TenantQuery<'a> {
         }
     }
 
-    /// The first ones that fit, and whether there are more.
+    /// Returns the first page of matching tenants in the requested order, and whether there are more.
     fn page<'t>(&self, tenants: &'t [TenantView]) -> (Vec<&'t TenantView>, bool) {
         let fits =
             |name: &str| name > self.after && (self.part.is_empty() || name.to_ascii_lowercase().contains(&self.part));
@@ -151,7 +151,7 @@ mod tests {
         })
     }
 
-    /// The names, with `+` if there are more; or why not.
+    /// Returns the names on the page, followed by `+` if there are more, or the reason of the error.
     fn list(page_size: u32, after: &str, part: &str, order: i32) -> String {
         let request = v1::ListTenantsRequest {
             page_size,

@@ -59,14 +59,14 @@ impl Api {
         })
     }
 
-    /// Proposes a command about a tenant, and reads the tenant back where it was applied.
+    /// Proposes a tenant command, and reads the tenant back after this node has applied it.
     async fn set_tenant(&self, caller: &Caller, name: Name, command: Command) -> Result<v1::Tenant, Error> {
         let deadline = caller.deadline;
         match self.propose_once(caller.request, command, deadline).await? {
             Reply::Tenant(_) | Reply::TenantChanged(_) => {}
             other => return Err(unexpected(&other)),
         }
-        // The change itself is done: should the answer not be read in time, the outcome is "unknown" to the caller.
+        // The change has been applied, so a failure to read it back is reported as an unknown outcome.
         let read_back = async {
             self.linearize(deadline).await?;
             self.tenant(&name, deadline).await

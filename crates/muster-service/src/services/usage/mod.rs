@@ -34,7 +34,7 @@ fn start_of(date: Date) -> Timestamp {
     start.map_or(0, |start| start.as_millisecond().max(0) as Timestamp)
 }
 
-/// The first and last day of a report.
+/// Returns the first and last day of a report.
 fn days(request: &v1::GetUsageRequest, now: Timestamp) -> Result<(Date, Date), Violation> {
     let parse = |field, text: &str| {
         let date = Date::strptime("%Y-%m-%d", text);
@@ -65,7 +65,8 @@ fn days(request: &v1::GetUsageRequest, now: Timestamp) -> Result<(Date, Date), V
     Ok((from, to))
 }
 
-/// The factor that extrapolates the cost of `period` to the whole month, if the period is the current month so far.
+/// Returns the factor that extrapolates the cost of `period` to the whole month, if the period is the current month so
+/// far.
 fn projection(period: &Range<Timestamp>, first_day: Timestamp, now: Timestamp) -> Option<f64> {
     let today = date_of(now);
     let month_end = start_of(today.last_of_month()) + Resolution::Day.step();

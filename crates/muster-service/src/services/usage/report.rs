@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use muster_core::{ALL_TENANTS, Counts, Name, StatsRow, TenantId, Timestamp};
 use muster_proto::v1::{self, UsageDimension, WasteCause};
 
-/// The rows that a report can have, and the combinations of tenant and kind whose waste it tracks.
+/// The maximum number of rows in a report, and of the combinations of tenant and kind whose waste it tracks.
 pub(super) const ROWS_MAX: usize = 500_000;
-/// Stands for the kinds beyond a tenant's limit. No kind can have this name.
+/// The name for the kinds beyond a tenant's limit. No real kind can have this name.
 const OTHER: &str = "(other)";
 const GIB: f64 = (1_u64 << 30) as f64;
 
@@ -33,7 +33,7 @@ impl Usage {
         self.stored_byte_seconds += other.stored_byte_seconds;
     }
 
-    /// The quantities, and their cost at these prices.
+    /// Returns the quantities and their cost at these prices.
     pub(super) fn priced(&self, prices: &v1::Prices) -> v1::UsageRow {
         let (slot_seconds, stored_byte_days) = (self.slot_ms as f64 / 1e3, self.stored_byte_seconds as f64 / 86_400.0);
         let cost = self.jobs as f64 / 1e6 * prices.million_jobs()
@@ -54,7 +54,7 @@ impl Usage {
     }
 }
 
-/// The wasted parts of `counts`, each with its number of attempts or payloads.
+/// Returns the wasted usage in `counts` by cause, each with its number of attempts or payloads.
 fn waste_in(counts: &Counts) -> impl Iterator<Item = (WasteCause, u64, Usage)> {
     let attempts = |attempts, slot_ms| Usage {
         attempts,
@@ -83,17 +83,17 @@ fn waste_in(counts: &Counts) -> impl Iterator<Item = (WasteCause, u64, Usage)> {
         .filter(|(_, count, usage)| *count > 0 || usage.slot_ms > 0)
 }
 
-/// A report that is being summed.
+/// A report that is being accumulated.
 #[derive(Default)]
 pub(super) struct Report {
-    /// Selects one kind.
+    /// Restricts the report to one kind.
     pub(super) kind: Option<Name>,
     pub(super) group_by: Vec<UsageDimension>,
     pub(super) rows: BTreeMap<Key, Usage>,
     pub(super) total: Usage,
     /// The first day with usage.
     pub(super) first_day: Option<Timestamp>,
-    /// The report has more than [`ROWS_MAX`] rows, so it is incomplete.
+    /// Whether the report exceeded [`ROWS_MAX`] rows and is therefore incomplete.
     pub(super) too_large: bool,
     pub(super) waste: BTreeMap<(WasteCause, TenantId, Name), (u64, Usage)>,
 }
@@ -155,7 +155,8 @@ impl Report {
         }
     }
 
-    /// The largest sources of waste, by cost and then by quantity, so that the order is useful without prices too.
+    /// Returns the largest sources of waste, ordered by cost and then by quantity, so that the order is useful even
+    /// without prices.
     pub(super) fn ranked_waste(&self, prices: &v1::Prices, limit: usize) -> Vec<(TenantId, v1::Waste)> {
         let priced = self.waste.iter().map(|((cause, tenant, kind), (count, usage))| {
             let priced = usage.priced(prices);

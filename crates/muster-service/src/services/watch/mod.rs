@@ -74,7 +74,7 @@ impl Api {
         })
     }
 
-    /// The cluster's key, which the first token creates.
+    /// Returns the cluster's signing key, creating it for the first token.
     async fn signing_key(&self, deadline: Instant) -> Result<SigningKey, Error> {
         let stored = || self.raft().read(|core| core.settings().token_key);
         if stored().is_none() {
@@ -113,9 +113,9 @@ impl Api {
         }
     }
 
-    /// The claims of a valid token, and the name of its tenant.
+    /// Verifies a token, and returns its claims and the name of its tenant.
     async fn verified(&self, token: &str, deadline: Instant) -> Result<(Claims, Name), Error> {
-        // Another node may have created the key just now.
+        // Another node may have just created the key.
         if self.raft().read(|core| core.settings().token_key.is_none()) {
             self.linearize(deadline).await?;
         }
@@ -155,7 +155,7 @@ impl Api {
     }
 }
 
-/// The audited command that cancels a token's target.
+/// Builds the audited command that cancels a token's target.
 fn cancellation(claims: &Claims, tenant: Name, from: Option<IpAddr>) -> Command {
     let (id, owner) = (claims.id, tenant.clone());
     let (action, command) = match claims.target {

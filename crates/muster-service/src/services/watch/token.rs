@@ -5,7 +5,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use muster_core::{JobId, SigningKey, TenantId, Timestamp};
 
 const PREFIX: &str = "mwt_";
-/// The target's type, the cancel flag, the tenant, the expiry and the target's id.
+/// The encoded size of the claims: the target's type, the cancel flag, the tenant, the expiry and the target's id.
 const CLAIMS_BYTES: usize = 1 + 1 + 8 + 8 + 16;
 
 /// The type of object that a token watches.
@@ -23,12 +23,12 @@ pub(crate) struct Claims {
     pub(super) target: Target,
     pub(super) may_cancel: bool,
     pub(super) tenant: TenantId,
-    /// In replicated time.
+    /// The expiry, in replicated time.
     pub(super) expires_at: Timestamp,
     pub(super) id: JobId,
 }
 
-/// The cluster id is covered because a restored cluster has the same key.
+/// Computes the message authentication code. It covers the cluster id, because a restored cluster has the same key.
 fn code(key: &SigningKey, cluster: u128, claims: &[u8]) -> blake3::Hash {
     blake3::keyed_hash(&key.0, &[&cluster.to_be_bytes(), claims].concat())
 }
@@ -43,7 +43,7 @@ impl Claims {
         format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
     }
 
-    /// The claims of a token that this cluster signed, even if it has expired.
+    /// Returns the claims of a token that this cluster signed, even if it has expired.
     pub(super) fn verify(token: &str, key: &SigningKey, cluster: u128) -> Option<Self> {
         let bytes = URL_SAFE_NO_PAD.decode(token.strip_prefix(PREFIX)?).ok()?;
         let (claims, presented) = bytes.split_at_checked(CLAIMS_BYTES)?;

@@ -12,13 +12,14 @@ use crate::caller::access::Access;
 use crate::errors::{Error, Violation};
 use crate::validate::{self, Context};
 
-/// For the children of one frame. Their worker's next frames wait meanwhile, and with them its signs of life.
+/// The timeout for preparing the children of one frame. It is short because the worker's later frames, including its
+/// heartbeats, wait meanwhile.
 const FRAME_TIME: Duration = Duration::from_secs(3);
 
-/// Children, by the place of their report in its frame.
+/// The child jobs in a frame, with the index of the report that they belong to.
 pub(crate) type OfFrame = Vec<(usize, Vec<v1::JobSpec>)>;
 
-/// Takes the children out of a report. They can be looked at only when it is known whose the job is.
+/// Removes the children from a report. They can be validated only once the parent's tenant is known.
 pub(crate) fn take(report: &mut v1::AttemptReport) -> Option<Vec<v1::JobSpec>> {
     match &mut report.outcome {
         Some(v1::attempt_report::Outcome::Succeeded(done)) if !done.children.is_empty() => {
@@ -28,7 +29,7 @@ pub(crate) fn take(report: &mut v1::AttemptReport) -> Option<Vec<v1::JobSpec>> {
     }
 }
 
-/// The same for all reports of a frame.
+/// Removes the children from all reports in a frame.
 pub(crate) fn take_all(frame: &mut v1::WorkerFrame) -> OfFrame {
     frame
         .reports
@@ -39,7 +40,10 @@ pub(crate) fn take_all(frame: &mut v1::WorkerFrame) -> OfFrame {
 }
 
 impl Api {
-    /// Gives a report of success its children back. That of a job which is not the caller's, or has ended, stays without: it changes nothing.
+    /// Validates `given` and attaches the jobs to a success report as its children.
+    ///
+    /// If the parent has finished or the caller may not run it, the report gets no children, because it will have no
+    /// effect.
     pub(crate) async fn add_children(
         &self,
         access: &Access,
@@ -65,7 +69,7 @@ impl Api {
                 .map_err(|violation| violation.within(&format!("succeeded.children[{at}]")))
         });
         let mut children = children.collect::<Result<Vec<_>, _>>()?;
-        // The leader lets all reports pass its gates, since they make room.
+        // Check capacity here, because the leader admits all reports on the assumption that they free capacity.
         if !self.raft().takes_jobs() {
             return Err(Error::NotDone(
                 "this node does not have enough disk space or memory for more jobs".to_owned(),
@@ -79,7 +83,8 @@ impl Api {
         Ok(())
     }
 
-    /// The same on a stream, where nothing can be refused: the attempt ends otherwise instead.
+    /// Like `add_children`, but for a stream, where a report cannot be rejected. An error changes the attempt's outcome
+    /// instead.
     pub(crate) async fn add_all_children(&self, access: &Access, reports: &mut [AttemptReport], children: OfFrame) {
         let deadline = Instant::now() + FRAME_TIME;
         for (at, given) in children {
@@ -89,7 +94,8 @@ impl Api {
         }
     }
 
-    /// Whose a live job is. One that this node does not know may have been handed out by another just now.
+    /// Returns the tenant of a live job. Catches up first if the job is unknown, because another node may have just
+    /// delivered it.
     async fn live_owner(&self, job: JobId, deadline: Instant) -> Result<Option<TenantView>, Error> {
         let owner = || self.raft().read(|core| core.tenant(core.owner_of(job)?));
         if let Some(owner) = owner() {
@@ -121,7 +127,7 @@ fn refused(error: &Error) -> AttemptOutcome {
         details: "".into(),
     };
     match error {
-        // The next attempt would bring the same.
+        // Do not retry, because the next attempt would produce the same invalid children.
         Error::Invalid(_) => AttemptOutcome::Failed {
             error: why,
             retryable: false,

@@ -48,7 +48,7 @@ impl Api {
         let mut ended = std::pin::pin!(access.clone().ended());
         let jobs = tokio::select! {
             jobs = self.node().fetch(worker, lease_for, until) => jobs?,
-            // Its key was revoked meanwhile.
+            // The caller's credential was revoked or expired during the wait.
             error = &mut ended => return Err(error),
         };
         let now = self.raft().clock();
@@ -80,7 +80,7 @@ impl Api {
         }
         let (job, lease) = (report.job, report.lease);
         let mut reports = vec![report];
-        // A job of somebody else is as if it did not run.
+        // Treat a job that the caller may not run as if it were not running.
         caller.access.take_foreign(&mut reports);
         let Some(report) = reports.pop() else {
             return Err(Error::LeaseLost { job, lease });

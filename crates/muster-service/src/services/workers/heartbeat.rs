@@ -18,11 +18,11 @@ impl Api {
         let (job, lease) = (note.job, note.lease);
         let mut notes = vec![note];
         caller.access.drop_foreign_notes(&mut notes);
-        // A job of somebody else is as if it did not run.
+        // Treat a job that the caller may not run as if it were not running.
         let Some(note) = notes.pop() else {
             return Err(Error::LeaseLost { job, lease });
         };
-        // A bare sign of life may be answered from this node's state alone.
+        // A heartbeat without data may be handled from this node's state alone, so that state must be current.
         self.linearize(caller.deadline).await?;
         let answer = tokio::time::timeout_at(caller.deadline, self.node().hear(note)).await;
         match answer.map_err(|_| Error::Unknown("timed out waiting for the replicated log".to_owned()))? {

@@ -11,7 +11,8 @@ use muster_core::{AttemptOutcome, AttemptReport, Core, Feature};
 
 use crate::api::Api;
 
-/// Successful attempts skip the check of the feature level, which takes the state lock.
+/// Returns whether an attempt was unsuccessful. Successful attempts skip the check of the feature level, which takes
+/// the state lock.
 fn has_error(report: &AttemptReport) -> bool {
     !matches!(report.outcome, AttemptOutcome::Succeeded { .. })
 }

@@ -23,7 +23,7 @@ impl Api {
             lease: LeaseId::from_fence(request.fence),
             step: Step {
                 name: step.name.into(),
-                // Copied out of the message, which it would otherwise keep in memory as long as the job lives.
+                // Copy the result, because a slice would keep the whole message in memory for the lifetime of the job.
                 result: bytes::Bytes::copy_from_slice(&step.result),
             },
         };

@@ -21,9 +21,9 @@ use crate::errors::{Error, Reason, StreamError, Violation};
 use crate::services::workers::children;
 use crate::{convert, validate};
 
-/// Answers to reports about the jobs of others that wait for their way out.
+/// The maximum number of queued acknowledgements for reports on jobs that the caller may not run.
 const STRAYS_MAX: usize = 1_000;
-/// Time for a new stream's first frame.
+/// The timeout for the first frame of a new stream.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Api {
@@ -38,7 +38,7 @@ impl Api {
         let caller = access.clone();
         let takes_more = is_rust_client(&headers);
         let api = self.clone();
-        // The answer's headers go out at once: some clients wait for them before they send their first frame.
+        // Send the response headers immediately, because some clients wait for them before sending their first frame.
         let opening = async move {
             match api.open(access, takes_more, frames).await {
                 Ok(opened) => opened,
@@ -46,7 +46,7 @@ impl Api {
             }
         };
         let answers = futures::stream::once(opening).flatten().inspect(move |_| {
-            // Held until the stream is dropped.
+            // Hold the permit until the stream is dropped.
             let _ = &permit;
         });
         Ok(caller.hold(answers))
@@ -87,7 +87,7 @@ impl Api {
         let (sender, receiver) = session.split();
         let failure = Arc::new(OnceLock::new());
         let (stray, strays) = mpsc::channel(STRAYS_MAX);
-        // One task a worker: it ends with the client's frames or with the session, whichever is first.
+        // Each worker has one reader task, which exits when either the request stream or the session ends.
         tokio::spawn(read(
             self.downgrade(),
             frames,
@@ -124,18 +124,18 @@ impl Api {
     }
 }
 
-/// What others see of a worker: whether it serves their tenant, and no other one.
+/// Returns whether a worker serves `tenant`, and hides the worker's other tenants.
 fn serve(class: &mut WorkerClass, tenant: &Name) -> bool {
     let serves = class.tenants.is_empty() || class.tenants.contains(tenant);
     class.tenants = vec![tenant.clone()];
     serves
 }
 
-/// The first thing that was wrong with the worker's frames.
+/// The first error in the worker's request stream.
 type Failure = Arc<OnceLock<StreamError>>;
 
-/// Carries the worker's frames to its session until either ends. Dropping the sender without a bye tells the session
-/// that the worker vanished.
+/// Forwards the worker's frames to its session until either ends. Dropping the sender without a `bye` signals to the
+/// session that the worker has disappeared.
 async fn read(
     api: WeakApi,
     mut frames: Frames<v1::WorkRequest>,
@@ -157,9 +157,9 @@ async fn read(
                     return;
                 }
             },
-            // The worker closed its side without a bye.
+            // The worker closed its side of the stream without a `bye`.
             Ok(None) => return,
-            // The connection is gone, or the frame cannot be read.
+            // The connection was lost, or the frame cannot be decoded.
             Err(error) => {
                 let _ = failure.set(error);
                 return;
@@ -174,19 +174,20 @@ async fn read(
             api.add_all_children(&access, &mut input.reports, children).await;
         }
         for report in access.take_foreign(&mut input.reports) {
-            // A caller that guesses so much need not hear all of it.
+            // Drop the acknowledgement if the queue is full. A caller that sends so many foreign reports does not need
+            // a response to each.
             let _full = stray.try_send(convert::ack(report.job, report.lease.fence(), ReportReply::LeaseLost));
         }
         access.drop_foreign_notes(&mut input.notes);
         let bye = input.bye;
         if sender.send(input).await.is_err() || bye {
-            // After a bye nothing is heard; the session ends when all that was reported is durable.
+            // Stop reading after a `bye`. The session ends once all reports are durable.
             return;
         }
     }
 }
 
-/// The answer to a report that no session hears of.
+/// Wraps the acknowledgement of a report that was not passed to the session.
 fn lost(ack: v1::ReportAck) -> v1::WorkResponse {
     let frame = v1::NodeFrame {
         acks: vec![ack],
@@ -210,12 +211,12 @@ fn input(frame: v1::WorkRequest) -> Result<(SessionInput, children::OfFrame), Er
             "only work frames after the first frame",
         )
         .into()),
-        // A kind of frame that a newer client knows: a sign of life at least.
+        // An unknown frame type from a newer client still counts as a heartbeat.
         None => Ok(Default::default()),
     }
 }
 
-/// The frames for the worker, then why the session ended.
+/// Returns the stream of frames for the worker, followed by the error that ended the session, if any.
 fn outputs(raft: Raft, receiver: SessionReceiver, failure: Failure) -> Answers<v1::WorkResponse> {
     futures::stream::unfold(Some((raft, receiver, failure)), |open| async move {
         let (raft, mut receiver, failure) = open?;
@@ -240,7 +241,7 @@ fn outputs(raft: Raft, receiver: SessionReceiver, failure: Failure) -> Answers<v
     .boxed()
 }
 
-/// `now`: replicated time.
+/// Converts a session's output to a frame. `now` is the replicated time.
 fn frame(output: &SessionOutput, now: Timestamp) -> v1::NodeFrame {
     use v1::stop_attempt::Reason as Why;
     v1::NodeFrame {
@@ -268,7 +269,8 @@ fn frame(output: &SessionOutput, now: Timestamp) -> v1::NodeFrame {
     }
 }
 
-/// Workers of the Rust library take large messages, also those that are older than `message_bytes_max` and do not say so.
+/// Returns whether the worker uses the Rust client. That client accepts large messages, even in versions that predate
+/// `message_bytes_max`.
 fn is_rust_client(metadata: &HeaderMap) -> bool {
     let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
     agent.is_some_and(|agent| agent.contains("tonic/"))

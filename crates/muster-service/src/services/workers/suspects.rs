@@ -1,4 +1,4 @@
-//! Confirms the starts of suspects.
+//! Confirms the start of jobs that are suspected of crashing their workers.
 
 use muster_core::{LeaseCommand, LeaseId, Reply};
 use muster_proto::v1;

@@ -12,16 +12,16 @@ use crate::errors::Reason;
 use crate::errors::Violation;
 use crate::validate::{self, Context, required, shown};
 
-/// Names of a circle that an error shows.
+/// The maximum number of job names that an error lists for a cycle.
 const CIRCLE_MAX: usize = 10;
 
-/// The jobs by position, parents before their children, and where each stood in the call.
+/// The jobs of a workflow in topological order, and the index of each in the request.
 pub(super) struct Graph {
     pub(super) jobs: Vec<JobSpec>,
     pub(super) given: Vec<usize>,
 }
 
-/// Jobs of the workflow with this id. `tenant`: whose it is.
+/// Validates the jobs of the workflow `id`, which belongs to `tenant`, and sorts them topologically.
 pub(super) fn graph(
     given: Vec<v1::WorkflowJob>,
     id: JobId,
@@ -112,7 +112,7 @@ fn spec(mut job: v1::JobSpec, id: JobId, tenant: &str, context: &mut Context) ->
     validate::job_spec(job, context)
 }
 
-/// For each job where its parents stand in the call.
+/// Returns the parents of each job, as indices into the request.
 fn parents(given: &[v1::WorkflowJob]) -> Result<Vec<Vec<(usize, Need)>>, Violation> {
     let mut names: HashMap<&str, usize> = HashMap::with_capacity(given.len());
     for (at, job) in given.iter().enumerate() {
@@ -156,7 +156,8 @@ fn parents(given: &[v1::WorkflowJob]) -> Result<Vec<Vec<(usize, Need)>>, Violati
     Ok(all)
 }
 
-/// Gives each job that has a condition its parents: the jobs without one and, for `finally`, those with `any_failed`.
+/// Adds the implicit parents of each job that has a condition: all jobs without a condition and, for `finally`, also
+/// the `any_failed` jobs.
 fn add_conditions(given: &[v1::WorkflowJob], parents: &mut [Vec<(usize, Need)>]) -> Result<(), Violation> {
     let mut edges: usize = parents.iter().map(Vec::len).sum();
     for (at, job) in given.iter().enumerate() {
@@ -206,7 +207,8 @@ fn pull_parents_forward(order: &mut [usize], parents: &[Vec<(usize, Need)>]) {
     order.sort_by_key(|job| needed_at[*job]);
 }
 
-/// Parents before their children, else as in the call (Kahn, Topological sorting of large networks, CACM 1962).
+/// Sorts parents before their children, and otherwise preserves the request's order (Kahn, Topological sorting of large
+/// networks, CACM 1962).
 fn order(given: &[v1::WorkflowJob], parents: &[Vec<(usize, Need)>]) -> Result<Vec<usize>, Violation> {
     let mut waits: Vec<usize> = parents.iter().map(Vec::len).collect();
     let mut children: Vec<Vec<usize>> = vec![Vec::new(); given.len()];
@@ -247,7 +249,8 @@ fn order(given: &[v1::WorkflowJob], parents: &[Vec<(usize, Need)>]) -> Result<Ve
     ))
 }
 
-/// Jobs that wait for each other, with the first one at both ends. Each that could not be put in order has a parent that could not either.
+/// Returns a dependency cycle, with its first job repeated at the end. The search finds one because every unsorted job
+/// has an unsorted parent.
 fn circle(waits: &[usize], parents: &[Vec<(usize, Need)>]) -> Vec<usize> {
     let mut seen = vec![false; waits.len()];
     let mut path = Vec::new();
@@ -270,7 +273,8 @@ fn circle(waits: &[usize], parents: &[Vec<(usize, Need)>]) -> Vec<usize> {
 mod tests {
     use super::*;
 
-    /// `"c: a b?"`: c is after a, which is to succeed, and after b, which is to end; with `!` it is to fail.
+    /// Parses one job per line. In `"c: a b?"`, `c` needs `a` to succeed and `b` to finish. A `!` suffix means that the
+    /// parent must fail.
     fn described(lines: &[&str]) -> Vec<v1::WorkflowJob> {
         let parent = |text: &str| {
             let need = match text.chars().last() {

@@ -24,7 +24,7 @@ use crate::ids::IdGenerator;
 use crate::services::jobs::cancel::grace;
 use crate::validate;
 
-/// Live jobs that are read in one go: nothing is applied meanwhile.
+/// The maximum number of live jobs read per acquisition of the state lock, which blocks applying entries.
 const READ_MAX: usize = 500;
 
 impl Api {
@@ -86,7 +86,7 @@ impl Api {
                 count_accepted(graph.jobs.len() as u64);
                 Ok(false)
             }
-            // A proposal that was resent may have met its own first copy.
+            // If the proposal was resent, its first copy may have created the existing workflow.
             Reply::WorkflowRun { existed: true } => {
                 Ok(self.linearize(deadline).await.is_err()
                     || !self.is_own(tenant, first.id, first.seed, deadline).await)
@@ -100,7 +100,8 @@ impl Api {
         }
     }
 
-    /// A job with one of these ids that the history alone remembers. None of a workflow that is listed.
+    /// Returns a job with one of these ids that exists only in the history. Returns `None` if the workflow is still
+    /// listed in the core.
     async fn ended_before(
         &self,
         tenant: TenantId,
@@ -162,10 +163,11 @@ impl Api {
         row.ok_or_else(|| Refusal::UnknownWorkflow(id).into())
     }
 
-    /// The jobs of a workflow by position, each as it ran last; `None`: the history has forgotten it.
+    /// Returns the latest run of each job of a workflow, by position. An entry is `None` if the job is no longer in the
+    /// history.
     async fn members(&self, row: &WorkflowRow, deadline: Instant) -> Result<Vec<Option<Arc<JobRow>>>, Error> {
         let mut members = vec![None; row.jobs as usize];
-        // Live ones first, since a job goes from there to the history.
+        // Read the live jobs first, because a job moves from the live state to the history.
         let mut from = 0;
         loop {
             let live = self.raft().read(|core| core.workflow_jobs(row.id, from, READ_MAX));
@@ -254,7 +256,7 @@ impl Api {
     }
 }
 
-/// The id of the latest run of a step.
+/// Returns the id of the latest run of a step.
 fn last_run(store: &StateStore, row: &WorkflowRow, position: u32) -> muster_store::Result<JobId> {
     let mut last = row.step(position);
     if row.tracks_runs() {
@@ -274,7 +276,8 @@ fn last_run(store: &StateStore, row: &WorkflowRow, position: u32) -> muster_stor
     Ok(last)
 }
 
-/// The position and error of the first item that was rejected for a reason of its own.
+/// Returns the position and error of the first item that was rejected for its own reason, rather than because of
+/// another item.
 fn refused(items: Vec<Result<muster_core::Enqueued, Refusal>>) -> (usize, Error) {
     let mut refusals = items
         .into_iter()
@@ -289,7 +292,7 @@ fn refused(items: Vec<Result<muster_core::Enqueued, Refusal>>) -> (usize, Error)
     }
 }
 
-/// A job as the graph shows it. `members`: all of the workflow.
+/// Converts a job to a node of the workflow's graph. `members` contains all jobs of the workflow.
 fn member(job: &JobRow, members: &[Option<Arc<JobRow>>]) -> v1::WorkflowMember {
     let shown = convert::job_without_data(job);
     let name_of = |position: u32| {

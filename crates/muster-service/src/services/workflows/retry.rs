@@ -21,11 +21,12 @@ use crate::errors::{Error, Violation};
 use crate::ids::IdGenerator;
 use crate::validate;
 
-/// How often one workflow may be retried.
+/// The maximum number of retries of one workflow.
 const RETRIES_MAX: u32 = 100;
-/// Bytes of results that go into the log again. The others stay in the history.
+/// The maximum total size of the parent results that a retry writes to the log again. Further results stay in the
+/// history.
 const RESULTS_MAX: usize = 8 << 20;
-/// The size limit of a command, less room for its audit record.
+/// The size limit of a command, minus space for its audit record.
 const COMMAND_BYTES_MAX: usize = (20 << 20) - (64 << 10);
 /// How long a staged event is stored if its retry never arrives.
 const STAGED_FOR: Millis = 600_000;
@@ -99,8 +100,8 @@ impl Api {
         }
     }
 
-    /// Whether a dead step of an unfinished workflow holds a strict ordering key, and none of the live steps has started. Steps behind that
-    /// key run only after a retry, so the retry cannot wait for the workflow to finish.
+    /// Returns whether a dead step of an unfinished workflow holds a strict ordering key while none of the live steps
+    /// has started. Steps behind that key run only after a retry, so the retry cannot wait for the workflow to finish.
     fn is_stalled(&self, row: &WorkflowRow, members: &[Option<Arc<JobRow>>]) -> bool {
         let holders: HashSet<JobId> = self
             .raft()
@@ -177,7 +178,8 @@ fn take_event(workflow: JobId, spec: &mut JobSpec) -> Option<NewEvent> {
     Some(NewEvent::new(event.id.clone(), key, STAGED_FOR, call))
 }
 
-/// Whether each job is to run again: it did not succeed, or a parent runs again. One that a parent rules out stays skipped.
+/// Returns for each job whether it runs again, either because it did not succeed or because a parent runs again. A job
+/// whose dependency can no longer be met stays skipped.
 fn runs_again(members: &[Arc<JobRow>]) -> Vec<bool> {
     let mut again: Vec<bool> = Vec::with_capacity(members.len());
     for job in members {
@@ -188,14 +190,15 @@ fn runs_again(members: &[Arc<JobRow>]) -> Vec<bool> {
             follows |= again[position];
             ruled_out |= !again[position] && !parent.need.is_met_by(members[position].state);
         }
-        // Failed steps always run again, so if no dependency does, none has failed.
+        // Failed steps always run again, so if no parent runs again, none has failed and `any_failed` is not met.
         ruled_out |= !follows && parents.first().is_some_and(|parent| parent.need == Need::AnyFailed);
         again.push(!ruled_out && (follows || job.state != JobState::Succeeded));
     }
     again
 }
 
-/// The jobs that run again, and what they need of the others. Tenant, id and retries are left open.
+/// Builds a retry from the jobs that run again and the parent results that they need. The caller must set `tenant`,
+/// `id` and `retries`.
 fn described(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level: u32) -> WorkflowRetry {
     let mut mint = IdGenerator::new();
     let mut retry = WorkflowRetry {
@@ -223,7 +226,7 @@ fn described(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level: 
             needed[parent.position as usize] = true;
         }
         if member.parents.iter().any(|parent| again[parent.position as usize]) {
-            // It did not wait for its time yet.
+            // The step waits for a parent again, so its original delay must apply again too.
             (spec.start, spec.available_at) = (job.spec.start, 0);
         }
         retry.jobs.push(spec);
@@ -255,7 +258,7 @@ fn described(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level: 
     retry
 }
 
-/// How often a step was run again before this run.
+/// Returns how many times a step was rerun, up to and including this run.
 fn reruns(job: &JobRow) -> u8 {
     let first = job.spec.member().map(|member| member.workflow.member(member.position));
     let mut runs = std::iter::successors(first, |id| Some(id.retried())).take(RETRIES_MAX as usize + 1);

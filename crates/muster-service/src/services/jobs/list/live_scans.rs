@@ -3,14 +3,14 @@
 
 use muster_core::{Acceptance, JobRow, LogIndex};
 
-/// A look at the live jobs: all down to a place, as they were at a log index.
+/// One scan of the live jobs, which covered the jobs down to the position `down_to` as of the log index `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LiveScan {
     pub(crate) down_to: Acceptance,
     pub(crate) at: LogIndex,
 }
 
-/// The looks of a listing, in order: each goes on where the one before it stopped.
+/// The scans of a listing, in order. Each continues where the previous one stopped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LiveScans(Vec<LiveScan>);
 
@@ -25,7 +25,7 @@ impl LiveScans {
         &self.0
     }
 
-    /// `None`: down to the last job.
+    /// Records a scan. A `down_to` of `None` means that it reached the last job.
     pub(super) fn add(&mut self, down_to: Option<Acceptance>, at: LogIndex) {
         let down_to = down_to.unwrap_or(Acceptance { at: 0, sequence: 0 });
         match self.0.last_mut() {
@@ -34,14 +34,15 @@ impl LiveScans {
         }
     }
 
-    /// Whether a job that has ended was met while it lived: it ended after the look at its place.
+    /// Returns whether a finished job was already listed while it was live, that is, whether it finished after the scan
+    /// of its position.
     pub(super) fn met(&self, ended: &JobRow) -> bool {
         let accepted = ended.accepted();
         let look = self.0.partition_point(|look| look.down_to > accepted);
         self.0.get(look).is_some_and(|look| look.at < ended.changed_index)
     }
 
-    /// Forgets the looks if no job that ended at this index, or before, can have been met.
+    /// Clears the scans if no job that finished at or before the index `ended` can have been listed while it was live.
     pub(super) fn forget(&mut self, ended: LogIndex) {
         if self.0.iter().all(|look| look.at >= ended) {
             self.0.clear();
@@ -58,7 +59,7 @@ mod tests {
     use super::*;
     use crate::validate;
 
-    /// A core with jobs of the default tenant, and what it said of their ends.
+    /// A core with jobs of the default tenant, and the rows of the jobs that have finished.
     struct Jobs {
         core: Core,
         index: LogIndex,
@@ -114,7 +115,7 @@ mod tests {
         let mut looks = LiveScans::default();
         let mut listed = Vec::new();
         let mut before = None;
-        // Between the pages jobs end that were met, and others that were not; and new ones come.
+        // Between pages, both listed and unlisted jobs finish, and new jobs arrive.
         for ends in [[9, 4], [8, 2], [3, 10]] {
             let tenant = TenantId(1);
             let (rows, next) = jobs.core.jobs(tenant, &JobFilter::default(), before, 2, 2);

@@ -22,11 +22,11 @@ use crate::{convert, validate};
 use live_scans::LiveScans;
 use token::{PageCursor, PageToken};
 
-/// Live jobs looked at under one lock of the state.
+/// The maximum number of live jobs examined per acquisition of the state lock.
 const LIVE_BUDGET: usize = 2_000;
-/// Locks of the state for one page; a page may be short, or empty, when few jobs match.
+/// The maximum number of lock acquisitions per page. A page may therefore be short or empty if few jobs match.
 const LIVE_LOOKS: usize = 50;
-/// Ended jobs looked at for one page.
+/// The maximum number of finished jobs examined per page.
 pub(crate) const HISTORY_BUDGET: usize = 10_000;
 
 impl Api {
@@ -93,7 +93,7 @@ impl Api {
             filter.states = vec![JobState::Running];
         }
         if filter.group != 0 {
-            // Live jobs have none.
+            // Only dead jobs belong to a group.
             filter.states = vec![JobState::Dead];
         }
         if filter.ended_from != 0 || filter.ended_before != 0 {
@@ -111,7 +111,7 @@ impl Api {
         let query = token::query(tenant, &filter);
         let now = self.raft().clock();
         if request.suspected_stuck {
-            // Not a part of the query: later pages are of a later time.
+            // Set this after hashing the query, because each page uses a later time.
             filter.stuck_at = now;
         }
         let mark = match request.page_token.as_str() {
@@ -161,7 +161,7 @@ impl Api {
             return Ok((rows, None));
         }
         if rows.len() >= size {
-            // Full, and the history not begun.
+            // The page is full, so the next page starts with the history.
             let place = PageCursor::Ended(cursor);
             return Ok((rows, Some(PageToken { place, looks })));
         }
@@ -182,8 +182,8 @@ impl Api {
         Ok((rows, next))
     }
 
-    /// Fills up from the live jobs, in looks so short that apply does not notice. Returns the place to go on from, unless
-    /// there are no more.
+    /// Fills the page with live jobs, holding the state lock only briefly so that applying entries is not delayed.
+    /// Returns the position to continue from, or `None` if no live jobs remain.
     fn live(
         &self,
         tenant: TenantId,
@@ -213,7 +213,7 @@ impl Api {
     }
 }
 
-/// Those of these states in which jobs end; all of them if none is given.
+/// Returns the final states among `states`, or all final states if `states` is empty.
 pub(crate) fn ended(mut states: Vec<JobState>) -> Vec<JobState> {
     const ALL: [JobState; 4] = [
         JobState::Succeeded,
@@ -228,7 +228,7 @@ pub(crate) fn ended(mut states: Vec<JobState>) -> Vec<JobState> {
     states
 }
 
-/// For the fuzzer: a token that is taken is written the same again, but for the case of its digits.
+/// Asserts, for the fuzzer, that an accepted token is formatted back to the same text, apart from letter case.
 #[cfg(any(test, fuzzing))]
 pub(crate) fn token_again(text: &str) {
     const QUERY: u64 = 7;
@@ -237,7 +237,7 @@ pub(crate) fn token_again(text: &str) {
     }
 }
 
-/// A token that [`token_again`] takes.
+/// Returns a token that [`assert_token_round_trips`] accepts.
 #[cfg(test)]
 pub(crate) fn some_token() -> String {
     token::text(7, &PageCursor::Ended(token::BEGIN).into())

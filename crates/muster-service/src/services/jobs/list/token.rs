@@ -13,24 +13,24 @@ use crate::errors::Reason;
 use crate::errors::Violation;
 
 const VERSION: u8 = 2;
-/// Digits before the looks, and of each look.
+/// The number of hexadecimal digits in the fixed part of a token, and in each scan.
 const LENGTH: usize = 52;
 const LOOK: usize = 48;
 
-/// Where the next page begins.
+/// The position at which the next page starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PageToken {
     pub(crate) place: PageCursor,
-    /// At the live jobs, until now.
+    /// The scans of the live jobs so far.
     pub(crate) looks: LiveScans,
 }
 
-/// See [`PageToken`].
+/// The position in a [`PageToken`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PageCursor {
-    /// Among the live jobs, before this one; `None`: at the first.
+    /// Among the live jobs, continuing with the jobs accepted before this one. `None` is the start of the list.
     Live(Option<Acceptance>),
-    /// Among the ended jobs, after this one.
+    /// Among the finished jobs, after this cursor.
     Ended(HistoryCursor),
 }
 
@@ -41,20 +41,20 @@ impl From<PageCursor> for PageToken {
     }
 }
 
-/// Before the first live job.
+/// The position before the first live job.
 const FIRST: Acceptance = Acceptance {
     at: u64::MAX,
     sequence: u64::MAX,
 };
 
-/// Before the first ended job.
+/// The position before the first finished job.
 pub(crate) const BEGIN: HistoryCursor = HistoryCursor {
     ended_index: u64::MAX,
     sequence: u64::MAX,
 };
 
-/// Tells queries apart, so that a token is not used for another one. Not a secret: a token opens nothing that the
-/// query itself would not show.
+/// Hashes a query, so that its tokens cannot be used with another query. The hash need not be secret, because a token
+/// reveals nothing that the query itself would not.
 pub(crate) fn query(tenant: TenantId, filter: &JobFilter) -> u64 {
     let mut hasher = DefaultHasher::new();
     (tenant, &filter.queue, &filter.kind, &filter.states).hash(&mut hasher);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use muster_core::{Counts, Histogram, Millis, Name, Timestamp};
 
-/// The most series that have their own labels.
+/// The maximum number of series that have their own labels.
 pub(super) const NAMED_MAX: usize = 200;
 /// A series loses its labels after this time without jobs.
 const IDLE_MAX: Millis = 3_600_000;
@@ -21,7 +21,7 @@ pub(super) type Labels = [Name; 3];
 /// The counts of each minute and series.
 pub(super) type Minutes = BTreeMap<(Timestamp, Labels), Totals>;
 
-/// The labels of the series that sums all others.
+/// Returns the labels of the series that sums all others.
 pub(super) fn other() -> Labels {
     ["other"; 3].map(Name::from)
 }
@@ -78,7 +78,7 @@ impl Totals {
         *self = self.combine(other, u64::saturating_add);
     }
 
-    /// The number of counted events, by which series are ranked.
+    /// Returns the number of counted events, by which series are ranked.
     pub(super) fn activity(&self) -> u64 {
         self.enqueued + self.started + self.failed + self.finished.iter().sum::<u64>()
     }
@@ -89,7 +89,7 @@ struct Named {
     totals: Totals,
     since: Timestamp,
     active_at: Timestamp,
-    /// Whether it has been exported.
+    /// Whether the series has been exported.
     is_published: bool,
 }
 
@@ -100,7 +100,7 @@ pub(super) struct Counters {
     other: Totals,
     /// The counts of recent minutes that the counters already include.
     seen: Minutes,
-    /// The same for the sum of all series.
+    /// Like `seen`, but summed over all series.
     seen_sums: BTreeMap<Timestamp, Totals>,
 }
 
@@ -167,7 +167,7 @@ impl Counters {
         self.seen_sums.retain(|from, _| *from >= keep_from);
     }
 
-    /// Counters that start at 0 and exclude the current contents of `minutes`.
+    /// Creates counters that start at 0 and exclude the current contents of `minutes`.
     pub(super) fn after(minutes: Minutes) -> Self {
         let mut counters = Self::default();
         counters.count(minutes, 0);
@@ -175,7 +175,8 @@ impl Counters {
         counters
     }
 
-    /// The values to export. A new series is first exported as 0, so that `increase()` includes its first events.
+    /// Returns the values to export. A new series is first exported as 0, so that `increase()` includes its first
+    /// events.
     pub(super) fn publish(&mut self) -> Vec<(Labels, Totals)> {
         let named = self.named.iter_mut().map(|(labels, named)| {
             let is_new = !std::mem::replace(&mut named.is_published, true);

@@ -31,7 +31,7 @@ const CACHE_FOR: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest period that one scrape reads. If scrapes are further apart, the counters omit older events.
 const CATCH_UP_MAX: Millis = 3_600_000;
-/// The tenants or alert rules that are examined under one lock of the state.
+/// The maximum number of tenants or alert rules examined per acquisition of the state lock.
 const ROWS_PER_LOCK: usize = 2_000;
 
 /// Supplies one node's scrape-time metrics. It does not keep the node running.
@@ -58,14 +58,14 @@ impl Exporter {
         }
     }
 
-    /// The RocksDB properties of the log and the state, unless the node has stopped. May block briefly.
+    /// Returns the RocksDB properties of the log and the state, or `None` if the node has stopped. May block briefly.
     pub fn databases(&self) -> Option<[(&'static str, DatabaseProperties); 2]> {
         let api = self.api.upgrade()?;
         let store = api.raft().store();
         Some([("log", store.log().properties()), ("state", store.state().properties())])
     }
 
-    /// The cluster's metrics in Prometheus's text format, or `None` unless this node is the leader.
+    /// Returns the cluster's metrics in Prometheus's text format, or `None` unless this node is the leader.
     pub async fn cluster(&self) -> Option<String> {
         let api = self.api.upgrade()?;
         let mut guard = self.leadership.lock().await;
@@ -101,7 +101,7 @@ impl Api {
     async fn metrics_snapshot(&self, leadership: &mut Leadership) -> Result<Snapshot, Error> {
         let (deadline, now) = (Instant::now() + TIMEOUT, self.now());
         let previous_minute = Resolution::Minute.floor(now).saturating_sub(Resolution::Minute.step());
-        // Counting starts again if the time of day has been set back.
+        // Restart counting if the wall-clock time has been set back.
         let is_first = leadership.counters.is_none() || previous_minute < leadership.read_from;
         let from = if is_first {
             previous_minute
@@ -205,7 +205,7 @@ impl Api {
         names
     }
 
-    /// The tenant, name and number of alerts of each rule that is firing.
+    /// Returns the tenant, name and number of alerts of each rule that is firing.
     async fn firing_rules(&self) -> Vec<(TenantId, Name, usize)> {
         let (mut firing, mut after) = (Vec::new(), None);
         loop {

@@ -40,7 +40,7 @@ impl Exposition {
         self
     }
 
-    /// The text.
+    /// Returns the rendered text.
     pub fn finish(self) -> String {
         self.text
     }

@@ -18,7 +18,7 @@ fn seconds(millis: Millis) -> f64 {
 }
 
 impl Demand {
-    /// The number of jobs that should run at a time if no limit applied.
+    /// Returns the number of jobs that should run concurrently if no limit applied.
     fn wanted(&self, target: Millis, headroom: f64) -> f64 {
         let (running, available) = (self.lane.running as f64, self.lane.available as f64);
         match self.lane.mean_run {
@@ -39,7 +39,7 @@ impl Demand {
         }
     }
 
-    /// The most jobs that a limit lets run at a time.
+    /// Returns the maximum number of jobs that a limit allows to run concurrently.
     fn capacity(&self, limit: &LaneLimit, target: Millis) -> f64 {
         let run_min = target / 2 * self.slow / self.lane.running.max(1);
         let by_rate = limit.rate.zip(self.lane.mean_run).map(|(rate, run)| {
@@ -69,7 +69,7 @@ fn needed_slots(demands: &[Demand], target: Millis) -> (f64, bool) {
                 demand.wanted(target, headroom) / demand.capacity(limit, target);
         }
     }
-    // The lanes share their workers, so an overdue job in one lane keeps the busy workers of all of them.
+    // The lanes share their workers, so an overdue job in one lane prevents scaling below the busy slots of all lanes.
     let is_overdue = (demands.iter()).any(|demand| demand.prospect == Prospect::Startable && demand.wait > target);
     let (mut slots, mut limited) = (0.0, false);
     for demand in demands {
@@ -83,7 +83,8 @@ fn needed_slots(demands: &[Demand], target: Millis) -> (f64, bool) {
     (slots, limited)
 }
 
-/// The advice for workers that serve all of `demands`. If `given_slots` is 0, the connected workers determine the slots per worker.
+/// Returns the advice for workers that serve all of `demands`. If `given_slots` is 0, the connected workers determine
+/// the slots per worker.
 pub(super) fn advise(demands: &[Demand], target: Millis, given_slots: u32) -> v1::GetScalingAdviceResponse {
     let lanes = || demands.iter().map(|demand| &demand.lane);
     let busiest = lanes().max_by_key(|lane| (lane.served, lane.available + lane.running));
@@ -93,7 +94,7 @@ pub(super) fn advise(demands: &[Demand], target: Millis, given_slots: u32) -> v1
     };
     let (slots, limited) = needed_slots(demands, target);
     let needs_worker = slots > 0.0 || demands.iter().any(|demand| demand.prospect == Prospect::Unproven);
-    // The tolerance keeps a rounding error from asking for another worker.
+    // The tolerance prevents a rounding error from requesting another worker.
     let slots = ((slots - 1e-6).ceil() as u32).max(needs_worker.into());
     let timed = lanes().filter_map(|lane| Some((lane.mean_run?, lane.available + lane.running)));
     let (time, jobs) = timed.fold((0, 0), |(time, jobs): (u64, u64), (run, count)| {

@@ -23,8 +23,8 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// The attempts per second that became available. Jobs that have neither started nor joined the `backlog` are delayed, blocked or
-    /// unroutable, and need no worker.
+    /// Returns the number of attempts per second that became available. Jobs that have neither started nor joined the
+    /// `backlog` are delayed, blocked or unroutable, and need no worker.
     fn arrival_rate(&self, backlog: u64) -> f64 {
         let counts = &self.counts;
         let retries = (counts.failed + counts.repeated).saturating_sub(counts.dead);
@@ -33,10 +33,10 @@ impl Window {
     }
 }
 
-/// What is known besides the loads of the lanes.
+/// The inputs to the advice other than the loads of the lanes.
 #[derive(Debug, Default)]
 pub(super) struct Observations {
-    /// The activity since the previous minute began, and since the current one began.
+    /// The activity of each series since the start of the previous minute, and since the start of the current minute.
     pub(super) activity: BTreeMap<SeriesKey, [Window; 2]>,
     /// By lane, the running attempts that started more than half of the target wait ago.
     pub(super) slow: BTreeMap<u32, u64>,
@@ -50,11 +50,12 @@ pub(super) struct Observations {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Prospect {
     Startable,
-    /// A pause or a limit stops all of them.
+    /// A pause or a limit stops all of the lane's jobs.
     Stopped,
-    /// The workers for their queue and kind do not accept them.
+    /// The workers for the lane's queue and kind do not accept its jobs.
     Unroutable,
-    /// No worker for their queue and kind is connected, and only starting one can show whether it accepts them.
+    /// No worker for the lane's queue and kind is connected, and only starting one can show whether it accepts the
+    /// jobs.
     Unproven,
 }
 
@@ -63,7 +64,7 @@ pub(super) enum Prospect {
 pub(in crate::services::monitoring) struct Demand {
     pub(in crate::services::monitoring) lane: LaneLoad,
     pub(super) prospect: Prospect,
-    /// Attempts per second.
+    /// The arrival rate, in attempts per second.
     pub(super) arrival_rate: f64,
     /// The running attempts that started more than half of the target wait ago.
     pub(super) slow: u64,
@@ -130,7 +131,8 @@ impl Observations {
     }
 }
 
-/// Stands in for a series that ran jobs recently but has none at the moment, which is common when jobs are short.
+/// Returns a placeholder lane for a series that ran jobs recently but has none at the moment, which is common when jobs
+/// are short.
 fn idle_lane((tenant, queue, kind): SeriesKey, counts: &Counts) -> Option<LaneLoad> {
     Some(LaneLoad {
         number: u32::MAX,

@@ -24,9 +24,9 @@ const TARGET_MIN: Millis = 1_000;
 pub(super) const TARGET_DEFAULT: Millis = 30_000;
 const TARGET_MAX: Millis = 24 * 3_600_000;
 const SLOTS_MAX: u32 = 100_000;
-/// The running attempts that are examined under one lock of the state.
+/// The maximum number of running attempts examined per acquisition of the state lock.
 const ATTEMPTS_PER_LOCK: usize = 5_000;
-/// The series that are compared with all worker classes under one lock of the state.
+/// The maximum number of series compared with all worker classes per acquisition of the state lock.
 const SERIES_PER_LOCK: usize = 16;
 
 impl Api {
@@ -145,7 +145,7 @@ async fn pause(deadline: Instant) -> Result<(), Error> {
     Ok(())
 }
 
-/// The workers and slots that `demands` need for the default target.
+/// Returns the workers and slots that `demands` need for the default target.
 pub(super) fn default_advice(demands: &[Demand]) -> (u32, u32) {
     let response = advise(demands, TARGET_DEFAULT, 0);
     (response.workers(), response.slots())

@@ -76,7 +76,7 @@ fn slots(lanes: &[LaneLoad], observations: &Observations) -> u32 {
     advise(&observations.demands(lanes.to_vec()), TARGET, 0).slots()
 }
 
-/// The slots, the workers and `limited` for steady arrivals.
+/// Returns the advised slots, workers and `limited` flag for steady arrivals.
 fn needed(lanes: &[LaneLoad], per_second: u64) -> (u32, u32, bool) {
     let response = advise(&activity(per_second, per_second).demands(lanes.to_vec()), TARGET, 0);
     (response.slots(), response.workers(), response.limited)
