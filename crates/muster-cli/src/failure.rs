@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::exit;
 use crate::input::global::Format;
 
-/// A command that did not do what was asked.
+/// The error of a failed command.
 #[derive(Debug)]
 pub(crate) struct Failure {
     /// The action that failed, with its object: `enqueue a job of kind "mail"`.
@@ -14,9 +14,9 @@ pub(crate) struct Failure {
     cause: Cause,
     /// The next step for the user, if it does not follow from the cause.
     hint: Option<String>,
-    /// The job that it is about.
+    /// The job that the failure concerns.
     job: Option<JobId>,
-    /// That job had been accepted before this failed.
+    /// Whether that job had been accepted before the failure.
     accepted: bool,
     /// The reason for scripts, if the failure was not reported by the cluster.
     reason: Option<&'static str>,
@@ -25,9 +25,9 @@ pub(crate) struct Failure {
 #[derive(Debug)]
 enum Cause {
     Call(Box<Error>),
-    /// An argument or a local file is wrong; nothing was sent.
+    /// An argument or a local file is invalid, and no request was sent.
     Usage(String),
-    /// Work on this machine was not done.
+    /// An operation on the local machine failed.
     Local {
         message: String,
         exit_code: u8,
@@ -36,7 +36,7 @@ enum Cause {
     Undone(String),
 }
 
-/// Of nodes whose authority is not known.
+/// The hint for nodes whose certificate authority is not trusted.
 const UNTRUSTED: &str = "pass the cluster's ca.pem with --ca FILE, or save it with muster context set NAME --ca FILE";
 
 impl Failure {
@@ -44,7 +44,7 @@ impl Failure {
         Self::of(action, Cause::Call(Box::new(error)))
     }
 
-    /// The failure of a change that has the same effect if it is repeated.
+    /// Creates the failure of an idempotent change, which is safe to retry if its outcome is unknown.
     pub(crate) fn repeatable(action: impl Into<String>, error: Error) -> Self {
         Self::new(action, error).if_unknown("it is safe to retry the command")
     }
@@ -53,13 +53,13 @@ impl Failure {
         Self::of(action, Cause::Usage(message.into()))
     }
 
-    /// Work on data directories or backups that was not done; nothing has changed.
+    /// Creates the failure of a local operation, such as one on data directories or backups, that has changed nothing.
     pub(crate) fn local(action: impl Into<String>, message: impl Into<String>, exit_code: u8) -> Self {
         let message = message.into();
         Self::of(action, Cause::Local { message, exit_code })
     }
 
-    /// A change that was started but did not take effect.
+    /// Creates the failure of a change that was started but did not take effect.
     pub(crate) fn undone(action: impl Into<String>, message: impl Into<String>) -> Self {
         Self::of(action, Cause::Undone(message.into()))
     }
@@ -87,19 +87,19 @@ impl Failure {
         self
     }
 
-    /// Names the job for scripts, unless it is certain that there is none.
+    /// Sets the job id for the JSON output. The id is omitted there if the job was definitely not created.
     pub(crate) fn of_job(mut self, id: JobId) -> Self {
         self.job = Some(id);
         self
     }
 
-    /// The job is accepted, whatever failed afterwards.
+    /// Records that the job was accepted, regardless of the later failure.
     pub(crate) fn accepted(mut self, id: JobId) -> Self {
         self.accepted = true;
         self.of_job(id)
     }
 
-    /// What to do if no node answers, unless its answer would be worth nothing.
+    /// Sets the hint for an unreachable cluster, unless the cause is an untrusted certificate, which has its own hint.
     pub(crate) fn if_unreachable(mut self, hint: impl Into<String>) -> Self {
         let is_unreachable = self.call().and_then(Error::code) == Some(Code::Unavailable);
         if is_unreachable && self.advice() != Some(UNTRUSTED) {
@@ -116,7 +116,7 @@ impl Failure {
         self
     }
 
-    /// The client's error, unless nothing was sent.
+    /// Returns the client error, if a call caused the failure.
     fn call(&self) -> Option<&Error> {
         match &self.cause {
             Cause::Call(error) => Some(error),
@@ -124,7 +124,7 @@ impl Failure {
         }
     }
 
-    /// The process's exit code.
+    /// Returns the process exit code.
     pub(crate) fn exit_code(&self) -> u8 {
         if let Cause::Local { exit_code, .. } = self.cause {
             return exit_code;
@@ -156,7 +156,7 @@ impl Failure {
         }
     }
 
-    /// Where the job stands that was waited for, if that is known.
+    /// Returns the state of the awaited job, if it is known.
     fn state(&self) -> Option<JobState> {
         match self.call()? {
             Error::JobEnded { state, .. } | Error::StillLive { state, .. } => Some(*state),
@@ -164,7 +164,7 @@ impl Failure {
         }
     }
 
-    /// Stable identifier of the cause.
+    /// Returns a stable identifier for the cause.
     fn reason(&self) -> Option<&str> {
         if self.reason.is_some() {
             return self.reason;
@@ -176,7 +176,7 @@ impl Failure {
         }
     }
 
-    /// The cause, without the action and the hint.
+    /// Returns the cause, without the action and the hint.
     pub(crate) fn message(&self) -> String {
         match &self.cause {
             Cause::Call(error) => match &**error {
@@ -201,7 +201,7 @@ impl Failure {
         self.advice().map(str::to_owned)
     }
 
-    /// The hint for this cause.
+    /// Returns the default hint for the cause.
     fn advice(&self) -> Option<&'static str> {
         let error = self.call()?;
         if error.is_unknown() {
@@ -248,7 +248,7 @@ impl Failure {
         })
     }
 
-    /// For standard error: one line, or a JSON object.
+    /// Formats the failure for standard error, as one line or as a JSON object.
     pub(crate) fn render(&self, format: Format) -> String {
         match format {
             Format::Table => {
@@ -309,7 +309,7 @@ pub fn report_usage(error: &clap::Error) -> u8 {
     exit::USAGE
 }
 
-/// The first paragraph of a parser's error, on one line.
+/// Returns the first paragraph of a parser error, joined into one line.
 pub(crate) fn first_paragraph(text: &str) -> String {
     let lines: Vec<_> = text
         .lines()
@@ -319,7 +319,7 @@ pub(crate) fn first_paragraph(text: &str) -> String {
     lines.join(" ").trim_start_matches("error: ").to_owned()
 }
 
-/// `NotFound` as `NOT_FOUND`.
+/// Converts a status code to its gRPC name, such as `NotFound` to `NOT_FOUND`.
 fn code_name(code: Code) -> String {
     let mut name = String::new();
     for letter in format!("{code:?}").chars() {
@@ -380,7 +380,7 @@ mod tests {
         );
         assert_eq!(told["id"], id.to_string());
 
-        // What fails while the end is waited for says nothing about the acceptance.
+        // An error while waiting for the job does not change the fact that it was accepted.
         let gone = muster_client::Client::builder().connect_lazy().unwrap_err();
         let gone = Failure::new("wait for job a", gone).accepted(id);
         assert_eq!((gone.exit_code(), gone.outcome()), (exit::NOT_ENDED, "accepted"));

@@ -4,10 +4,10 @@ use crate::commands::{schedules, workflows};
 use crate::input::options_file::Source;
 use crate::input::parse;
 
-/// A name, and what is to do no harm with any bytes.
+/// A fuzz target: its name, and a function that must not panic on any input.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// All of this crate.
+/// All fuzz targets of this crate.
 pub const TARGETS: &[Target] = &[
     ("cli-values", values),
     ("cli-schedules", schedule_file),
@@ -28,7 +28,7 @@ fn workflow_file(bytes: &[u8]) {
     }
 }
 
-/// The first byte chooses the kind of value.
+/// Fuzzes the value parsers. The first byte selects the parser.
 fn values(bytes: &[u8]) {
     let Some((choice, rest)) = bytes.split_first() else {
         return;
@@ -41,7 +41,7 @@ fn values(bytes: &[u8]) {
         3 => parse::limit_key(text).err(),
         _ => parse::size(text).err(),
     };
-    // A refusal says what would be right.
+    // Every parse error must include an example of a valid value.
     assert!(refusal.is_none_or(|said| said.contains("like") || said.contains("such as")));
 }
 

@@ -29,9 +29,9 @@ pub use crate::commands::{
 pub use crate::failure::report_usage;
 pub use crate::input::global::{Global, refuse_empty};
 
-/// Runs a command and returns the process's exit code ([`exit`]).
+/// Runs a command and returns the process exit code ([`exit`]).
 ///
-/// `root` is the program's whole command line, from which `completion` makes its scripts.
+/// `root` is the binary's complete command definition, from which `completion` generates its scripts.
 pub fn run(command: Command, root: clap::Command) -> BoxFuture<'static, u8> {
     // Boxed here, so that the commands are compiled with this crate: an `async fn` is compiled with its callers.
     Box::pin(commands::run(command, root))

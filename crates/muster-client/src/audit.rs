@@ -26,7 +26,7 @@ pub struct AuditRecord {
     pub caller: String,
     /// ID of the caller's API key. Empty if the caller presented no key.
     pub key_id: String,
-    /// Source address of the call. Empty if the call came from the node's own machine.
+    /// Source address of the call. Empty if the call came from the machine on which the node runs.
     pub address: String,
     /// Name of the RPC, for example `PauseQueue`.
     pub action: String,
@@ -104,7 +104,7 @@ pub struct AuditSearch {
 /// A page of audit records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditPage {
-    /// The matching records. A page may be empty although more results follow.
+    /// The matching records. A page may be empty even if more results follow.
     pub records: Vec<AuditRecord>,
     /// Cursor for the next page. 0 on the last page.
     pub next: u64,

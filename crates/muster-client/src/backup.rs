@@ -142,7 +142,7 @@ impl Client {
     }
 }
 
-/// The error for a stream that closed before reporting the backup's outcome.
+/// Returns the error for a stream that closed before reporting the backup's outcome.
 fn cut() -> crate::Error {
     let reason = crate::error::local(
         crate::Code::Unavailable,

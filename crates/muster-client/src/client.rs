@@ -164,7 +164,7 @@ pub struct ClientBuilder {
     key: Option<std::result::Result<Key, String>>,
     keyring: Option<Keyring>,
     discovery: bool,
-    /// Whether `MUSTER_KEY` is the default key.
+    /// Whether the key defaults to the `MUSTER_KEY` environment variable.
     pub(crate) reads_key_variable: bool,
 }
 
@@ -382,7 +382,7 @@ impl ClientBuilder {
                 Ok(Err(reason)) if reason.is_about_caller() => return Err(Error::NotDone(Box::new(reason))),
                 Ok(Err(reason)) => (last, is_told) = (reason, true),
                 Err(_) => {
-                    // What was said before tells more than that the time is over.
+                    // An earlier error is more informative than the timeout, so it is not replaced.
                     if !is_told {
                         let message = format!("{} did not respond in time", pick.address);
                         last = local(Code::Unavailable, "NO_NODE_REACHABLE", message);

@@ -8,8 +8,8 @@ use muster_proto::v1;
 /// The maximum size of a decompressed payload, which is the same in all SDKs.
 const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
-/// Compresses a payload if that makes it smaller. A payload that no worker would decompress is left unchanged, so that the
-/// cluster rejects it for its size.
+/// Compresses a payload if that makes it smaller. A payload that exceeds the workers' decompression limit is left
+/// unchanged, so that the cluster rejects it as too large.
 pub(crate) fn compress(payload: &mut v1::Payload) {
     if payload.encoding() != v1::Encoding::Zstd
         && payload.data.len() <= DECOMPRESSED_BYTES_MAX
@@ -21,7 +21,7 @@ pub(crate) fn compress(payload: &mut v1::Payload) {
     }
 }
 
-/// Decompresses one or more frames.
+/// Decompresses one or more Zstandard frames.
 pub(crate) fn decompress(data: &[u8]) -> io::Result<Bytes> {
     let mut plain = Vec::new();
     zstd::Decoder::with_buffer(data)?
@@ -35,7 +35,7 @@ pub(crate) fn decompress(data: &[u8]) -> io::Result<Bytes> {
     Ok(plain.into())
 }
 
-/// Returns decrypted payload data as the producer supplied it.
+/// Decodes decrypted payload data into the bytes that the producer supplied.
 #[cfg(feature = "worker")]
 pub(crate) fn decode(data: Bytes, encoding: v1::Encoding) -> io::Result<Bytes> {
     match encoding {

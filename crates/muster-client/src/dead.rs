@@ -72,7 +72,7 @@ impl Client {
     }
 
     fn dead_group(&self, group: v1::DeadGroup) -> DeadGroup {
-        // Decrypted as the error of a job is.
+        // Wrap the error in a job, so that the codec decrypts it like any job's error.
         let mut job = v1::Job {
             tenant: self.tenant().to_owned(),
             kind: group.kind,
@@ -140,7 +140,8 @@ pub struct RedriveInfo {
 }
 
 impl RedriveInfo {
-    /// The reasons for the jobs counted in [`Self::not_revived`]. Empty until the cluster is upgraded to release 0.3.
+    /// Returns the reasons why the jobs counted in [`Self::not_revived`] were skipped. Empty until the cluster is
+    /// upgraded to release 0.3.
     pub fn skipped(&self) -> &[SkippedJobs] {
         &self.skipped
     }
@@ -154,7 +155,7 @@ pub struct SkippedJobs {
     pub reason: String,
     /// The number of jobs.
     pub jobs: u64,
-    /// The id of the first of these jobs.
+    /// ID of the first of these jobs.
     pub job_id: String,
     /// The error message for that job.
     pub message: String,

@@ -6,17 +6,18 @@ use tokio::time::Instant;
 
 use crate::error::{Error, Result};
 
-/// As good as for ever: what is longer would not fit into instants.
+/// A duration that is effectively infinite, used to cap waits. Adding a much longer duration could overflow an
+/// `Instant`.
 pub(crate) const EVER: Duration = Duration::from_hours(24 * 365 * 30);
-/// The longest that the protocol can say.
+/// The longest duration that a protobuf `Duration` can represent, in seconds.
 const LONGEST_SECONDS: u64 = 315_576_000_000;
 
-/// `wait` from `now`, or never in practice.
+/// Returns `now + wait`, with `wait` capped so that the addition cannot overflow.
 pub(crate) fn after(now: Instant, wait: Duration) -> Instant {
     now + wait.min(EVER)
 }
 
-/// A length of time as the protocol has it; `field` is what the caller calls it.
+/// Converts a duration to its protobuf form. If it is too long, returns an error that names `field`.
 pub(crate) fn length(field: &'static str, value: Duration) -> Result<prost_types::Duration> {
     match value.try_into() {
         Ok(length) if value.as_secs() <= LONGEST_SECONDS => Ok(length),
@@ -27,7 +28,7 @@ pub(crate) fn length(field: &'static str, value: Duration) -> Result<prost_types
     }
 }
 
-/// The same of a length that may be missing.
+/// Converts an optional duration to its protobuf form. If it is too long, returns an error that names `field`.
 pub(crate) fn optional(field: &'static str, value: Option<Duration>) -> Result<Option<prost_types::Duration>> {
     value.map(|value| length(field, value)).transpose()
 }

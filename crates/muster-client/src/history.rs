@@ -229,7 +229,7 @@ fn not_given(field: &'static str, given: bool) -> Result<()> {
 impl Client {
     /// Returns a page of the tenant's matching jobs, without payloads.
     ///
-    /// Live jobs come before finished jobs, and each group is sorted newest first. A page may be empty although more
+    /// Live jobs come before finished jobs, and each group is sorted newest first. A page may be empty even if more
     /// results follow.
     pub async fn search(&self, search: &JobSearch) -> Result<JobPage> {
         Ok(self.read_jobs(search, Consistency::Linearizable).await?.0)
@@ -269,7 +269,7 @@ impl Client {
         Ok(count)
     }
 
-    /// Returns the count and the log position that it covers.
+    /// Returns the number of matching finished jobs, and the log position as of which they were counted.
     pub(crate) async fn count_ended(&self, jobs: &JobSearch, purgeable: bool) -> Result<(u64, u64)> {
         let mut message = v1::CountHistoryRequest {
             jobs: Some(jobs.ended()?),

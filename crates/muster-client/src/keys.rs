@@ -33,7 +33,7 @@ pub enum Role {
     ClusterAdmin,
     /// Can list API keys and read the audit log.
     Auditor,
-    /// Enqueues, runs, cancels and reads jobs, so that one key serves a typical service.
+    /// Can enqueue, run, cancel and read jobs, so that a typical service needs only one key.
     Application,
 }
 

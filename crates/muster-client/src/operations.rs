@@ -33,7 +33,7 @@ macro_rules! methods {
 methods! {
     /// Returns the current depth and the activity during a period, grouped by tenant, queue or kind.
     ask MonitoringServiceClient::query_stats(QueryStatsRequest) -> QueryStatsResponse;
-    /// Returns the number of workers that keeps the wait of a queue or kind under a target.
+    /// Returns the number of workers needed to keep the wait time of a queue or kind below a target.
     ask MonitoringServiceClient::get_scaling_advice(GetScalingAdviceRequest) -> GetScalingAdviceResponse;
     /// Lists who paused the tenant's queues, kinds and schedules, and when.
     ask MonitoringServiceClient::list_pauses(ListPausesRequest) -> ListPausesResponse;
@@ -47,13 +47,13 @@ methods! {
     change AlertServiceClient::delete_alert_rule(DeleteAlertRuleRequest) -> DeleteAlertRuleResponse;
     /// Lists alert rules and their firing alerts.
     ask AlertServiceClient::list_alerts(ListAlertsRequest) -> ListAlertsResponse;
-    /// Prevents new alerts of a rule for a time. A duration of 0 ends the silence.
+    /// Suppresses new alerts from a rule for a period. A duration of 0 ends the silence.
     change AlertServiceClient::silence_alert_rule(SilenceAlertRuleRequest) -> SilenceAlertRuleResponse;
     /// Sends a test notification to each destination of an alert rule.
     change AlertServiceClient::test_alert_rule(TestAlertRuleRequest) -> TestAlertRuleResponse;
     /// Returns one page of usage with its cost, and the sources of waste.
     ask UsageServiceClient::get_usage(GetUsageRequest) -> GetUsageResponse;
-    /// Returns the prices that usage reports apply.
+    /// Returns the prices that are used in usage reports.
     ask UsageServiceClient::get_prices(GetPricesRequest) -> GetPricesResponse;
     /// Changes the prices that are set in the request.
     change UsageServiceClient::set_prices(SetPricesRequest) -> SetPricesResponse;
@@ -65,7 +65,7 @@ methods! {
     change RolloutServiceClient::set_rollout(SetRolloutRequest) -> SetRolloutResponse;
     /// Sends all of a rollout's jobs to the new build.
     change RolloutServiceClient::promote_rollout(PromoteRolloutRequest) -> PromoteRolloutResponse;
-    /// Sends no more of a rollout's jobs to the new build.
+    /// Stops sending a rollout's jobs to the new build.
     change RolloutServiceClient::roll_back_rollout(RollBackRolloutRequest) -> RollBackRolloutResponse;
     /// Deletes a rollout, so that workers receive its jobs regardless of their build.
     change RolloutServiceClient::delete_rollout(DeleteRolloutRequest) -> DeleteRolloutResponse;
@@ -112,7 +112,7 @@ pub struct ReplayPlan {
 }
 
 impl Client {
-    /// Like [`Client::search`], but also filters by key. A page may be empty although more results follow.
+    /// Like [`Client::search`], but also filters by key. A page may be empty even if more results follow.
     pub async fn find_jobs(&self, keys: &JobKeys, search: &JobSearch) -> Result<JobPage> {
         let request = v1::FindJobsRequest {
             idempotency_key: text("idempotency_key", keys.idempotency_key.clone())?,

@@ -4,7 +4,8 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-/// Reads a file that only its owner and group may read. An error names the file, and what helps.
+/// Reads a file, which must be accessible only to its owner and group. Errors include the path and, for unsafe
+/// permissions, the command that fixes them.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, String> {
     let shown = path.display();
     let failed = |error: std::io::Error| format!("{shown}: {error}");

@@ -1,4 +1,5 @@
-//! OpenTelemetry spans. All attribute names are in this module, because the messaging conventions still change.
+//! OpenTelemetry spans. All attribute names are in this module, because the semantic conventions for messaging are not
+//! yet stable.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -101,7 +102,7 @@ pub(crate) async fn process<T>(
     result
 }
 
-/// Makes a function run in the current context, even on another thread.
+/// Wraps a function so that it runs in the current OpenTelemetry context, even on another thread.
 #[cfg(feature = "worker")]
 pub(crate) fn bind<T>(function: impl FnOnce() -> T) -> impl FnOnce() -> T {
     let context = Context::current();
@@ -154,7 +155,8 @@ fn inject(span: &SpanContext, metadata: &mut HashMap<String, String>) {
     }
 }
 
-/// The parent of a debug job's span. Without a trace context, its ids derive from the job's id, as those of the leader's spans do.
+/// Returns a sampled parent context for the span of a job in debug mode. If the job has no trace context, the trace and
+/// span IDs are derived from the job ID, as they are for the leader's spans.
 #[cfg(feature = "worker")]
 fn sampled(remote: Option<SpanContext>, job: crate::JobId) -> SpanContext {
     use opentelemetry::trace::{TraceFlags, TraceState};

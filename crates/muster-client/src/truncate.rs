@@ -1,7 +1,7 @@
 //! Truncates stack traces.
 
-/// Shortens a text to at most `bytes_max` bytes. The beginning and the end of a stack trace matter most, so the middle is
-/// replaced with a visible marker.
+/// Shortens a string to at most `bytes_max` bytes. The beginning and the end of a stack trace matter most, so the
+/// middle is replaced with a visible marker.
 pub(crate) fn truncate_middle(text: String, bytes_max: usize) -> String {
     const MARKER: &str = "\n[... truncated ...]\n";
     if text.len() <= bytes_max {

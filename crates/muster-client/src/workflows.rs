@@ -106,7 +106,7 @@ impl Workflow {
     }
 
     fn with(mut self, name: &str, mut spec: v1::JobSpec) -> Self {
-        // Its id follows from that of the workflow.
+        // The cluster derives the job's ID from the workflow's ID.
         spec.id.clear();
         self.jobs.push(v1::WorkflowJob {
             name: name.to_owned(),
@@ -142,7 +142,7 @@ impl Workflow {
     }
 }
 
-/// When a job that waits for its workflow as a whole runs.
+/// The condition under which a job that depends on its whole workflow runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -251,7 +251,7 @@ pub struct MemberJob {
 }
 
 impl MemberJob {
-    /// The job's condition, if it waits for the workflow as a whole.
+    /// Returns the job's condition, if it waits for the workflow as a whole.
     pub fn when(&self) -> Option<WorkflowCondition> {
         self.when
     }
@@ -324,7 +324,8 @@ impl Client {
         let Workflow { id, name, mut jobs } = workflow;
         for job in &mut jobs {
             if let Some(spec) = &mut job.job {
-                // What a repeat has in common with the first call.
+                // Encryption needs an identifier that is unique to the job and stable across retries, so set a
+                // temporary ID.
                 spec.id = format!("{id}/{}", job.name);
                 self.codec().seal_job(self.tenant(), spec)?;
                 spec.id.clear();

@@ -55,7 +55,7 @@ pub(super) async fn run(global: Global, verb: Verb) -> Result<(), Failure> {
     keys::create(&run, &args.name, &[grant], None).await
 }
 
-/// The socket of a node that runs here.
+/// Returns the admin socket of a node that is running on this machine.
 fn socket(args: &InitArgs) -> Result<PathBuf, Failure> {
     let config = args.config.load(ACTION)?;
     let wanted = config

@@ -143,7 +143,7 @@ pub(super) fn run(args: ContextArgs) -> Result<(), Failure> {
 
 fn set(contexts: &mut Contexts, name: &str, options: Options) -> Result<(), Failure> {
     let action = format!("set the context {name}");
-    // Commands run in other folders.
+    // Store absolute paths, because later commands can run in other directories.
     let whole = |path: Option<PathBuf>| path.map(std::path::absolute).transpose();
     let paths = || -> std::io::Result<_> {
         Ok(Context {

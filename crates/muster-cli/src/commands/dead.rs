@@ -78,7 +78,7 @@ pub struct Redrive {
     no_wait: bool,
 }
 
-/// Between two looks at a redrive.
+/// The interval at which the status of a redrive is polled.
 const LOOK: Duration = Duration::from_millis(150);
 
 const REDRIVES: [&str; 7] = [
@@ -91,7 +91,7 @@ const REDRIVES: [&str; 7] = [
     "WAITING FOR",
 ];
 const GROUPS: [&str; 6] = ["GROUP", "JOBS", "FIRST", "LAST", "KIND", "LAST ERROR"];
-/// Longest error text in the table.
+/// The maximum length of an error message in the table, in characters.
 const ERROR_CHARS: usize = 80;
 
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
@@ -121,7 +121,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     }
 }
 
-/// Read here, so that a dry run refuses it too.
+/// Checks that the argument is a JSON object. The check is local, so that a dry run also rejects an invalid patch.
 fn object(text: &str) -> Result<String, String> {
     let read = serde_json::from_str::<serde_json::Map<String, Value>>(text);
     read.map(|_| text.to_owned())
@@ -152,7 +152,7 @@ async fn redrive(run: &Run, which: Redrive) -> Result<(), Failure> {
         return Ok(());
     }
     if payload.is_some() {
-        // With a keyring it is encrypted for one kind.
+        // With a keyring, the payload is encrypted for a specific kind.
         jobs.kind = kind(run, jobs.group.as_deref()).await?;
     }
     let redrive = NewRedrive {
@@ -182,7 +182,7 @@ async fn redrive(run: &Run, which: Redrive) -> Result<(), Failure> {
 
 /// Waits until a redrive has finished, or has been blocked without progress for `blocked_max`.
 pub(super) async fn follow(run: &Run, id: &str, blocked_max: Duration) -> Result<RedriveInfo, Failure> {
-    // It draws on standard error, and only on a terminal.
+    // The bar is drawn on standard error, and only if that is a terminal.
     let bar = ProgressBar::no_length().with_finish(indicatif::ProgressFinish::AndClear);
     if let Ok(style) = ProgressStyle::with_template("{spinner} {human_pos} jobs enqueued") {
         bar.set_style(style);
@@ -221,7 +221,7 @@ pub(super) fn report_skipped(run: &Run, redrive: &RedriveInfo) {
     }
 }
 
-/// The kind of a group's jobs, unless it has several.
+/// Returns the kind of a group's jobs, or `None` if the group has several kinds.
 async fn kind(run: &Run, group: Option<&str>) -> Result<Option<String>, Failure> {
     let found = run.client.dead_groups().await;
     let found = found.map_err(|error| Failure::new("list the groups of dead jobs", error))?;

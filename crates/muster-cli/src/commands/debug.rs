@@ -24,7 +24,7 @@ pub(super) async fn job(run: &Run, id: JobId) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A duration of zero turns debug mode off.
+/// Turns on debug mode for a kind. A duration of zero turns it off.
 pub(super) async fn kind(run: &Run, kind: &str, duration: Duration) -> Result<(), Failure> {
     let request = SetDebugRequest {
         kind: kind.to_owned(),

@@ -93,7 +93,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     }
 }
 
-/// Makes a key and prints it.
+/// Creates an API key and prints it.
 pub(super) async fn create(run: &Run, name: &str, grants: &[Grant], ttl: Option<Duration>) -> Result<(), Failure> {
     let made = run.client.create_key(name, grants, ttl).await;
     let (secret, info) = made.map_err(|error| {

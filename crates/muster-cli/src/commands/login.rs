@@ -41,7 +41,7 @@ fn failed(message: String) -> Failure {
     Failure::local(ACTION, message, exit::FAILED)
 }
 
-/// Gets a key or a token, sees whether the cluster takes it, and keeps it for the context.
+/// Obtains an API key or a token, verifies that the cluster accepts it, and saves it for the context.
 pub(super) async fn run(args: LoginArgs) -> Result<(), Failure> {
     let output = Output::new(args.global.output);
     let mut contexts = Contexts::read().map_err(failed)?;
@@ -146,7 +146,7 @@ async fn try_it(access: &Access, name: &str, key: &str, global: &Global) -> Resu
         .map_err(|error| Failure::new(format!("log in to {name}"), error))
 }
 
-/// Logs the user in at the cluster's identity provider.
+/// Logs the user in with the cluster's identity provider.
 async fn at_provider(access: &Access, global: &Global, output: Output) -> Result<Session, Failure> {
     if std::env::var_os(KEY).is_some_and(|key| !key.is_empty()) {
         return Err(Failure::usage(
@@ -188,13 +188,13 @@ fn provider(reason: &Reason) -> Option<(&str, &str)> {
     Some((reason.facts.get("issuer")?, reason.facts.get("client_id")?))
 }
 
-/// From the terminal, which does not show it, or from standard input.
+/// Reads an API key from the terminal without echoing it, or from standard input.
 fn read_key(name: &str) -> Result<String, String> {
     let key = if std::io::stdin().is_terminal() {
         let asked = rpassword::prompt_password(format!("Key for {name}: "));
         asked.map_err(|error| format!("cannot read from the terminal: {error}"))?
     } else {
-        // Enough for the longest token, even in UTF-16.
+        // The 64 KiB limit is enough for the longest token, even in UTF-16.
         let mut bytes = Vec::new();
         let read = std::io::stdin().take(64 << 10).read_to_end(&mut bytes);
         read.map_err(|error| format!("cannot read standard input: {error}"))?;

@@ -254,7 +254,7 @@ pub struct Stale {
 /// The state that a command needs in addition to its arguments.
 pub(crate) struct Run {
     client: muster_client::Client,
-    /// For clients of single nodes.
+    /// The connection settings, used to create clients for individual nodes.
     access: Access,
     output: Output,
     global: Global,

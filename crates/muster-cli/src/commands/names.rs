@@ -5,7 +5,7 @@ use muster_client::{LimitLevel, ListJobs};
 use crate::commands::Run;
 use crate::input::global::Format;
 
-/// Similar names that are shown.
+/// The maximum number of similar names to suggest.
 const SHOWN: usize = 3;
 
 /// Prints a remark if the queue or kind that was just configured has no live jobs.
@@ -25,7 +25,7 @@ pub(super) async fn tell_if_unused(run: &Run, level: LimitLevel, name: &str) {
     }
 }
 
-/// After a search by filter that found nothing: names that may have been meant.
+/// Suggests similar queue and kind names after a filtered search has found nothing.
 pub(super) async fn tell_similar(run: &Run, filter: &ListJobs) {
     if run.output.format == Format::Json {
         return;
@@ -54,7 +54,7 @@ fn of(level: LimitLevel, name: &str) -> ListJobs {
     }
 }
 
-/// Names of queues or kinds that are there.
+/// Returns the names of the existing queues or kinds.
 async fn known(run: &Run, level: LimitLevel) -> Vec<String> {
     if level == LimitLevel::Queue {
         let queues = run.client.queues().await.unwrap_or_default();
@@ -64,11 +64,11 @@ async fn known(run: &Run, level: LimitLevel) -> Vec<String> {
     kinds.into_iter().map(|kind| kind.name).collect()
 }
 
-/// `; similar names: mail, mails`, or nothing.
+/// Returns a suffix such as `; similar names: mail, mails`, or an empty string if no name is similar.
 fn similar(name: &str, known: &[String]) -> String {
     let plain = |name: &str| name.to_lowercase().replace(['-', '_', '.'], "");
     let wanted = plain(name);
-    // One slip in short names, one in four letters of longer ones.
+    // Allow one edit per four characters, and at least one.
     let slips = (wanted.chars().count() / 4).max(1);
     let mut found: Vec<_> = known
         .iter()

@@ -15,7 +15,7 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::input::global::Format;
 
-/// Longest look for a cluster that runs.
+/// The timeout for detecting a running cluster.
 const RUNNING: Duration = Duration::from_secs(3);
 
 /// Where the configuration is.
@@ -61,7 +61,8 @@ pub struct Source {
 }
 
 impl Source {
-    /// The configuration, if there is one: with --url and a key it is not needed.
+    /// Loads the configuration, unless `--url` is given and either a signature option is given too or the file does not
+    /// exist.
     fn configured(&self, action: &str) -> Result<Option<ServerConfig>, Failure> {
         let keyed = self.any_signer || self.unsigned || !self.verify_key.is_empty();
         if self.url.is_some() && (keyed || !self.config.config.exists()) {
@@ -70,7 +71,7 @@ impl Source {
         self.config.load(action).map(Some)
     }
 
-    /// Opens the place.
+    /// Opens the backup location, and returns it with the signatures to trust.
     pub(super) fn open(&self, action: &str) -> Result<(Location, Trust), Failure> {
         let config = self.configured(action)?;
         let url = self.url.clone().or_else(|| config.as_ref()?.backup.url.clone());
@@ -89,8 +90,9 @@ impl Source {
         Ok((location, trust))
     }
 
-    /// The cluster that is meant, of those that have something in this place. `backup`: the one that was named. `or_newest`: if nothing
-    /// else tells, take the one that made the newest backup.
+    /// Selects one of the clusters that have backups in `location`. `backup` is the backup that the user named, if any.
+    /// If `or_newest` is set and nothing else identifies a cluster, the cluster that created the newest backup is
+    /// selected.
     pub(super) async fn cluster(
         &self,
         run: &Run,
@@ -126,7 +128,7 @@ impl Source {
         Ok(cluster)
     }
 
-    /// The id of the cluster that responds at --address or at the configured addresses.
+    /// Returns the id of the cluster that responds at `--address` or at the configured addresses.
     async fn running(&self, run: &Run) -> Option<u128> {
         let configured = ServerConfig::load(&self.config.config).ok();
         let nodes = configured.iter().flat_map(|config| &config.nodes);
@@ -165,7 +167,7 @@ impl Source {
     }
 }
 
-/// A failure of work without a cluster.
+/// Converts the error of an offline operation to a failure with the matching exit code.
 pub(super) fn failed(action: &str, error: &Error) -> Failure {
     let exit_code = match error {
         Error::Invalid(_) | Error::Key { .. } | Error::Location { .. } => exit::USAGE,
@@ -176,14 +178,14 @@ pub(super) fn failed(action: &str, error: &Error) -> Failure {
     Failure::local(action, error.to_string(), exit_code)
 }
 
-/// A cluster id: up to 32 hexadecimal digits.
+/// Parses a cluster id of up to 32 hexadecimal digits.
 pub(super) fn cluster_id(text: &str) -> Result<u128, String> {
     let digits = text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let id = u128::from_str_radix(text, 16).ok().filter(|id| digits && *id != 0);
     id.ok_or_else(|| format!("{text:?} is not a cluster id of up to 32 hexadecimal digits"))
 }
 
-/// A progress bar on standard error, for people at a terminal.
+/// A progress bar on standard error. It is shown only on a terminal, and not with JSON output.
 pub(super) struct Bar(Option<ProgressBar>);
 
 impl Bar {
@@ -196,13 +198,13 @@ impl Bar {
         }))
     }
 
-    /// Receives progress reports.
+    /// Returns a sink that shows progress reports on the bar.
     pub(super) fn sink(&self) -> ProgressSink {
         let Some(bar) = self.0.clone() else { return silent() };
         Arc::new(move |progress| show(&bar, progress.step.name(), progress.done, progress.total))
     }
 
-    /// Progress told by a node.
+    /// Shows the progress that a node has reported.
     pub(super) fn show(&self, step: &str, done: u64, total: u64) {
         if let Some(bar) = &self.0 {
             show(bar, step, done, total);

@@ -10,7 +10,7 @@ struct Muster {
     command: Command,
 }
 
-/// As the binary does it.
+/// Parses a command line in the same way as the binary.
 fn parse<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Muster, clap::Error> {
     let command = crate::refuse_empty(Muster::command());
     let matches = command.try_get_matches_from(std::iter::once("muster").chain(words))?;
@@ -388,13 +388,13 @@ fn numbers_out_of_range_are_told_with_their_option_and_what_is_allowed() {
     ];
     for (line, option, allowed) in lines {
         let error = parse(line.split(' ')).unwrap_err().to_string();
-        // The first line: usage and hints that follow name options as well.
+        // Check only the first line, because the usage text and hints below it also name options.
         let told = error.lines().next().unwrap_or_default();
         assert!(told.contains(option) && told.contains(allowed), "{line}: {error}");
     }
 }
 
-/// `--key "$ORDER"` without such a variable must not mean that there is no key.
+/// `--key "$ORDER"` with an unset variable must not be treated as if no key had been given.
 #[test]
 fn no_option_takes_an_empty_value_unless_that_means_nothing_else() {
     fn check(command: &clap::Command, path: &[&str], taken: &mut BTreeSet<String>) {
@@ -402,7 +402,7 @@ fn no_option_takes_an_empty_value_unless_that_means_nothing_else() {
             let empty = format!("--{option}=");
             let parsed = parse(path.iter().copied().chain([empty.as_str()]));
             let told = parsed.err().map(|error| error.to_string()).unwrap_or_default();
-            // The first line: usage and hints that follow name options as well.
+            // Check only the first line, because the usage text and hints below it also name options.
             if !told.lines().next().unwrap_or_default().contains(&format!("--{option}")) {
                 taken.insert(option.to_owned());
             }

@@ -69,7 +69,7 @@ pub(super) fn run(output: Output, verb: Verb) -> Result<(), Failure> {
         Verb::Issue {
             node, host, days, dir, ..
         } => {
-            // Without a client there is a node, as clap sees to.
+            // Clap requires a node id unless `--client` is given.
             let node = node.unwrap_or_default();
             issue(output, &Subject::Node { node, hosts: host }, days, &dir)
         }

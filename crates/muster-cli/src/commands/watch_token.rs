@@ -25,7 +25,7 @@ pub struct TokenArgs {
     allow_cancel: bool,
 }
 
-/// `target` selects the field of the request that receives the id.
+/// Creates and prints a watch token. `target` selects the field of the request that receives the id.
 pub(super) async fn run(
     run: &Run,
     args: TokenArgs,

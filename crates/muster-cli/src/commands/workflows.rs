@@ -81,7 +81,7 @@ fn unreadable(file: &Path, why: impl ToString) -> Failure {
     Failure::usage(format!("read {}", file.display()), why.to_string())
 }
 
-/// `fetch`, `fetch:ended` or `fetch:failed`.
+/// Parses a dependency, such as `fetch`, `fetch:ended` or `fetch:failed`.
 fn parent(text: &str) -> Result<(&str, Need), String> {
     match text.split_once(':') {
         None | Some((_, "succeeded")) => Ok((text.trim_end_matches(":succeeded"), Need::Succeeded)),
@@ -120,8 +120,8 @@ fn add(workflow: Workflow, source: Source<'_>, name: &Key, mut options: Options)
 pub(crate) fn read(source: Source<'_>) -> Result<Workflow, String> {
     let file: File = toml::from_str(source.text).map_err(|error| error.to_string())?;
     let mut workflow = Workflow::new(file.name);
-    // Steps with an ordering key run in the order of the file. Other files are sent in the order of their names, because a repeated `--id`
-    // is recognised only with the same order.
+    // Steps with an ordering key must run in file order. If no step has one, the steps are sent in name order, because
+    // a retry with the same `--id` is recognised only if the order is the same.
     let mut jobs: Vec<_> = file.job.iter().collect();
     let is_ordered = |job: &Options| job.keys().any(|key| key.get_ref().replace('-', "_") == "ordering_key");
     if file.job.values().any(is_ordered) {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::output::json::millis;
 
-/// The cluster's default.
+/// The default jitter, which matches the cluster's default.
 const JITTER_PERCENT: u32 = 20;
 
 /// The backoff of a job, which can also be a list of delays.
@@ -66,7 +66,7 @@ fn exponential(base: Duration, cap: Duration, jitter_percent: u32) -> Result<Bac
     })
 }
 
-/// The same, written.
+/// Formats a backoff policy in the syntax that `parse` accepts.
 pub(crate) fn show(backoff: Backoff) -> String {
     match backoff {
         Backoff::Fixed(delay) => duration::show(delay),

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::exit;
 use crate::failure::Failure;
 
-/// Options that are kept under a name.
+/// A named set of connection options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Context {
@@ -25,7 +25,7 @@ pub(crate) struct Context {
     pub(crate) keyring: Option<PathBuf>,
     /// The credentials from a login at an identity provider, used instead of a key.
     pub(crate) login: Option<PathBuf>,
-    /// Its token, once it is known to be good.
+    /// The token of that login, once it has been checked and renewed if necessary.
     #[serde(skip)]
     pub(crate) token: Option<String>,
     /// Set by `--no-discovery`.
@@ -34,7 +34,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// These options, and where there are none, those of another.
+    /// Returns these options, with any unset option taken from `other`.
     pub(crate) fn or(self, other: Self) -> Self {
         Self {
             login: self.login.or(other.login.filter(|_| self.key_file.is_none())),
@@ -54,7 +54,7 @@ impl Context {
         }
     }
 
-    /// The same, but nobody knows who one is.
+    /// Returns a copy of the context without its API key, login and token.
     pub(crate) fn without_proof(&self) -> Self {
         Self {
             key_file: None,
@@ -65,18 +65,18 @@ impl Context {
     }
 }
 
-/// All contexts of a user, as their file has them.
+/// All of a user's contexts, as stored in the contexts file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Contexts {
-    /// The one in use where a command line names neither an address nor a context.
+    /// The context to use when the command line specifies neither an address nor a context.
     pub(crate) current: Option<String>,
     #[serde(rename = "context")]
     pub(crate) named: BTreeMap<String, Context>,
 }
 
 impl Contexts {
-    /// Reads the user's; none, if there is no file.
+    /// Reads the user's contexts. Returns no contexts if the file does not exist.
     pub(crate) fn read() -> Result<Self, String> {
         match dir() {
             Some(dir) => Self::read_from(&dir),
@@ -93,7 +93,7 @@ impl Contexts {
         toml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))
     }
 
-    /// Takes the place of the user's.
+    /// Replaces the user's contexts file.
     pub(crate) fn write(&self) -> Result<(), String> {
         self.write_to(&dir().ok_or(HOMELESS)?)
     }
@@ -103,7 +103,7 @@ impl Contexts {
         write(&contexts(dir), &text)
     }
 
-    /// One by its name.
+    /// Returns the context with the given name.
     pub(crate) fn get(&self, name: &str) -> Result<&Context, String> {
         self.named.get(name).ok_or_else(|| {
             let known: Vec<_> = self.named.keys().map(String::as_str).collect();
@@ -115,12 +115,13 @@ impl Contexts {
         })
     }
 
-    /// What counts for a command line with these options. `named`: the context that it names.
+    /// Returns the effective options for a command line. `given` holds its explicit options, and `named` is the context
+    /// that it selects, if any.
     pub(crate) fn choose(&self, given: Context, named: Option<&str>) -> Result<Context, String> {
         if let Some(name) = named {
             return Ok(given.or(self.get(name)?.clone()));
         }
-        // Another cluster is not to see the key of this one.
+        // Ignore the current context if an address is given, so that its key is never sent to a different cluster.
         match &self.current {
             Some(current) if given.address.is_empty() => Ok(given.or(self.get(current)?.clone())),
             _ => Ok(given),
@@ -128,21 +129,22 @@ impl Contexts {
     }
 }
 
-/// Keeps a key for a context; the file.
+/// Saves the API key of a context, and returns the path of the file.
 pub(crate) fn keep_key(name: &str, key: &str) -> Result<PathBuf, String> {
     let path = dir().ok_or(HOMELESS)?.join("keys").join(name);
     write(&path, &format!("{key}\n"))?;
     Ok(path)
 }
 
-/// Keeps what a login at an identity provider left; the file.
+/// Saves the identity provider session of a context, and returns the path of the file.
 pub(crate) fn keep_login(name: &str, session: &Session) -> Result<PathBuf, String> {
     let path = dir().ok_or(HOMELESS)?.join("logins").join(name);
     write_login(&path, session)?;
     Ok(path)
 }
 
-/// What [`keep_key`] and [`keep_login`] left for a context is deleted. The login, if there was one, and whether there was anything.
+/// Deletes the files that [`keep_key`] and [`keep_login`] saved for a context. Returns the login session, if there was
+/// one, and whether any file was deleted.
 pub(crate) fn forget(name: &str) -> Result<(Option<Session>, bool), String> {
     forget_in(&dir().ok_or(HOMELESS)?, name)
 }

@@ -15,7 +15,7 @@ use crate::input::unique;
 use crate::output::json::millis;
 use crate::output::table;
 
-/// A default, or that there is to be none.
+/// A new default value, or the removal of the default.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Setting<T> {
     To(T),
@@ -94,7 +94,7 @@ fn priority(text: &str) -> Result<Priority, String> {
 }
 
 impl DefaultsArgs {
-    /// What is to be set, and what is to have no default any more.
+    /// Returns the defaults to set, and the options whose defaults are to be removed.
     pub(crate) fn split(self) -> (JobDefaults, Vec<JobOption>) {
         let mut clear = Vec::new();
         let set = JobDefaults {
@@ -135,7 +135,8 @@ fn labels(
     given.into_iter().filter_map(one).collect()
 }
 
-/// As one writes them: `max-attempts 5, backoff 10s`; empty if there are none.
+/// Formats the defaults in command-line terms, such as `max-attempts 5, backoff 10s`. Returns an empty string if there
+/// are none.
 pub(crate) fn text(defaults: &JobDefaults) -> String {
     let count = |count: Option<u32>| count.map(|count| count.to_string());
     let time = |time: Option<Duration>| time.map(muster_text::duration::show);
@@ -164,7 +165,7 @@ pub(crate) fn text(defaults: &JobDefaults) -> String {
     given.collect::<Vec<_>>().join(", ")
 }
 
-/// `null` if there are none.
+/// Formats the defaults as JSON. Returns `null` if there are none.
 pub(crate) fn json(defaults: &JobDefaults) -> Value {
     if *defaults == JobDefaults::default() {
         return Value::Null;
@@ -186,7 +187,7 @@ pub(crate) fn json(defaults: &JobDefaults) -> Value {
     })
 }
 
-/// After they were set: all that a queue or kind has now.
+/// Describes all defaults of the queue or kind `what`, as confirmation after a change.
 pub(crate) fn told(what: &str, defaults: &JobDefaults) -> String {
     match text(defaults) {
         none if none.is_empty() => format!("{what} has no defaults"),

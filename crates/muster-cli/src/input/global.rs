@@ -14,7 +14,7 @@ use crate::input::parse;
 /// Default timeout of a call, including its retries.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Above the options of all client commands, which stand behind a command's own.
+/// The help heading of the global options, which are listed after a command's own options.
 const HEADING: &str = "Global options";
 
 /// The default cluster address.
@@ -79,14 +79,14 @@ pub enum Format {
     Json,
 }
 
-/// A help text for each value would spread all options over several lines.
+/// Suppresses the help text of a value. With per-value help, clap would print every option on several lines.
 const NO_HELP: Option<&'static str> = None;
 
-/// Has every option and argument of a command and of those below it refuse an empty text. `--key "$ORDER"` without such a variable would
-/// else mean that there is no key, and `--queue "$QUEUE"` all queues.
+/// Makes every option and argument of a command and its subcommands reject an empty string. Otherwise, with an unset
+/// variable, `--key "$ORDER"` would mean no key, and `--queue "$QUEUE"` would mean all queues.
 ///
-/// Two sorts are left alone: those whose default is an empty text, like notes; and those that an environment variable can give, since one
-/// without a value often counts as not set.
+/// Two kinds of option are exempt: options whose default is an empty string, such as notes, and options that can be set
+/// by an environment variable, because an empty variable is commonly treated as unset.
 pub fn refuse_empty(command: clap::Command) -> clap::Command {
     let text = format!("{:?}", ValueParser::string());
     let strict = |arg: Arg| {
@@ -102,12 +102,12 @@ pub fn refuse_empty(command: clap::Command) -> clap::Command {
 }
 
 impl Global {
-    /// The timeout of a call, including its retries.
+    /// Returns the timeout of a call, including its retries.
     pub(crate) fn deadline(&self) -> Duration {
         self.timeout.unwrap_or(DEFAULT_TIMEOUT)
     }
 
-    /// The selected context. An empty variable selects none.
+    /// Returns the name of the selected context. An empty `MUSTER_CONTEXT` selects none.
     pub(crate) fn context(&self) -> Option<&str> {
         self.context.as_deref().filter(|name| !name.is_empty())
     }
@@ -133,7 +133,8 @@ impl Global {
         let mut chosen = chosen.map_err(|error| Failure::usage(READ, error))?;
         chosen.no_discovery = self.no_discovery;
         if std::env::var_os(KEY).is_some_and(|key| !key.is_empty()) {
-            // The client library takes that one.
+            // The client library reads the key from the environment, which overrides the context's credentials but not
+            // `--key-file`.
             chosen.key_file.clone_from(&self.key_file);
             chosen.login = None;
         }
@@ -142,15 +143,16 @@ impl Global {
 }
 
 const READ: &str = "read the command line";
-/// Has a key; nobody types it on a command line, where others could see it.
+/// The environment variable that holds the API key. There is no option for the key itself, because other users can see
+/// a command line.
 pub(crate) const KEY: &str = "MUSTER_KEY";
 
-/// What clients of a command are made with.
+/// The resolved connection settings from which a command creates its clients.
 #[derive(Clone, Debug)]
 pub(crate) struct Access(pub(crate) Context);
 
 impl Access {
-    /// Also refreshes the token if it came from a login at an identity provider.
+    /// Loads the token of an identity provider login, if there is one, and renews it if necessary.
     pub(crate) async fn renewed(mut self) -> Result<Self, Failure> {
         if let Some(file) = &self.0.login {
             self.0.token = Some(context::token(file).await?);
@@ -158,7 +160,8 @@ impl Access {
         Ok(self)
     }
 
-    /// Encrypted data is bound to its tenant. If the key or certificate determines the tenant, queries the cluster for it.
+    /// Looks up the tenant in the cluster if a keyring is in use and the key or certificate determines the tenant. The
+    /// tenant must be known because encrypted data is bound to it.
     pub(crate) async fn with_tenant(mut self, deadline: Duration) -> Result<Self, Failure> {
         if self.0.keyring.is_some() && self.0.tenant.is_none() {
             let plain = Self(Context {
@@ -181,29 +184,29 @@ impl Access {
         }
     }
 
-    /// A node by its address as members are listed: it is reached as the others are.
+    /// Returns the URL for a member's `host:port` address, using the same scheme as the configured addresses.
     fn reach(&self, node: &str) -> String {
         let is_encrypted = self.0.address.iter().any(|address| address.starts_with("https://"));
         let scheme = if is_encrypted { "https" } else { "http" };
         format!("{scheme}://{node}")
     }
 
-    /// A client that connects at its first call.
+    /// Returns a client that connects on its first call.
     pub(crate) fn client(&self, deadline: Duration) -> Result<Client, Failure> {
         connect(self.builder(self.addresses(), deadline)?)
     }
 
-    /// A client with a key that has not been stored yet.
+    /// Returns a client that uses a key that has not been stored yet.
     pub(crate) fn client_with_key(&self, key: &str, deadline: Duration) -> Result<Client, Failure> {
         connect(self.builder(self.addresses(), deadline)?.key(key))
     }
 
-    /// A client that starts at the given node.
+    /// Returns a client that connects to the given node first.
     pub(crate) fn client_at(&self, node: &str, deadline: Duration) -> Result<Client, Failure> {
         connect(self.builder(vec![self.reach(node)], deadline)?)
     }
 
-    /// A client that also knows the given nodes.
+    /// Returns a client that uses the given nodes in addition to the configured addresses.
     pub(crate) fn client_among(&self, nodes: &[String], deadline: Duration) -> Result<Client, Failure> {
         let nodes = nodes.iter().map(|node| self.reach(node));
         connect(self.builder(self.addresses().into_iter().chain(nodes).collect(), deadline)?)

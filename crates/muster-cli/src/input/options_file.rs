@@ -52,7 +52,7 @@ impl Source<'_> {
         format!("line {line}: {message}")
     }
 
-    /// Parses the options of the table `name`. `noun` says what the table describes.
+    /// Parses the options of the table `name`. `noun` names the table's type in error messages.
     pub(crate) fn parse<A: Args>(self, noun: &str, name: &Key, options: &Options) -> Result<A, String> {
         let error = |key: &Key, message: String| self.error(key, format!("{noun} {name}: {message}"));
         let command = Command::new("file").no_binary_name(true).disable_help_flag(true);
@@ -90,7 +90,7 @@ impl Source<'_> {
             })
     }
 
-    /// The command-line words for one key. The error completes a sentence that starts with the key.
+    /// Returns the command-line words for one key. The error completes a sentence that starts with the key.
     fn words(self, arg: &Arg, value: &Value) -> Result<Vec<String>, String> {
         let option = arg.get_long().map(|long| format!("--{long}"));
         let takes_pairs = arg.get_value_names().is_some_and(|names| names[0] == "KEY=VALUE");
@@ -124,7 +124,7 @@ impl Source<'_> {
     }
 }
 
-/// A string, number or date as it would be typed on the command line.
+/// Returns a string, number or date as it would be typed on the command line.
 pub(crate) fn scalar(value: &Value) -> Result<String, String> {
     match value {
         Value::Boolean(_) | Value::Array(_) | Value::Table(_) => Err(format!(
@@ -184,8 +184,9 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// serde would turn a date into an object, and `nan` and `inf` into null. Here those two are left as they are, and are later
-/// rejected as invalid JSON. The TOML parser limits the depth.
+/// Converts a TOML value to JSON text. Serde would turn a date into an object, and `nan` and `inf` into null. This
+/// function leaves those two unchanged, so that they are later rejected as invalid JSON. The TOML parser limits the
+/// recursion depth.
 fn as_json(value: &Value) -> String {
     match value {
         Value::String(_) | Value::Datetime(_) => json!(text(value)).to_string(),

@@ -7,18 +7,18 @@ use clap::builder::RangedI64ValueParser;
 use muster_client::{CatchUp, JobState, OrderingPolicy, Overlap, PriorityOrder, RateLimit};
 use muster_server::ranges::{DISK_PERCENT, RATE_COUNT};
 
-/// A number of this range.
+/// Returns a parser for a number in `range`.
 pub(crate) fn number(range: RangeInclusive<u32>) -> RangedI64ValueParser<u32> {
     let (least, most) = range.into_inner();
     clap::value_parser!(u32).range(i64::from(least)..=i64::from(most))
 }
 
-/// A duration, e.g. `5s`, `1m30s`, `250ms`, `2d`.
+/// Parses a duration, such as `5s`, `1m30s`, `250ms` or `2d`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     muster_text::duration::parse(text)
 }
 
-/// A name that becomes part of a file's name.
+/// Parses a name that is safe to use in a file name.
 pub(crate) fn file_name(text: &str) -> Result<String, String> {
     let known = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '-');
     let is_name = (1..=64).contains(&text.len()) && text.chars().all(known) && !text.starts_with('.');
@@ -26,14 +26,14 @@ pub(crate) fn file_name(text: &str) -> Result<String, String> {
     is_name.then(|| text.to_owned()).ok_or_else(wrong)
 }
 
-/// An instant as RFC 3339, e.g. `2026-01-31T08:00:00Z`.
+/// Parses an RFC 3339 timestamp, such as `2026-01-31T08:00:00Z`.
 pub(crate) fn instant(text: &str) -> Result<SystemTime, String> {
     text.parse::<jiff::Timestamp>()
         .and_then(SystemTime::try_from)
         .map_err(|error| format!("{text:?} is not a timestamp like 2026-01-31T08:00:00Z: {error}"))
 }
 
-/// An instant of the past: as [`instant`], or how long ago.
+/// Parses a time in the past: either a timestamp, as [`instant`] does, or an age such as `7d`.
 pub(crate) fn past(text: &str) -> Result<SystemTime, String> {
     let ago = duration(text).ok().and_then(|ago| SystemTime::now().checked_sub(ago));
     ago.map_or_else(
@@ -46,7 +46,7 @@ pub(crate) fn past(text: &str) -> Result<SystemTime, String> {
     )
 }
 
-/// A rate as count per period: `100/s`, `30/m`, `5/10s`.
+/// Parses a rate as a count per period, such as `100/s`, `30/m` or `5/10s`.
 pub(crate) fn rate(text: &str) -> Result<RateLimit, String> {
     let wrong = || {
         let (least, most) = RATE_COUNT.into_inner();
@@ -75,7 +75,7 @@ pub(crate) fn rate(text: &str) -> Result<RateLimit, String> {
     })
 }
 
-/// A limit key with its cost: `KEY`, or `3*KEY`.
+/// Parses a limit key with an optional cost: `KEY` or `3*KEY`.
 pub(crate) fn limit_key(text: &str) -> Result<(String, u32), String> {
     let (cost, key) = match text.split_once('*') {
         Some((cost, key)) => (cost.parse().unwrap_or(0), key),
@@ -87,7 +87,7 @@ pub(crate) fn limit_key(text: &str) -> Result<(String, u32), String> {
     Ok((key.to_owned(), cost))
 }
 
-/// A tag of a job.
+/// Parses a job tag.
 pub(crate) fn tag(text: &str) -> Result<String, String> {
     if text.trim().is_empty() || text.contains(',') {
         return Err(format!(
@@ -97,7 +97,7 @@ pub(crate) fn tag(text: &str) -> Result<String, String> {
     Ok(text.trim().to_owned())
 }
 
-/// A whole percentage, with or without the percent sign.
+/// Parses a whole percentage, with or without the percent sign.
 pub(crate) fn percent(text: &str) -> Result<u32, String> {
     let number = text.strip_suffix('%').unwrap_or(text).parse().ok();
     number
@@ -105,7 +105,7 @@ pub(crate) fn percent(text: &str) -> Result<u32, String> {
         .ok_or_else(|| format!("{text:?} is not a whole percentage from 0 to 100"))
 }
 
-/// A state after which a job can be redriven.
+/// Parses a state from which a job can be redriven.
 pub(crate) fn revivable(text: &str) -> Result<JobState, String> {
     match text.parse() {
         Ok(state @ (JobState::Dead | JobState::Cancelled | JobState::Expired)) => Ok(state),
@@ -113,7 +113,7 @@ pub(crate) fn revivable(text: &str) -> Result<JobState, String> {
     }
 }
 
-/// A label: `KEY=VALUE`.
+/// Parses a label of the form `KEY=VALUE`.
 pub(crate) fn label(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
@@ -121,7 +121,7 @@ pub(crate) fn label(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// An order of priorities: `strict`, `fifo`, or a length of time that one level is worth.
+/// Parses a priority order: `strict`, `fifo`, or the waiting time that equals one priority level.
 pub(crate) fn priority_order(text: &str) -> Result<PriorityOrder, String> {
     match text {
         "strict" => Ok(PriorityOrder::Strict),
@@ -141,7 +141,7 @@ pub(crate) fn overlap(text: &str) -> Result<Overlap, String> {
         .ok_or_else(|| format!("{text:?} is not one of: {}", names()))
 }
 
-/// Which missed ticks run late: `none`, `last`, `last:2h`, `all:10`.
+/// Parses a catch-up policy for missed ticks: `none`, `last`, `last:2h` or `all:10`.
 pub(crate) fn catch_up(text: &str) -> Result<CatchUp, String> {
     let wrong = || format!("expected none, last, last:DURATION or all:NUMBER, but got {text:?}");
     match text.split_once(':') {
@@ -153,7 +153,7 @@ pub(crate) fn catch_up(text: &str) -> Result<CatchUp, String> {
     }
 }
 
-/// A policy of ordering keys.
+/// Parses the policy of an ordering key.
 pub(crate) fn ordering(text: &str) -> Result<OrderingPolicy, String> {
     match text {
         "skip-dead" | "skip_dead" => Ok(OrderingPolicy::SkipDead),
@@ -162,17 +162,17 @@ pub(crate) fn ordering(text: &str) -> Result<OrderingPolicy, String> {
     }
 }
 
-/// A size in bytes: `65536`, `64KiB`, `8MiB`.
+/// Parses a size that fits into a `u32`, such as `65536`, `64KiB` or `8MiB`.
 pub(crate) fn size(text: &str) -> Result<u32, String> {
     u32::try_from(bytes(text)?).map_err(|_| format!("{text:?} is too large; use a size like 4095MiB or less"))
 }
 
-/// A size with a unit, or a bare number of bytes.
+/// Parses a size with a unit, or a plain number of bytes.
 pub(crate) fn bytes(text: &str) -> Result<u64, String> {
     text.trim().parse().or_else(|_| muster_text::size::parse(text))
 }
 
-/// A bound on a number, or `none`, which is 0.
+/// Parses a positive limit, or `none`, which is returned as 0.
 pub(crate) fn bound(text: &str) -> Result<u64, String> {
     match text.trim() {
         "none" => Ok(0),
@@ -184,7 +184,7 @@ pub(crate) fn bound(text: &str) -> Result<u64, String> {
     }
 }
 
-/// A bound on bytes, or `none`, which is 0: `512MiB`, `20GiB`.
+/// Parses a size limit such as `512MiB` or `20GiB`, or `none`, which is returned as 0.
 pub(crate) fn bytes_bound(text: &str) -> Result<u64, String> {
     if text.trim() == "none" {
         return Ok(0);
@@ -195,7 +195,7 @@ pub(crate) fn bytes_bound(text: &str) -> Result<u64, String> {
         .ok_or_else(|| format!("expected a size like 512MiB or 20GiB, or none, but got {text:?}"))
 }
 
-/// A part of a disk up to 90 %, or `none`, which is 0.
+/// Parses a percentage of a disk from 1 to 90, or `none`, which is returned as 0.
 pub(crate) fn percent_bound(text: &str) -> Result<u32, String> {
     if text.trim() == "none" {
         return Ok(0);
@@ -208,7 +208,7 @@ pub(crate) fn percent_bound(text: &str) -> Result<u32, String> {
     percent.ok_or_else(|| format!("expected a number from 1 to 90, or none, but got {text:?}"))
 }
 
-/// Jobs at once after a quiet time, or `none`, which is 0: as many as the rate's count.
+/// Parses a burst size, or `none`, which is returned as 0 and makes the burst equal to the rate's count.
 pub(crate) fn burst_bound(text: &str) -> Result<u32, String> {
     if text.trim() == "none" {
         return Ok(0);
@@ -217,7 +217,7 @@ pub(crate) fn burst_bound(text: &str) -> Result<u32, String> {
     burst.ok_or_else(|| format!("expected a number in {RATE_COUNT:?}, or none, but got {text:?}"))
 }
 
-/// A bound on a rate, or `none`, which has a count of 0.
+/// Parses a rate limit, or `none`, which is returned as a rate with a count of 0.
 pub(crate) fn rate_bound(text: &str) -> Result<RateLimit, String> {
     if text.trim() != "none" {
         return rate(text);

@@ -7,21 +7,23 @@ use serde_json::Value;
 
 use crate::failure::Failure;
 
-/// Largest payload there can be.
+/// The maximum size of a payload.
 const BYTES_MAX: u64 = 16 << 20;
-/// What is being done when one is refused.
+/// The action that error messages name.
 const ACTION: &str = "read the payload";
 
-/// A job of this kind with the payload that `argument` names: JSON as it stands, `@file`, or `-` for standard input.
+/// Builds a job of the given kind with the payload that `argument` specifies: literal JSON, `@file`, or `-` for
+/// standard input.
 ///
-/// JSON is sent as UTF-8 without a byte-order mark, however the file was saved. Other bytes are sent as they are.
+/// JSON is sent as UTF-8 without a byte-order mark, regardless of the file's encoding. Other data is sent unchanged.
 pub(crate) fn read(kind: &str, argument: Option<&str>, content_type: Option<String>) -> Result<RawJob, Failure> {
     let Some(argument) = argument else {
         let mut job = RawJob::new(kind, Vec::new());
         job.content_type = content_type.unwrap_or_default();
         return Ok(job);
     };
-    // What must be JSON unless the caller names another type, and what to do if it is not.
+    // `must_be_json` is set if the input has to be JSON unless a content type is given. It holds the input's name and a
+    // hint for the error message.
     let (data, must_be_json) = if argument == "-" {
         (limited(std::io::stdin().lock(), "standard input")?, None)
     } else if let Some(path) = argument.strip_prefix('@') {
@@ -51,17 +53,17 @@ pub(crate) fn read(kind: &str, argument: Option<&str>, content_type: Option<Stri
     Ok(job)
 }
 
-/// `application/json`, `application/cloudevents+json; charset=utf-8`.
+/// Returns whether a media type is JSON, such as `application/json` or `application/cloudevents+json; charset=utf-8`.
 fn is_json(content_type: &str) -> bool {
     let name = content_type.split(';').next().unwrap_or_default();
     name.trim().to_ascii_lowercase().ends_with("json")
 }
 
-/// The text of a JSON value, or what is wrong with it and where.
+/// Decodes `data` and returns its text if it is valid JSON. Otherwise returns an error that includes the position.
 fn json(data: &[u8], named_json: bool) -> Result<String, String> {
     let marked = data.starts_with(&[0xff, 0xfe]) || data.starts_with(&[0xfe, 0xff]);
     if !named_json && !marked && data.contains(&0) {
-        // UTF-16 without a mark, or numbers that look like it.
+        // This could be UTF-16 without a byte-order mark, but it could also be binary data that resembles it.
         return Err("it contains NUL bytes".to_owned());
     }
     let text = muster_text::file::decode(data).map_err(|error| error.to_string())?;
@@ -160,7 +162,7 @@ mod tests {
         check(b"{\n\"to\": \"Zo\xeb\"}", "line 2 contains the byte 0xeb");
         check(b"", "line 1 column 0");
         check(&[0xff, 0xfe, b'1'], "UTF-16");
-        // The number 49 in two bytes, or the digit 1 in UTF-16.
+        // These bytes could be the 16-bit integer 49 or the digit 1 in UTF-16, so they are sent unchanged.
         assert_eq!(file("numbers", &[49, 0], None).unwrap().payload, [49, 0][..]);
     }
 

@@ -68,7 +68,7 @@ pub(crate) fn on_conflict(text: &str) -> Result<OnConflict, String> {
     }
 }
 
-/// Until when a key is held, as it is written.
+/// Formats how long a unique key is held, in command-line syntax.
 pub(crate) fn show_until(until: UniqueUntil) -> String {
     match until {
         UniqueUntil::Finished => "finished".to_owned(),
@@ -77,7 +77,7 @@ pub(crate) fn show_until(until: UniqueUntil) -> String {
     }
 }
 
-/// As a line of a job's page.
+/// Formats the uniqueness options as a line of a job's detail page.
 pub(crate) fn line(unique: &Unique) -> String {
     let until = match unique.until {
         UniqueUntil::For(time) => format!("for {}", muster_text::duration::show(time)),
@@ -94,7 +94,7 @@ pub(crate) fn json(unique: &Unique) -> Value {
     })
 }
 
-/// What a job waits for that is to hold its key next.
+/// Describes the job that holds the unique key for which another job is waiting.
 pub(crate) fn wait(wait: &UniqueKeyWait, now: SystemTime) -> String {
     let UniqueKeyWait { key, holder, .. } = wait;
     let free = wait.until.map_or_else(String::new, |at| {

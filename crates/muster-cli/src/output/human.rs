@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-/// A length of time in at most two units: `350ms`, `5s`, `2m10s`, `3h`, `4d2h`.
+/// Formats a duration with at most two units, such as `350ms`, `5s`, `2m10s`, `3h` or `4d2h`.
 pub(crate) fn duration(length: Duration) -> String {
     let ms = length.as_millis();
     let s = length.as_secs();
@@ -22,7 +22,7 @@ pub(crate) fn duration(length: Duration) -> String {
     }
 }
 
-/// An instant as seen from `now`: `5s ago`, `in 2m10s`, `now`; `-` when there is none.
+/// Formats a time relative to `now`, such as `5s ago`, `in 2m10s` or `now`. Returns `-` for `None`.
 pub(crate) fn relative(at: Option<SystemTime>, now: SystemTime) -> String {
     let Some(at) = at else { return "-".to_owned() };
     match now.duration_since(at) {
@@ -33,7 +33,7 @@ pub(crate) fn relative(at: Option<SystemTime>, now: SystemTime) -> String {
     }
 }
 
-/// A count with commas: `1,234,567`.
+/// Formats a count with thousands separators, such as `1,234,567`.
 pub(crate) fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
@@ -46,7 +46,7 @@ pub(crate) fn count(number: u64) -> String {
     text
 }
 
-/// A size in bytes: `512 B`, `64 KiB`, `1.5 MiB`.
+/// Formats a size in bytes, such as `512 B`, `64 KiB` or `1.5 MiB`.
 pub(crate) fn size(bytes: u64) -> String {
     let scaled = |unit: u64, name: &str| {
         if bytes.is_multiple_of(unit) {
@@ -63,7 +63,7 @@ pub(crate) fn size(bytes: u64) -> String {
     }
 }
 
-/// The first line, at most `chars_max` characters, with an ellipsis when something was left out.
+/// Returns the first line of `text`, truncated to `chars_max` characters. An ellipsis marks any omitted text.
 pub(crate) fn shorten(text: &str, chars_max: usize) -> String {
     let line = text.lines().next().unwrap_or_default();
     let whole = line.len() == text.trim_end().len();

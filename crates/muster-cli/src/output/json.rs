@@ -8,8 +8,8 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-/// A result. Payloads stand in it as they were sent: if they were read and written again, numbers would lose digits, keys their order, and
-/// one of two equal keys would be gone.
+/// A JSON result that can embed payloads verbatim. Parsing and re-serialising a payload would lose the precision of
+/// numbers, the order of keys, and duplicate keys.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub(crate) enum Json {
@@ -20,7 +20,7 @@ pub(crate) enum Json {
 }
 
 impl Json {
-    /// An object with one more field.
+    /// Adds a field to an object. Other values are returned unchanged.
     pub(crate) fn with(self, name: &str, value: impl Into<Self>) -> Self {
         let mut fields: BTreeMap<String, Self> = match self {
             Self::Told(Value::Object(fields)) => fields.into_iter().map(|(name, value)| (name, value.into())).collect(),
@@ -44,7 +44,7 @@ impl FromIterator<Self> for Json {
     }
 }
 
-/// A stale answer: as it would be otherwise, and how old it may be.
+/// Wraps the result of a stale read in an object that also reports its freshness.
 pub(crate) fn stale<T>(answer: impl Into<Json>, stale: &Stale<T>) -> Json {
     let freshness = json!({
         "freshness": {
@@ -69,12 +69,12 @@ pub(crate) fn millis(length: Duration) -> u64 {
     u64::try_from(length.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Bytes, or with which key they are encrypted.
+/// Formats `data`, or only the id of its key if it is encrypted.
 pub(crate) fn secret(data: &[u8], key: Option<&str>) -> Json {
     key.map_or_else(|| bytes(data), |key| json!({ "encrypted_with": key }).into())
 }
 
-/// Nothing as null, JSON as itself, other text as a string, other bytes as `{"hex": "…"}`.
+/// Formats empty data as null, JSON verbatim, other text as a string, and binary data as `{"hex": "…"}`.
 pub(crate) fn bytes(data: &[u8]) -> Json {
     if data.is_empty() {
         return Value::Null.into();
@@ -82,14 +82,15 @@ pub(crate) fn bytes(data: &[u8]) -> Json {
     let Ok(text) = std::str::from_utf8(data) else {
         return json!({ "hex": hex::encode(data) }).into();
     };
-    // Line breaks of JSON stand between its parts. Scripts read a result as one line.
+    // Scripts read each result as one line. In valid JSON, line breaks occur only between tokens, so they can be
+    // replaced with spaces.
     match RawValue::from_string(text.replace(['\r', '\n'], " ")) {
         Ok(sent) if is_readable(text) => Json::Sent(sent),
         _ => Value::String(text.to_owned()).into(),
     }
 }
 
-/// JSON that common readers take: not nested without end, no number beyond all bounds.
+/// Returns whether common JSON parsers accept the text, which rules out excessive nesting and out-of-range numbers.
 fn is_readable(text: &str) -> bool {
     serde_json::from_str::<Value>(text).is_ok()
 }
@@ -104,7 +105,7 @@ mod tests {
         check(b"", "null");
         check(b"not json", r#""not json""#);
         check(&[0xff, 0x00], r#"{"hex":"ff00"}"#);
-        // As sent: digits, order of the keys, equal keys, spaces.
+        // Digits, key order, duplicate keys and spaces are all preserved.
         let sent = r#"{"price": 12.10, "id":9007199254740993123, "b":1E2, "a":1, "a":2}"#;
         check(sent.as_bytes(), sent);
         check(b"{\r\n  \"a\": \"x\\ny\"\n}\n", r#"{    "a": "x\ny" }"#);

@@ -8,15 +8,15 @@ use std::path::{Path, PathBuf};
 use crate::exit;
 use crate::failure::Failure;
 
-/// Where lines go.
+/// The destination of an export.
 pub(crate) struct Lines {
     action: &'static str,
-    /// `None`: standard output.
+    /// The output file, or `None` for standard output.
     file: Option<(PathBuf, BufWriter<File>)>,
 }
 
 impl Lines {
-    /// Makes the file, which must not be there; `None` or `-`: standard output.
+    /// Creates the file, which must not exist yet. `None` or `-` selects standard output.
     pub(crate) fn open(action: &'static str, path: Option<&Path>) -> Result<Self, Failure> {
         let Some(path) = path.filter(|path| *path != Path::new("-")) else {
             return Ok(Self { action, file: None });
@@ -38,12 +38,12 @@ impl Lines {
         written.map_err(|error| failed(self.action, path, &error))
     }
 
-    /// Whether the reader has closed the output.
+    /// Returns whether the reader has closed standard output.
     pub(crate) fn is_closed(&self) -> bool {
         self.file.is_none() && muster_print::reader_is_gone()
     }
 
-    /// Makes sure that all is on the disk.
+    /// Flushes the file and syncs it to disk.
     pub(crate) fn finish(self) -> Result<(), Failure> {
         let Some((path, file)) = self.file else { return Ok(()) };
         let file = file.into_inner().map_err(std::io::IntoInnerError::into_error);

@@ -19,11 +19,11 @@ const GAP: u16 = 2;
 /// Words up to this length, which is that of a job id, are never split across lines.
 const WORD_MAX: usize = 36;
 
-/// How to print.
+/// Prints results in the selected format.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Output {
     pub(crate) format: Format,
-    /// Standard output is a terminal: bold headings, cells wrapped to its width.
+    /// Whether standard output is a terminal. If so, headings are bold and cells wrap to its width.
     terminal: bool,
 }
 
@@ -35,7 +35,7 @@ impl Output {
         }
     }
 
-    /// Prints `value` to scripts, `rows` under `headings` to people.
+    /// Prints `value` in JSON format, or `rows` under `headings` in table format.
     pub(crate) fn rows(self, value: impl Into<Json>, headings: &[&str], rows: Vec<Vec<String>>) {
         match self.format {
             Format::Json => self.json(value),
@@ -46,7 +46,7 @@ impl Output {
         }
     }
 
-    /// Prints `value` to scripts, `text` to people.
+    /// Prints `value` in JSON format, or `text` in table format.
     pub(crate) fn text(self, value: impl Into<Json>, text: &str) {
         match self.format {
             Format::Json => self.json(value),
@@ -54,7 +54,7 @@ impl Output {
         }
     }
 
-    /// The same of an answer that may be stale.
+    /// Prints a table as `rows` does, adding the freshness of the result if it came from a stale read.
     pub(crate) fn rows_of<T>(
         self,
         value: impl Into<Json>,
@@ -71,20 +71,20 @@ impl Output {
         }
     }
 
-    /// Like [`Output::text`], of a stale answer.
+    /// Like [`Output::text`], but also prints the freshness of a stale read.
     pub(crate) fn stale_text<T>(self, value: impl Into<Json>, text: &str, stale: &Stale<T>) {
         self.text(json::stale(value, stale), text);
         self.remark(&table::stale(stale));
     }
 
-    /// A remark for people, on standard error.
+    /// Prints a note to standard error, unless the format is JSON.
     pub(crate) fn remark(self, text: &str) {
         if self.format == Format::Table {
             muster_print::remark(text);
         }
     }
 
-    /// Indented on a terminal, on one line when piped.
+    /// Prints JSON, indented on a terminal and on a single line when piped.
     fn json(self, value: impl Into<Json>) {
         let value = value.into();
         let text = if self.terminal {
@@ -92,7 +92,7 @@ impl Output {
         } else {
             serde_json::to_string(&value)
         };
-        // Made of text, numbers and lists, which always have a form in JSON.
+        // Serialisation cannot fail, because the value contains only JSON types.
         muster_print::line(text.unwrap_or_default());
     }
 }

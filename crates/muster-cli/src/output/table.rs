@@ -7,31 +7,33 @@ use muster_client::{JobDefaults, Stale};
 use crate::input::defaults;
 use crate::output::human;
 
-/// Longest error text in a list.
+/// The maximum length of an error message in a list, in characters.
 pub(crate) const ERROR_CHARS: usize = 60;
-/// `gpu=a100, zone=1`.
+/// Formats key-value pairs, such as `gpu=a100, zone=1`.
 pub(crate) fn pairs(pairs: &BTreeMap<String, String>) -> String {
     let pairs = pairs.iter().map(|(key, value)| format!("{key}={value}"));
     pairs.collect::<Vec<_>>().join(", ")
 }
 
-/// One line of a page: a name and its value. Further lines of the value are indented, so that they cannot pose as other facts.
+/// Formats one field of a detail page as a name and a value. Continuation lines are indented, so that they cannot be
+/// mistaken for other fields.
 pub(crate) fn fact(name: &str, value: impl std::fmt::Display) -> String {
     format!("{name:<14}{value}").replace('\n', "\n              ")
 }
 
-/// Those that say something.
+/// Joins the non-empty notes with semicolons.
 pub(crate) fn notes(notes: impl IntoIterator<Item = String>) -> String {
     let notes = notes.into_iter().filter(|note| !note.is_empty());
     notes.collect::<Vec<_>>().join("; ")
 }
 
-/// What a queue or kind gives to its jobs, as lists have it.
+/// Formats the job defaults of a queue or kind, shortened for a list.
 pub(crate) fn defaults(defaults: &JobDefaults) -> String {
     human::shorten(&defaults::text(defaults), ERROR_CHARS)
 }
 
-/// All about one queue or kind, a line per fact: its row in lists, and instead of the notes there, `more`.
+/// Formats the detail page of a queue or kind, with one field per line: the columns of its list row except the notes,
+/// followed by `more`.
 pub(crate) fn settings(
     head: &[&str],
     row: Vec<String>,
@@ -44,7 +46,7 @@ pub(crate) fn settings(
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// How old a stale answer may be.
+/// Describes the freshness of a stale read.
 pub(crate) fn stale<T>(stale: &Stale<T>) -> String {
     let age = stale.age.map_or_else(
         || "of unknown age".to_owned(),

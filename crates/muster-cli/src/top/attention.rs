@@ -6,15 +6,15 @@ use muster_client::{ClusterStatus, DeadGroup, KindInfo, QueueInfo, TenantInfo, U
 use crate::output::human;
 use crate::views::jobs::explain;
 
-/// Entries by which a node may be behind under load.
+/// The number of log entries by which a node can lag under load before it is reported.
 const BEHIND_MAX: u64 = 50_000;
-/// Milliseconds by which a clock may be off.
+/// The clock offset above which a node is reported, in milliseconds.
 const CLOCK_OFF_MAX: u64 = 1_000;
 
-/// One thing that is wrong.
+/// A problem to show to the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Trouble {
-    /// It keeps jobs from running, or they are lost to their callers.
+    /// Whether the problem is severe, because it prevents jobs from running or has caused them to fail permanently.
     pub(super) bad: bool,
     pub(super) label: String,
     pub(super) text: String,
@@ -25,7 +25,7 @@ fn trouble(bad: bool, label: impl Into<String>, text: impl Into<String>) -> Trou
     Trouble { bad, label, text }
 }
 
-/// Of the nodes, as the one that answered sees them.
+/// Returns the problems of the nodes, as seen by the node that responded.
 pub(super) fn of_nodes(status: &ClusterStatus) -> Vec<Trouble> {
     let mut found = Vec::new();
     if status.leader_id.is_none() {
@@ -107,7 +107,7 @@ pub(super) fn of_unroutable(groups: &[(UnroutableJobs, Option<RoutingProblem>)])
     })
 }
 
-/// `shown`: the tenant on the screen.
+/// Returns a problem for each suspended tenant. It is severe only for `shown`, the tenant on the screen.
 pub(super) fn of_tenants(tenants: &[TenantInfo], shown: &str) -> Vec<Trouble> {
     let suspended = tenants.iter().filter_map(|tenant| {
         let note = tenant.suspended.as_ref()?;

@@ -13,18 +13,18 @@ use crate::output::human;
 use crate::output::json;
 use crate::views::stats;
 
-/// Below this nothing useful fits.
+/// The minimum terminal width and height.
 const LEAST: (u16, u16) = (30, 8);
-/// From this height on there are bars.
+/// The minimum terminal height at which the bar charts are shown.
 const WITH_BARS: u16 = 18;
-/// Lines of bars.
+/// The number of lines that the bar charts occupy.
 const BARS: u16 = 3;
-/// Before the bars.
+/// The width of the label to the left of each bar chart.
 const LABEL: usize = 26;
 
 pub(super) fn draw(frame: &mut Frame, screen: &mut Screen) {
     widgets(frame, screen);
-    // A cell has no room for an escape sequence, so unsafe characters become the replacement character.
+    // A cell cannot hold an escape sequence, so unsafe characters become the replacement character.
     for cell in &mut frame.buffer_mut().content {
         if cell.symbol().contains(muster_print::is_unsafe) {
             cell.set_char(char::REPLACEMENT_CHARACTER);
@@ -41,7 +41,7 @@ fn widgets(frame: &mut Frame, screen: &mut Screen) {
         return;
     }
     let troubles = screen.troubles();
-    // A quarter of the screen, and the last line says how many there are beyond.
+    // Problems take up at most a quarter of the screen. If there are more, the last line shows how many are hidden.
     let room = usize::from(area.height / 4).max(1);
     let bars = if area.height >= WITH_BARS { BARS } else { 0 };
     let layout = Layout::vertical([
@@ -111,12 +111,12 @@ fn header(screen: &Screen) -> Line<'static> {
     .bold()
 }
 
-/// Bars of the last hour, a minute each, as many as fit.
+/// Returns bar charts of the last hour, with one bar per minute for as many minutes as fit.
 fn flow(screen: &Screen, width: u16) -> Vec<Line<'static>> {
     let points = &screen.stats.points;
     let room = usize::from(width).saturating_sub(LABEL);
     let shown = &points[points.len().saturating_sub(room)..];
-    // The last minute that is over: the one under way has only begun.
+    // Show the value of the last complete minute, because the current minute is partial.
     let last = points.len().checked_sub(2).map(|at| &points[at]);
     let line = |name: &str, of: fn(&StatsPoint) -> u64, show: fn(u64) -> String, color| {
         let values: Vec<u64> = shown.iter().map(of).collect();
@@ -159,7 +159,7 @@ fn names(screen: &Screen) -> Line<'static> {
 
 fn draw_table(frame: &mut Frame, screen: &Screen, area: Rect) {
     let columns = screen.tab.columns();
-    // As many as fit, from the left, with a space between.
+    // Show as many columns as fit, starting from the left, with one space between columns.
     let mut needed = 0;
     let fit = columns.iter().take_while(|(_, width)| {
         needed += width + 1;
@@ -174,7 +174,7 @@ fn draw_table(frame: &mut Frame, screen: &Screen, area: Rect) {
         }
     });
     let chosen = screen.chosen();
-    // There may be very many: only those that can be seen are drawn.
+    // There can be many rows, so only the visible ones are drawn.
     let first = chosen.saturating_sub(screen.lines.saturating_sub(1));
     let seen = screen.items().iter().skip(first).take(screen.lines);
     let rows = seen.map(|item| {

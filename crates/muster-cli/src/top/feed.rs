@@ -10,21 +10,21 @@ use muster_client::{
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-/// Jobs on the screen.
+/// The maximum number of jobs to fetch for the screen.
 pub(super) const JOBS_MAX: u32 = 200;
-/// How far the bars reach back.
+/// The period that the bar charts cover.
 const SINCE: Duration = Duration::from_hours(1);
-/// Between two looks there are at least so many times what the last one took.
+/// The pause between two polls is at least this multiple of the last poll's duration, up to a maximum.
 const REST: u32 = 20;
 const REST_MAX: Duration = Duration::from_mins(1);
 
-/// What to ask for, and for whom.
+/// The data that the feeds fetch, and the client for the selected tenant.
 #[derive(Clone)]
 pub(super) struct FeedQuery {
     pub(super) client: Client,
-    /// All live jobs of this queue. `None`: those that run, in all queues.
+    /// The queue whose live jobs to fetch. `None` fetches the running jobs of all queues.
     pub(super) queue: Option<String>,
-    /// All about this job.
+    /// The job whose details to fetch.
     pub(super) job: Option<JobId>,
 }
 
@@ -44,14 +44,14 @@ pub(super) type Got<T> = Result<T, Error>;
 pub(super) enum Update {
     Live(Box<Live>),
     Troubles(Box<Troubles>),
-    /// What became of something that was to be done.
+    /// A message for the status line that reports the outcome of an action.
     Said(String),
 }
 
 /// Data that any node can serve, even without a leader.
 pub(super) struct Live {
     pub(super) tenant: String,
-    /// Of which the jobs are.
+    /// The queue that `jobs` was fetched for.
     pub(super) queue: Option<String>,
     pub(super) at: Instant,
     pub(super) status: Got<ClusterStatus>,
@@ -71,7 +71,8 @@ pub(super) struct Troubles {
     pub(super) kinds: Got<Vec<KindInfo>>,
 }
 
-/// Looks until nobody listens: at once when something else is wanted, else after a rest.
+/// Polls until the screen closes its channels. The next poll starts immediately if the query changes, and otherwise
+/// after a pause.
 pub(super) async fn follow(
     mut wanted: watch::Receiver<FeedQuery>,
     told: mpsc::Sender<Update>,
@@ -95,7 +96,8 @@ pub(super) async fn follow(
     }
 }
 
-/// The busiest tenants and the selected one, by name. A cluster can have 100,000 tenants.
+/// Returns the busiest tenants and the selected tenant, sorted by name. The list is limited because a cluster can have
+/// 100,000 tenants.
 async fn tenants(client: &Client) -> Got<Vec<TenantInfo>> {
     const BUSIEST: u32 = 200;
     let mut tenants = client.stale().busiest_tenants(BUSIEST).await?.value;

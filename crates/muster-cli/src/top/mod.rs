@@ -27,9 +27,9 @@ use crate::input::global::{Access, Format, Global};
 use feed::{FeedQuery, Update};
 use screen::{Act, Screen};
 
-/// Time for a call, unless `--timeout` says otherwise: without an answer the screen shows what it has.
+/// The timeout of a call unless `--timeout` is given. After a timeout, the screen continues to show the previous data.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// How often the thread that waits for keys looks whether it is needed.
+/// The interval at which the input thread checks whether it should exit.
 const LOOK: Duration = Duration::from_millis(100);
 
 const ACTION: &str = "start the live view";
@@ -52,13 +52,14 @@ pub(crate) async fn run(access: &Access, global: &Global, every: Duration) -> Re
         access.0.tenant = Some(tenant.to_owned());
         access.client(patience).ok()
     };
-    // Boxed, since all calls of both feeds lie in it.
+    // The future is boxed because it contains the state of all calls of both feeds.
     let outcome = Box::pin(show(&mut terminal, client, every, client_of)).await;
     ratatui::try_restore().map_err(failed)?;
     outcome.map_err(failed)
 }
 
-/// Until somebody leaves, or the process is told to end. `client_of`: for another tenant.
+/// Runs the live view until the user quits or a shutdown signal arrives. `client_of` creates a client for another
+/// tenant.
 async fn show(
     terminal: &mut DefaultTerminal,
     client: Client,
@@ -99,10 +100,10 @@ async fn show(
                     let (client, told) = (ask.borrow().client.clone(), told.clone());
                     tokio::spawn(async move {
                         let said = feed::pause(&client, &queue, paused).await;
-                        // Nobody may be there to read it.
+                        // The view may have been closed in the meantime.
                         let _ = told.send(Update::Said(said)).await;
                     });
-                    // What it changed is to be seen.
+                    // Trigger a poll, so that the change is shown promptly.
                     ask.send_modify(|_| ());
                 }
             }
@@ -115,7 +116,7 @@ async fn show(
     }
 }
 
-/// What is typed, from a thread of its own that ends with this.
+/// Terminal input events, read by a dedicated thread that exits when this value is dropped.
 struct Keys {
     events: mpsc::Receiver<std::io::Result<Event>>,
     over: Arc<AtomicBool>,

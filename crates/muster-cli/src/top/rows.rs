@@ -7,7 +7,7 @@ use muster_client::{JobInfo, QueueInfo, TenantInfo, WorkerInfo};
 
 use crate::output::human;
 
-/// What a table is of.
+/// The tabs of the screen, each of which shows one table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tab {
     Queues,
@@ -28,7 +28,7 @@ impl Tab {
         }
     }
 
-    /// Headings with the width that each column needs. The first one takes what the others leave.
+    /// Returns each column's heading and width. The first column also takes any remaining width.
     pub(super) fn columns(self) -> &'static [(&'static str, u16)] {
         match self {
             Self::Queues => &[
@@ -67,7 +67,7 @@ impl Tab {
         }
     }
 
-    /// By what it is sorted until somebody chooses.
+    /// Returns the index of the default sort column.
     pub(super) fn first_sort(self) -> usize {
         match self {
             Self::Queues | Self::Jobs | Self::Tenants => 2,
@@ -76,11 +76,11 @@ impl Tab {
     }
 }
 
-/// What stands in a column, and by what it is sorted.
+/// A table cell, with its text and sort key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Cell {
     pub(super) text: String,
-    /// Greater ones stand first. `None`: the order of the texts counts.
+    /// The numeric sort key, in descending order. If it is `None`, cells are sorted by their text.
     by: Option<u64>,
 }
 
@@ -109,13 +109,13 @@ fn since(at: Option<SystemTime>, now: SystemTime) -> Cell {
     length(at.map(|at| now.duration_since(at).unwrap_or_default()))
 }
 
-/// A line of a table.
+/// A table row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Item {
-    /// What tells it from others, however they are sorted.
+    /// Identifies the row regardless of the sort order.
     pub(super) id: String,
     pub(super) cells: Vec<Cell>,
-    /// It is paused or suspended.
+    /// Whether the queue is paused, the tenant is suspended, or the worker is not accepting new jobs.
     pub(super) halted: bool,
 }
 
@@ -193,13 +193,13 @@ pub(super) fn worker(worker: &WorkerInfo, now: SystemTime) -> Item {
     }
 }
 
-/// Jobs of a tenant that ended, however they did.
+/// Returns the number of a tenant's finished jobs, in all terminal states.
 pub(super) fn ended(tenant: &TenantInfo) -> u64 {
     let totals = &tenant.totals;
     totals.succeeded + totals.dead + totals.cancelled + totals.expired
 }
 
-/// `per_second`: jobs that ended lately, times ten.
+/// Builds a tenant's row. `per_second` is the recent rate of finished jobs, in tenths of a job per second.
 pub(super) fn tenant(tenant: &TenantInfo, per_second: Option<u64>) -> Item {
     let name = if tenant.suspended.is_some() {
         format!("{} (suspended)", tenant.name)

@@ -13,17 +13,17 @@ use super::rows::{self, Item, Tab};
 use crate::output::human;
 use crate::views::jobs;
 
-/// What is to be done after a key.
+/// The action to take after a key press.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Act {
     Nothing,
     Leave,
-    /// Ask for the jobs of a queue, and all about a job.
+    /// Fetch the jobs of a queue and the details of a job.
     Look {
         queue: Option<String>,
         job: Option<JobId>,
     },
-    /// Act for another tenant.
+    /// Switch to another tenant.
     Enter(String),
     Pause {
         queue: String,
@@ -31,15 +31,15 @@ pub(super) enum Act {
     },
 }
 
-/// A table as it was left: it is found again so.
+/// The sort column and selection of a table, which are preserved when the user switches tabs.
 #[derive(Clone, Debug, Default)]
 struct TablePosition {
     sort: usize,
-    /// By its id: what is chosen stays so wherever it moves.
+    /// The id of the selected row, so that the selection follows the row when the order changes.
     chosen: Option<String>,
 }
 
-/// A page about one job.
+/// The detail page of one job.
 pub(super) struct Page {
     pub(super) job: JobId,
     pub(super) text: String,
@@ -50,7 +50,7 @@ pub(super) struct Screen {
     pub(super) tenant: String,
     pub(super) tab: Tab,
     places: [TablePosition; Tab::ALL.len()],
-    /// In the order of [`Tab::ALL`].
+    /// The rows of each table, in the order of [`Tab::ALL`].
     items: [Vec<Item>; Tab::ALL.len()],
     /// The queue whose jobs are shown.
     pub(super) queue: Option<String>,
@@ -66,11 +66,11 @@ pub(super) struct Screen {
     /// The queue to pause or resume if the user confirms.
     pub(super) asked: Option<(String, bool)>,
     pub(super) said: String,
-    /// Since when something has no answer, and why.
+    /// The time since which some requests have been failing, and the error.
     pub(super) silent: Option<(Instant, String)>,
-    /// Ended jobs of each tenant, and when that was.
+    /// The time of the previous poll, and each tenant's count of finished jobs at that time.
     ended: Option<(Instant, BTreeMap<String, u64>)>,
-    /// Lines of the table that were drawn last.
+    /// The number of table rows that fitted on the screen in the last draw.
     pub(super) lines: usize,
 }
 
@@ -110,7 +110,7 @@ impl Screen {
         (self.status, self.ended) = (status, ended);
     }
 
-    /// What needs attention, the worst first.
+    /// Returns the problems that need attention, most severe first.
     pub(super) fn troubles(&self) -> Vec<Trouble> {
         let mut all = self.nodes.clone();
         all.extend(self.tenants.iter().chain(&self.dead).chain(&self.stuck).cloned());
@@ -123,12 +123,13 @@ impl Screen {
         self.places[self.tab as usize].sort
     }
 
-    /// The rows of the table that is shown, sorted.
+    /// Returns the sorted rows of the current table.
     pub(super) fn items(&self) -> &[Item] {
         &self.items[self.tab as usize]
     }
 
-    /// The line of what is chosen. The first one, unless somebody chose another that is still there.
+    /// Returns the index of the selected row. This is the first row unless the user has selected another that still
+    /// exists.
     pub(super) fn chosen(&self) -> usize {
         let chosen = self.places[self.tab as usize].chosen.as_ref();
         let at = self.items().iter().position(|item| Some(&item.id) == chosen);
@@ -147,7 +148,7 @@ impl Screen {
 
     pub(super) fn take(&mut self, update: Update) {
         match update {
-            // An answer about what was left in the meantime is too late.
+            // Ignore late responses for a tenant that is no longer selected.
             Update::Live(live) if live.tenant == self.tenant => self.take_live(*live),
             Update::Troubles(troubles) if troubles.tenant == self.tenant => self.take_troubles(*troubles),
             Update::Live(_) | Update::Troubles(_) => {}
@@ -204,7 +205,7 @@ impl Screen {
     }
 
     fn take_troubles(&mut self, troubles: Troubles) {
-        // Without an answer it stays as it was: the other feed tells why there is none.
+        // On an error, keep the previous data. The other feed reports the failure.
         let mut failed = None;
         if let Some(groups) = kept(troubles.dead, &mut failed) {
             self.dead = attention::of_dead(&groups).collect();
@@ -345,7 +346,7 @@ impl Screen {
         }
     }
 
-    /// The text of the status line.
+    /// Returns the text of the status line.
     pub(super) fn footer(&self) -> String {
         if let Some((queue, paused)) = &self.asked {
             let what = if *paused { "Pause" } else { "Resume" };
@@ -368,7 +369,8 @@ impl Screen {
     }
 }
 
-/// An answer; what it failed with is kept if nothing failed before.
+/// Returns the value of a successful response. Otherwise records the error in `failed`, unless it already holds an
+/// earlier one.
 fn kept<T>(answer: Got<T>, failed: &mut Option<String>) -> Option<T> {
     match answer {
         Ok(value) => Some(value),

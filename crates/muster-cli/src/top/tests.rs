@@ -78,7 +78,7 @@ fn the_busiest_queue_stands_first_and_what_is_chosen_stays_so() {
         (ids(&screen), screen.chosen()),
         (vec!["mail".to_owned(), "video".to_owned()], 0)
     );
-    // Back to the first column: by name.
+    // Move the sort back to the first column, which is the name.
     press(&mut screen, KeyCode::Char('S'));
     press(&mut screen, KeyCode::Char('S'));
     screen.take(Update::Live(Box::new(live(vec![

@@ -31,13 +31,13 @@ pub(crate) fn row(batch: &BatchInfo, now: SystemTime) -> Vec<String> {
     ]
 }
 
-/// Rounded down: 100 % says that nothing is left.
+/// Formats the percentage of finished jobs. It is rounded down, so 100% means that no job is pending.
 fn percent(batch: &BatchInfo) -> String {
     let percent = (batch.jobs.saturating_sub(batch.pending) * 100).checked_div(batch.jobs);
     percent.map_or_else(|| "-".to_owned(), |percent| format!("{percent}%"))
 }
 
-/// Its jobs by how they stand, in one line.
+/// Formats the batch's job counts by state, on one line.
 pub(crate) fn progress(batch: &BatchInfo) -> String {
     if batch.jobs == 0 {
         return "no jobs".to_owned();
@@ -61,7 +61,7 @@ pub(crate) fn progress(batch: &BatchInfo) -> String {
     )
 }
 
-/// What it needs of somebody.
+/// Returns the next step for the operator, if the batch requires one.
 pub(crate) fn advice(batch: &BatchInfo) -> Option<String> {
     let id = &batch.id;
     match batch.state {

@@ -46,7 +46,7 @@ pub(crate) fn named(wait: &WaitFor) -> String {
     }
 }
 
-/// As a reason why the job does not run.
+/// Describes the event as a reason why a job is not running.
 pub(crate) fn missing(wait: &WaitFor, until: Option<SystemTime>, now: SystemTime) -> String {
     let then = if wait.run_on_timeout { "runs" } else { "expires" };
     match until {

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use crate::output::human;
 use crate::output::json::{millis, rfc3339};
 
-/// Rules shown beside one that was set.
+/// The maximum number of overlapping rules to show after a rule is set.
 const RULES_SHOWN: usize = 5;
-/// Jobs named on a page; scripts get all that the cluster tells.
+/// The maximum number of job ids on a detail page. The JSON output includes all ids that the cluster returns.
 const JOBS_SHOWN: usize = 5;
 
 pub(crate) const RULES: [&str; 10] = [
@@ -51,10 +51,10 @@ fn concurrency(limit: &Limit) -> String {
     }
 }
 
-/// `100/s, burst 20`.
+/// Formats a rate limit, such as `100/s, burst 20`.
 pub(crate) fn rate(limit: RateLimit) -> String {
     let burst = if limit.burst == 0 { limit.count } else { limit.burst };
-    // `100/s` rather than `100/1s`, as it is given on the command line.
+    // Print `100/s` rather than `100/1s`, to match the command-line syntax.
     let period = human::duration(limit.period);
     let alone = period
         .strip_prefix('1')
@@ -62,7 +62,7 @@ pub(crate) fn rate(limit: RateLimit) -> String {
     format!("{}/{}, burst {burst}", limit.count, alone.unwrap_or(&period))
 }
 
-/// `key stripe:* of tenants acme`.
+/// Formats a selector, such as `key stripe:* of acme`.
 pub(crate) fn selector(selector: &LimitSelector) -> String {
     let mut text = selector.level.to_string();
     let own = matches!(selector.level, LimitLevel::Queue | LimitLevel::Kind | LimitLevel::Key);
@@ -76,7 +76,7 @@ pub(crate) fn selector(selector: &LimitSelector) -> String {
     text
 }
 
-/// A rule in a line.
+/// Formats a rule on one line.
 pub(crate) fn line(limit: &Limit) -> String {
     let mut parts = Vec::new();
     parts.extend(limit.rate.map(rate));
@@ -94,9 +94,9 @@ pub(crate) fn line(limit: &Limit) -> String {
     format!("{}: {}{note}", selector(&limit.selector), parts.join(", "))
 }
 
-/// Where other rules match the same names as this one, and which of the two applies there: one line for each, and nothing if there are none.
-/// Of the rules that match a name, the one with the more specific tenants applies alone; of those with the same, the one with the more
-/// specific names.
+/// Returns one line for each other rule that matches some of the same names as `limit`, stating which of the two
+/// applies to those names. Of the rules that match a name, only the rule with the most specific tenant pattern applies,
+/// and the most specific name pattern breaks ties.
 pub(crate) fn beside<'a>(limit: &Limit, rules: impl Iterator<Item = &'a Limit>) -> Vec<String> {
     let own = &limit.selector;
     let rank = |selector: &LimitSelector| [&selector.tenants, &selector.names].map(|pattern| specific(pattern));
@@ -136,12 +136,13 @@ pub(crate) fn beside<'a>(limit: &Limit, rules: impl Iterator<Item = &'a Limit>) 
     lines
 }
 
-/// A name is more specific than a beginning, a longer beginning more than a shorter one.
+/// Returns a key that orders patterns by specificity: an exact name is more specific than a prefix, and a longer prefix
+/// is more specific than a shorter one.
 fn specific(pattern: &str) -> (bool, usize) {
     (!pattern.ends_with('*'), pattern.len())
 }
 
-/// The pattern of what both patterns match, if there is anything: one of the two.
+/// Returns the intersection of two patterns, which is always the narrower of the two, or `None` if they do not overlap.
 fn common<'p>(one: &'p str, other: &'p str) -> Option<&'p str> {
     let (narrow, wide) = if specific(one) > specific(other) {
         (one, other)
@@ -155,7 +156,7 @@ fn common<'p>(one: &'p str, other: &'p str) -> Option<&'p str> {
     matches.then_some(narrow)
 }
 
-/// All about one limiter, a line per fact.
+/// Formats the detail page of a limiter, with one field per line.
 pub(crate) fn page(what: &str, limiter: &LimiterInfo, now: SystemTime) -> String {
     let mut page = String::new();
     let mut fact = |name: &str, value: String| {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::output::message::{instant, optional, relative};
 
-/// The remedy, with the time of the fallback if there is one.
+/// Returns the remedy, with the time of the fallback if there is one.
 pub(crate) fn remedy(problem: &RoutingProblem) -> String {
     match problem.fallback_at {
         None => problem.remedy.clone(),
@@ -13,7 +13,7 @@ pub(crate) fn remedy(problem: &RoutingProblem) -> String {
     }
 }
 
-/// The reason and the remedy on one line.
+/// Formats the reason and the remedy on one line.
 pub(crate) fn line(problem: &RoutingProblem) -> String {
     format!("{}; {}", problem.reason, remedy(problem))
 }

@@ -29,7 +29,7 @@ fn outcome(run: &FinishedRun, now: SystemTime) -> String {
     format!("{} {}", run.state, human::relative(run.at, now))
 }
 
-/// Its pattern, or its interval.
+/// Returns the schedule's cron pattern or interval.
 fn times(schedule: &ScheduleInfo) -> String {
     let every = schedule
         .every
@@ -37,7 +37,7 @@ fn times(schedule: &ScheduleInfo) -> String {
     schedule.cron.clone().or(every).unwrap_or_default()
 }
 
-/// When the schedule fires, in words.
+/// Describes in words when the schedule fires.
 pub(crate) fn in_words(schedule: &ScheduleInfo) -> String {
     let description = schedule.cron.as_deref().and_then(muster_cron::describe);
     description.map_or_else(|| times(schedule), |description| description.text)
@@ -91,7 +91,7 @@ pub(crate) fn page(schedule: &ScheduleInfo, now: SystemTime) -> String {
     page.trim_end().to_owned()
 }
 
-/// What became of a tick, with the reason.
+/// Describes the outcome of a tick, including the reason if it did not run.
 fn told(tick: &TickInfo) -> String {
     let text = |at: Option<SystemTime>| at.and_then(json::rfc3339).unwrap_or_default();
     let when = if tick.instant == tick.last {

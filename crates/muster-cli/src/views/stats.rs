@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::output::human;
 use crate::output::json;
 
-/// Characters of a chart; steps are put together until they fit.
+/// The maximum width of a chart, in characters. Adjacent steps are merged until the chart fits.
 const WIDTH: usize = 74;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
@@ -32,7 +32,7 @@ pub(crate) fn json(stats: &Stats) -> Value {
     json!({ "step_ms": json::millis(stats.step), "points": points.collect::<Value>() })
 }
 
-/// A line of bars; nothing stands for 0.
+/// Draws a line of bars scaled to the largest value. Zero is drawn as a space.
 pub(crate) fn bars(values: &[u64]) -> String {
     let top = values.iter().copied().max().unwrap_or_default();
     let bar = |value: &u64| match (u128::from(*value) * BARS.len() as u128).div_ceil(u128::from(top.max(1))) {
@@ -42,7 +42,7 @@ pub(crate) fn bars(values: &[u64]) -> String {
     values.iter().map(bar).collect()
 }
 
-/// A number of each step, and what stands for several together.
+/// One series of the chart: a value for each step, and the function that merges adjacent steps.
 struct Line {
     name: &'static str,
     values: Vec<u64>,

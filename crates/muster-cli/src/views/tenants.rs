@@ -49,7 +49,7 @@ pub(crate) fn row(tenant: &TenantInfo) -> Vec<String> {
     ]
 }
 
-/// `strict`, `fifo`, or the aging.
+/// Formats a priority order as `strict`, `fifo` or the aging interval.
 fn priorities(order: PriorityOrder) -> String {
     match order {
         PriorityOrder::Aging(aging) => human::duration(aging),
@@ -57,7 +57,7 @@ fn priorities(order: PriorityOrder) -> String {
     }
 }
 
-/// Slots that its jobs take, and what it is guaranteed.
+/// Formats the number of slots that the tenant's jobs occupy, and its guaranteed slots.
 fn slots(tenant: &TenantInfo) -> String {
     let running = human::count(tenant.running_slots);
     match tenant.guaranteed_slots {
@@ -66,7 +66,7 @@ fn slots(tenant: &TenantInfo) -> String {
     }
 }
 
-/// How full the fullest bound of the quota is: `82% jobs`.
+/// Formats the usage of the tenant's most heavily used quota, such as `82% jobs`.
 fn quota_use(tenant: &TenantInfo) -> String {
     let quota = &tenant.quota;
     let part = |used: u64, most: u64, what| (most > 0).then(|| (u128::from(used) * 100 / u128::from(most), what));
@@ -86,7 +86,7 @@ fn quota_use(tenant: &TenantInfo) -> String {
     }
 }
 
-/// One tenant: what there is to say, line by line.
+/// Formats the detail page of a tenant, with one field per line.
 pub(crate) fn page(tenant: &TenantInfo) -> String {
     let TenantInfo { quota, totals, .. } = tenant;
     let of = |used: String, most: u64, shown: fn(u64) -> String| match most {

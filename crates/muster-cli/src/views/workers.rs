@@ -49,7 +49,7 @@ pub(crate) fn row(worker: &WorkerInfo, now: SystemTime) -> Vec<String> {
 }
 
 fn free_slots(worker: &WorkerInfo) -> String {
-    // One that fetches jobs ahead takes more than it runs at once.
+    // A worker that prefetches jobs can have more credits than slots.
     let free = if worker.credits > worker.slots {
         format!("{}, {} at once", worker.credits, worker.slots)
     } else {

@@ -11,9 +11,9 @@ use crate::output::json;
 
 pub(crate) const HEADINGS: [&str; 7] = ["ID", "NAME", "STATE", "JOBS", "FINISHED", "FAILED", "STARTED"];
 
-/// Levels that are indented. Those below stand under the last one.
+/// The maximum number of indented levels. Deeper jobs are drawn at the last level's indentation.
 const INDENTED_MAX: usize = 20;
-/// Longest error beside a job.
+/// The maximum length of an error message next to a job, in characters.
 const ERROR_CHARS: usize = 60;
 
 pub(crate) fn row(workflow: &WorkflowInfo, now: SystemTime) -> Vec<String> {
@@ -32,7 +32,7 @@ fn ended(workflow: &WorkflowInfo) -> u32 {
     workflow.succeeded + workflow.dead + workflow.cancelled + workflow.expired + workflow.skipped
 }
 
-/// Its facts, and below them the graph.
+/// Formats the detail page of a workflow: its fields, followed by its graph.
 pub(crate) fn page(workflow: &WorkflowInfo, now: SystemTime) -> String {
     let mut page = String::new();
     let instant = |at: Option<SystemTime>| Some(format!("{} ({})", json::rfc3339(at?)?, human::relative(at, now)));
@@ -67,7 +67,8 @@ pub(crate) fn page(workflow: &WorkflowInfo, now: SystemTime) -> String {
     page
 }
 
-/// Each job below the last of its parents; the others are named beside it.
+/// Draws the jobs as a tree, with each job under the last of its parents. Its other parents are listed on the job's
+/// line.
 fn graph(members: &[MemberJob]) -> String {
     let place: HashMap<&str, usize> = members
         .iter()
@@ -137,7 +138,7 @@ fn name(job: &MemberJob) -> &str {
     if job.name.is_empty() { "?" } else { &job.name }
 }
 
-/// What the drawing does not show. `above`: the parent under which the job stands.
+/// Describes a dependency, unless the tree already shows it. `above` is the parent under which the job is drawn.
 fn condition(parent: &muster_client::ParentJob, above: Option<&str>) -> Option<String> {
     let name = &parent.name;
     match parent.need {

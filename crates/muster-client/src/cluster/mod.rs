@@ -138,7 +138,7 @@ pub struct MemberInfo {
     /// Highest log index known to match the leader's log. The leader reports it for every member that has responded;
     /// other nodes report it only for themselves.
     pub matched_index: Option<u64>,
-    /// Whether the responding node has heard from this member recently.
+    /// Whether the responding node has had contact with this member recently.
     pub reachable: Option<bool>,
     /// True if the node is drained. It accepts no worker sessions and becomes leader only if no other node can.
     pub drained: bool,
@@ -455,7 +455,7 @@ impl Client {
         let address = client.members().pick().address;
         let deadline = Instant::now() + attempt;
         loop {
-            // A call would go to the leader as soon as that is known.
+            // Query the node directly, because a normal call would go to the leader once the leader is known.
             match client.members().refresh(&address).await {
                 Ok(status) => return Ok(status.into()),
                 Err(reason) if Instant::now() + AGAIN >= deadline => return Err(Error::NotDone(Box::new(reason))),

@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use tonic::transport::Uri;
 
-/// Where a node can be connected to, with a scheme and without a trailing slash. Else why not.
+/// Normalises a node address so that it has a scheme and no trailing slash. Returns the reason if the address is
+/// invalid.
 pub(crate) fn parse(address: &str) -> Result<String, &'static str> {
     let address = address.trim();
     let (scheme, bare) = address.split_once("://").unwrap_or(("http", address));
@@ -28,19 +29,19 @@ pub(crate) fn parse(address: &str) -> Result<String, &'static str> {
     Ok(full)
 }
 
-/// An address of a member as the node at `from` names it, to be reached in the same way as that node.
+/// Normalises a member address that the node at `from` reported, using the same scheme as `from`.
 pub(crate) fn named_by(from: &str, address: &str) -> Result<String, &'static str> {
     let bare = address.split_once("://").map_or(address, |(_, bare)| bare);
     let scheme = if is_encrypted(from) { "https" } else { "http" };
     parse(&format!("{scheme}://{}", bare.trim()))
 }
 
-/// Does it ask for TLS?
+/// Returns true if the address uses TLS.
 pub(crate) fn is_encrypted(address: &str) -> bool {
     address.starts_with("https://")
 }
 
-/// Does it lead out of this machine in plain text?
+/// Returns true if traffic to the address leaves this machine unencrypted.
 pub(crate) fn is_exposed(address: &str) -> bool {
     let uri: Option<Uri> = address.parse().ok();
     let host = uri.as_ref().and_then(Uri::host).unwrap_or_default();

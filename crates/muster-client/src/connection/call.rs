@@ -12,13 +12,14 @@ use crate::connection::metadata::Caller;
 use crate::duration::after;
 use crate::error::{Attempt, Error, Reason, local, settle, silent};
 
-/// Metadata key that names a request that changes something, so that its repeats are recognised.
+/// Metadata key for the ID of a mutating request, which lets the cluster deduplicate retries.
 const REQUEST_ID: &str = "muster-request-id";
-/// First wait after an attempt that the cluster turned away, doubled with each further one.
+/// Initial and maximum backoff after the cluster rejects an attempt with a retryable error. The backoff doubles with
+/// each rejection.
 const RETRY: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
-/// Names a call that changes something: the same in all of its attempts.
+/// Identifies a mutating call. All attempts of the call use the same ID.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestId(uuid::Uuid);
 
@@ -28,16 +29,16 @@ impl RequestId {
     }
 }
 
-/// Which node is asked first.
+/// Selects the node that a call tries first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Prefer {
-    /// The leader, when it is known.
+    /// The leader, if it is known.
     Leader,
-    /// Any, in turn.
+    /// Any node, in round-robin order.
     Any,
 }
 
-/// What goes with every request.
+/// The caller's identity and the timeout that are attached to each request.
 #[derive(Clone, Debug)]
 pub(crate) struct Envelope {
     pub caller: Caller,
@@ -45,17 +46,17 @@ pub(crate) struct Envelope {
 }
 
 impl Envelope {
-    /// A request that names the caller and gives up after the attempt's time.
+    /// Builds a request with the caller's identity and the attempt's timeout.
     pub(crate) fn wrap<T>(&self, message: T) -> Request<T> {
         let mut request = self.caller.request(message);
         request.set_timeout(self.timeout);
         request
     }
 
-    /// The same for one that changes something.
+    /// Builds a mutating request, which also carries the request ID.
     pub(crate) fn wrap_as<T>(&self, id: RequestId, message: T) -> Request<T> {
         let mut request = self.wrap(message);
-        // A UUID is always good metadata.
+        // A UUID is always a valid metadata value.
         if let Ok(id) = id.0.to_string().parse() {
             request.metadata_mut().insert(REQUEST_ID, id);
         }
@@ -63,8 +64,10 @@ impl Envelope {
     }
 }
 
-/// Makes a call until it is answered, refused for good, or `deadline` has come. `attempt_time`: the most one node gets.
-/// With the answer comes whether an earlier attempt went without one and may have had its effect.
+/// Retries a call until it succeeds, is permanently rejected, or reaches `deadline`. Each attempt is limited to
+/// `attempt_time`.
+///
+/// Returns the response, and whether an earlier attempt received no response and may therefore have taken effect.
 pub(crate) async fn call<T, F, Fut>(
     members: &Members,
     caller: &Caller,
@@ -89,7 +92,8 @@ where
             return Err(settle(reason, maybe_done));
         }
         tokio::time::sleep(pick.wait).await;
-        // Calls that may take longer than an attempt wait for something to happen: they are not silent.
+        // A call with a longer timeout than usual may be a long poll, so a slow response does not suggest a failed
+        // leader.
         let may_doubt = prefer == Prefer::Leader && attempt_time <= members.timing().attempt;
         let led_elsewhere = || async {
             tokio::time::sleep(DOUBT).await;
@@ -119,7 +123,8 @@ where
             caller: caller.clone(),
             timeout,
         };
-        // The server ends the call at `timeout`; the grace lets its answer arrive, and bounds a silent node.
+        // The server aborts the call at `timeout`. The grace period lets its response arrive, and limits the wait for
+        // an unresponsive node.
         let grace = Duration::from_millis(200).min(timeout);
         let answer = tokio::time::timeout(timeout + grace, send(channel, envelope));
         let begun = Instant::now();
@@ -157,7 +162,8 @@ where
             }
             Attempt::Unanswered(reason) => {
                 maybe_done = true;
-                // A node that stays silent may be a leader that lost its majority: leave it alone for as long.
+                // A node that times out may be a leader that has lost its quorum, so avoid it for another attempt
+                // timeout.
                 let is_silent = reason.code == Code::DeadlineExceeded;
                 let leave_for = if is_silent {
                     members.timing().attempt

@@ -17,41 +17,41 @@ use tower::Service;
 use crate::connection::rejection::{Listening, Refusal};
 use crate::connection::tls::Tls;
 
-/// Silence after which a connection is given up, unless its link has shown to be slow.
+/// How long a connection can be stalled before it is closed, unless its link is known to be slow.
 pub(crate) const SILENCE: Duration = Duration::from_secs(10);
-/// The same for connections that the program sets up. What moves on them is not seen here, so they are judged by the answer to a
-/// question, which waits behind all that is on its way.
+/// The keep-alive timeout for connections from a custom connector. Their traffic cannot be observed, so liveness
+/// depends on the response to an HTTP/2 ping, which queues behind all data in flight.
 const ANSWER: Duration = Duration::from_secs(20);
 
-/// Sets up connections.
+/// Establishes connections to nodes.
 #[derive(Clone)]
 pub(crate) enum Connector {
-    /// By TCP, with TLS to addresses that ask for it.
+    /// Connects over TCP, with TLS for `https://` addresses.
     Network(Tls),
-    /// In the program's own way, which may know of more than this library.
+    /// Uses the application's connector, which may support transports that this library does not.
     Own(Arc<Connect>),
 }
 
 type Connect = dyn Fn(Endpoint) -> Connecting + Send + Sync;
 type Connecting = BoxFuture<'static, Result<Channel, tonic::transport::Error>>;
 
-/// What HTTP/2 is spoken over: plain text or TLS.
+/// The byte stream that carries HTTP/2: plain TCP or TLS.
 trait Carrier: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Carrier for S {}
 
-/// Streams carry frames of up to 16 MiB.
+/// The HTTP/2 flow-control window of a stream. Streams carry frames of up to 16 MiB.
 const WINDOW: u32 = 8 << 20;
 
-/// The way to one node.
+/// The settings and shared state for connecting to one node.
 pub(crate) struct NodeTransport {
-    /// A quiet connection is asked so often whether it lives.
+    /// Interval between keep-alive pings on an idle connection.
     pub ask: Duration,
-    /// What is known of it.
+    /// Measurements of the network link to the node, which are used to detect stalls.
     pub link: Arc<Link>,
-    /// Time to set up a connection.
+    /// Timeout for establishing a connection.
     pub time: Duration,
-    /// Why the node took none.
+    /// Receives the reason if the node rejects the connection.
     pub refusal: Refusal,
 }
 
@@ -64,7 +64,7 @@ impl Connector {
         Self::Own(Arc::new(move |endpoint| Box::pin(connect(endpoint))))
     }
 
-    /// A connection, which makes itself anew when it breaks.
+    /// Opens a channel, which reconnects automatically if its connection breaks.
     pub(crate) async fn connect(&self, address: &str, way: NodeTransport) -> Result<Channel, tonic::transport::Error> {
         match self {
             Self::Own(connect) => {
@@ -97,15 +97,16 @@ fn endpoint(address: &str, ask: Duration) -> Result<Endpoint, tonic::transport::
         .keep_alive_while_idle(true))
 }
 
-/// A connection that is given up when nothing moves on it.
+/// Opens a channel over TCP or TLS. Its connection is closed if it stalls.
 async fn network(address: &str, way: NodeTransport, tls: Tls) -> Result<Channel, tonic::transport::Error> {
     let to = Endpoint::from_shared(address.to_owned())?.uri().clone();
-    // TLS is spoken here. If it is switched on in tonic as well, by whatever part of the program, that would want to speak it.
+    // This connector handles TLS itself. Hide the `https` scheme from tonic, which would also try to use TLS if any
+    // crate in the application enables its TLS feature.
     let endpoint = endpoint(&address.replacen("https://", "http://", 1), way.ask)?.origin(to.clone());
     let mut http = HttpConnector::new();
     http.enforce_http(false);
     http.set_nodelay(true);
-    // Of several addresses of a name, each gets its part.
+    // If the host name resolves to several addresses, the timeout is divided among them.
     http.set_connect_timeout(Some(way.time));
     let connect = tower::service_fn(move |_: Uri| {
         let dialled = http.call(to.clone());
@@ -139,11 +140,11 @@ mod tests {
 
     use super::*;
 
-    /// Bytes that are on their way at most, and those that the link takes in a second.
+    /// The maximum number of bytes in flight, and the link's throughput in bytes per second.
     const WINDOW: u32 = 256 << 10;
     const RATE: usize = 512 << 10;
 
-    /// A server behind a slow link. It reads each call to its end and answers that it is done.
+    /// Starts a server behind a slow link. The server reads each request completely and then responds with `DATA_LOSS`.
     async fn slow_server() -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -205,7 +206,7 @@ mod tests {
     async fn a_slow_link_is_no_dead_one() {
         let patience = Duration::from_secs(1);
         let address = slow_server().await;
-        // The answer to a question is late on this link.
+        // A keep-alive timeout alone closes this connection, because the ping is delayed behind the upload.
         let judged_by_answer = endpoint(&address, patience / 4)
             .unwrap()
             .keep_alive_timeout(patience / 4);

@@ -13,23 +13,24 @@ use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use crate::error::{Error, Result};
 use crate::secret_file;
 
-/// Metadata key that names the tenant.
+/// Metadata keys for the tenant and the credentials.
 const TENANT: &str = "muster-tenant";
 const AUTHORIZATION: &str = "authorization";
-/// Names the key in the environment.
+/// The environment variable that holds the default API key.
 const KEY_VARIABLE: &str = "MUSTER_KEY";
 
-/// Between two looks at a file with a key.
+/// Minimum interval between reloads of a key file.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// Shows the cluster who calls. Its text never appears in errors or in what is printed.
+/// An API key or token that authenticates the caller. The secret never appears in errors or in debug output.
 #[derive(Clone)]
 pub(crate) struct Key(Source);
 
 #[derive(Clone)]
 enum Source {
     Given(MetadataValue<Ascii>),
-    /// A file, whose content may be replaced: tokens of identity providers live for minutes.
+    /// A file that is reloaded periodically, because tokens from identity providers expire within minutes. Holds the
+    /// time of the last read and the current value.
     File(Arc<Path>, Arc<Mutex<(Instant, MetadataValue<Ascii>)>>),
 }
 
@@ -62,7 +63,7 @@ impl Key {
         Self::value(&String::from_utf8_lossy(&bytes)).map_err(|why| format!("{}: {why}", path.display()))
     }
 
-    /// That of the environment, if it names one.
+    /// Returns the key from `MUSTER_KEY`, or `None` if that variable is unset or empty.
     pub(crate) fn of_environment() -> Option<std::result::Result<Self, String>> {
         let text = std::env::var(KEY_VARIABLE).ok().filter(|text| !text.is_empty())?;
         Some(Self::new(&text).map_err(|why| format!("{KEY_VARIABLE}: {why}")))
@@ -95,19 +96,20 @@ impl fmt::Debug for Key {
     }
 }
 
-/// Who calls, and for which tenant.
+/// The caller's credentials and the tenant to which its calls apply.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     tenant: MetadataValue<Ascii>,
-    /// The program named the tenant. A key may be for another one than `default`, and for that alone.
+    /// Whether the application set the tenant explicitly. If it did not, the key may be valid only for a tenant other
+    /// than `default`.
     is_named: bool,
     key: Option<Key>,
-    /// A certificate may say who it is.
+    /// Whether the client presents a TLS certificate, which may identify the caller.
     is_certified: bool,
 }
 
 impl Caller {
-    /// `tenant`: `None` if the program names none.
+    /// Creates a caller. `tenant` is `None` if the application did not set a tenant.
     pub(crate) fn new(tenant: Option<&str>, key: Option<Key>) -> Result<Self> {
         let is_named = tenant.is_some();
         let tenant = tenant.unwrap_or("default");
@@ -124,13 +126,13 @@ impl Caller {
         })
     }
 
-    /// The same one, who shows a certificate when it connects.
+    /// Sets whether the caller presents a TLS client certificate.
     pub(crate) fn certified(mut self, is_certified: bool) -> Self {
         self.is_certified = is_certified;
         self
     }
 
-    /// The same one for another tenant.
+    /// Returns a caller with the same key for another tenant.
     pub(crate) fn with_tenant(&self, tenant: &str) -> Result<Self> {
         Self::new(Some(tenant), self.key.clone())
     }
@@ -139,12 +141,12 @@ impl Caller {
         self.tenant.to_str().unwrap_or_default()
     }
 
-    /// The cluster decides by the key or the certificate which tenant it is.
+    /// Returns true if the cluster selects the tenant based on the key or the certificate.
     pub(crate) fn leaves_tenant_open(&self) -> bool {
         (self.key.is_some() || self.is_certified) && !self.is_named
     }
 
-    /// A request without a time limit of its own.
+    /// Builds a request with the tenant and credentials, but without a timeout.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         let metadata = request.metadata_mut();
@@ -158,7 +160,7 @@ impl Caller {
     }
 }
 
-/// What names of tenants, queues and kinds are made of.
+/// Describes the valid names of tenants, queues and kinds, for error messages.
 pub(crate) const NAME_RULE: &str = "must be 1 to 128 letters, digits, '.', '_' or '-'";
 
 pub(crate) fn is_name(text: &str) -> bool {

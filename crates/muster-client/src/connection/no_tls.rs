@@ -6,7 +6,7 @@ use tonic::transport::Uri;
 
 const MISSING: &str = "muster-client was built without the tls feature; use http://";
 
-/// Speaks to nobody.
+/// A stub that fails every TLS connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Tls;
 

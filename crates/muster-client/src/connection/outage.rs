@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// An election is over before that, and needs no word.
+/// How long an outage must last before it is logged. A leader election takes less time and does not merit a warning.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Between two reminders.
+/// Interval between warnings while an outage continues.
 const REMIND: Duration = Duration::from_mins(1);
 
-/// The time since all nodes fail.
+/// Tracks a period during which all nodes are failing.
 #[derive(Debug, Default)]
 pub(crate) struct Outage {
     since: Option<Instant>,
@@ -17,7 +17,8 @@ pub(crate) struct Outage {
 }
 
 impl Outage {
-    /// Every node has failed since it last served. `Some`: it is time to tell, and for how long that has been so.
+    /// Records that every node has failed since its last success. Returns the length of the outage so far if a warning
+    /// is due.
     pub(crate) fn goes_on(&mut self, now: Instant) -> Option<Duration> {
         let lasted = now - *self.since.get_or_insert(now);
         let due = match self.told_at {
@@ -30,7 +31,7 @@ impl Outage {
         })
     }
 
-    /// A node serves. `Some`: there had been an outage of which was told, and this is how long it lasted.
+    /// Records that a node has responded. If this ends an outage that was logged, returns the length of the outage.
     pub(crate) fn ends(&mut self, now: Instant) -> Option<Duration> {
         let since = self.since.take()?;
         self.told_at.take().map(|_| now - since)
@@ -52,7 +53,7 @@ mod tests {
         assert_eq!(told, [1, 61, 121]);
         assert_eq!(outage.ends(at(131)), Some(Duration::from_secs(131)));
         assert_eq!(outage.ends(at(132)), None);
-        // One that is over at once.
+        // An outage that ends immediately is not logged.
         assert_eq!(outage.goes_on(at(200)), None);
         assert_eq!(outage.ends(at(200)), None);
     }

@@ -13,16 +13,17 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::connection::tls;
 
-/// What is read of a connection for it.
+/// Number of bytes at the start of a connection that are searched for a reason.
 const BEGIN_MAX: usize = 1 << 10;
-/// Of HTTP/2: the length of a frame's head, the kind of frame that ends a connection, and what stands before its text.
+/// HTTP/2 constants: the length of a frame header, the type of a GOAWAY frame, and the offset of the debug data in its
+/// payload.
 const HEAD: usize = 9;
 const GOAWAY: u8 = 7;
 const BEFORE_TEXT: usize = 8;
-/// How the word begins with which TLS ends a connection.
+/// The first two bytes of a TLS alert record.
 const TLS_ALERT: [u8; 2] = [21, 3];
 
-/// Why a node took no connection, once it has said so.
+/// The reason why a node rejected a connection, which is set when the reason is received.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Refusal(Arc<OnceLock<String>>);
 
@@ -33,17 +34,17 @@ impl Refusal {
 
     fn set(&self, text: Option<String>) {
         if let Some(text) = text {
-            // The first one will do.
+            // Only the first reason is retained.
             let _told = self.0.set(text);
         }
     }
 }
 
-/// A connection whose beginning is listened to.
+/// A stream wrapper that inspects the first bytes received for a rejection.
 pub(crate) struct Listening<S> {
     stream: S,
     begin: Vec<u8>,
-    /// `None`: enough was heard.
+    /// Receives the reason. `None` once a reason was found or `PREFIX_MAX` bytes were inspected.
     refusal: Option<Refusal>,
 }
 
@@ -56,7 +57,8 @@ impl<S> Listening<S> {
         }
     }
 
-    /// Whoever closes a connection at once may have said why. That is heard if this end goes on until it reads the end.
+    /// Replaces a write error with `Ok(fallback)` while the stream is being inspected. A server that closes a
+    /// connection immediately may have sent a reason, which is seen only if the client keeps reading until EOF.
     fn past_errors<T>(&self, written: Poll<io::Result<T>>, as_if: T) -> Poll<io::Result<T>> {
         match written {
             Poll::Ready(Err(_)) if self.refusal.is_some() => Poll::Ready(Ok(as_if)),
@@ -77,7 +79,7 @@ impl<S> Listening<S> {
     }
 }
 
-/// Why a connection is not taken, if that is what these bytes say.
+/// Returns the reason for the rejection if the bytes are a TLS alert or an HTTP/1 response, or contain a GOAWAY frame.
 fn farewell(begin: &[u8]) -> Option<String> {
     let text = if begin.starts_with(&TLS_ALERT) {
         return Some("this port requires TLS: use https://".to_owned());
@@ -91,7 +93,7 @@ fn farewell(begin: &[u8]) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-/// The text of the frame with which a connection ends, if there is one among these.
+/// Returns the debug data of the first GOAWAY frame in `frames`, if any.
 fn goaway(mut frames: &[u8]) -> Option<String> {
     while let Some((&[a, b, c, kind, ..], rest)) = frames.split_first_chunk::<HEAD>() {
         let length = u32::from_be_bytes([0, a, b, c]) as usize;

@@ -12,10 +12,10 @@ use crate::connection::call::{self, Envelope, Prefer, RequestId};
 use crate::error::{Error, Result};
 use crate::jobs::stale_reads::Consistency;
 
-/// Largest answer that is read. tonic's own bound of 4 MiB is less than some lists take.
+/// Maximum size of a response. Some lists exceed tonic's default limit of 4 MiB.
 pub(crate) const MESSAGE_MAX: usize = 64 << 20;
 
-/// Names a call for the methods below: `rpc!(JobServiceClient::get_job)`.
+/// Creates the `rpc` closure for the methods below, for example `rpc!(JobServiceClient::get_job)`.
 macro_rules! rpc {
     ($service:ident::$method:ident) => {
         |channel, request| async move {
@@ -26,13 +26,13 @@ macro_rules! rpc {
 }
 pub(crate) use rpc;
 
-/// An attempt that is on its way.
+/// The future of an in-flight RPC attempt.
 pub(crate) trait Sent<A>: Future<Output = std::result::Result<Response<A>, Status>> {}
 
 impl<A, F: Future<Output = std::result::Result<Response<A>, Status>>> Sent<A> for F {}
 
 impl Client {
-    /// A read of the latest state.
+    /// Performs a linearizable read.
     pub(crate) async fn ask<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
         &self,
         rpc: impl Fn(Channel, Request<Q>) -> F,
@@ -41,7 +41,7 @@ impl Client {
         self.read(Consistency::Linearizable, rpc, message).await
     }
 
-    /// A read, of the leader or of any node.
+    /// Performs a read. A linearizable read prefers the leader, and a stale read uses any node.
     pub(crate) async fn read<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
         &self,
         consistency: Consistency,
@@ -57,13 +57,13 @@ impl Client {
         };
         let send = move |channel, envelope: Envelope| rpc(channel, envelope.wrap(message.clone()));
         self.send(prefer, send).await.map_err(|error| match error {
-            // A read without an answer changed nothing.
+            // A read has no effect, even if its response was lost.
             Error::Unknown(reason) => Error::NotDone(reason),
             other => other,
         })
     }
 
-    /// A change whose repeats the cluster knows by a request id.
+    /// Performs a mutation whose retries the cluster deduplicates by request ID.
     pub(crate) async fn change<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
         &self,
         rpc: impl Fn(Channel, Request<Q>) -> F,
@@ -77,7 +77,7 @@ impl Client {
         self.send(Prefer::Leader, send).await
     }
 
-    /// A change that is safe to repeat by what it carries, such as the id of a job.
+    /// Performs a mutation that is safe to retry because of its contents, such as a job ID.
     pub(crate) async fn call<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
         &self,
         rpc: impl Fn(Channel, Request<Q>) -> F,
@@ -90,8 +90,8 @@ impl Client {
         self.send(Prefer::Leader, send).await
     }
 
-    /// The same under a deadline of its own, with so much time for each attempt. Also tells whether an earlier attempt went
-    /// unanswered and may have had its effect.
+    /// Like `call`, but with an explicit deadline and attempt timeout. Also returns whether an earlier attempt received
+    /// no response and may have taken effect.
     pub(crate) async fn call_until<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
         &self,
         deadline: Instant,
@@ -109,7 +109,7 @@ impl Client {
         self.send_until(Prefer::Leader, deadline, attempt_time, send).await
     }
 
-    /// Opens a stream of answers. It has no time limit once it is open.
+    /// Opens a response stream, which has no timeout once it is open.
     pub(crate) async fn open<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
         &self,
         rpc: impl Fn(Channel, Request<Q>) -> F,
@@ -135,7 +135,7 @@ impl Client {
         attempt_time: Duration,
         send: impl Fn(Channel, Envelope) -> F,
     ) -> Result<(A, bool)> {
-        // Boxed, or the future of every call would have room for its message several times.
+        // Boxed, because the future of every call would otherwise reserve space for several copies of its message.
         let answer = Box::pin(call::call(
             self.members(),
             self.caller(),

@@ -14,39 +14,39 @@ use tonic::transport::Uri;
 
 use crate::secret_file;
 
-/// Names the file of an authority in the environment.
+/// The environment variable that holds the path of the default CA file.
 const CA_VARIABLE: &str = "MUSTER_CA";
 
-/// Whom the client trusts, and who it is.
+/// The client's TLS settings: the CAs that it trusts and the certificate that it presents.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tls {
-    /// File with the certificates of authorities that are trusted besides those of the machine.
+    /// Path of a file of CA certificates to trust in addition to the system's root certificates.
     pub ca: Option<PathBuf>,
     /// Root certificates that are trusted in addition to those of the system and of `ca`.
     pub extra_roots: &'static [CertificateDer<'static>],
-    /// Files with the client's own certificate and its key.
+    /// Paths of the client's certificate and private key.
     pub certificate: Option<(PathBuf, PathBuf)>,
 }
 
 impl Tls {
-    /// With the authority that the environment names, if none was given.
+    /// Uses the CA file from `MUSTER_CA` if none was configured.
     pub(crate) fn or_environment(mut self) -> Self {
         let named = || std::env::var_os(CA_VARIABLE).filter(|name| !name.is_empty());
         self.ca = self.ca.or_else(|| named().map(PathBuf::from));
         self
     }
 
-    /// Whether the client shows who it is.
+    /// Returns true if the client presents a certificate.
     pub(crate) fn is_certified(&self) -> bool {
         self.certificate.is_some()
     }
 
-    /// What would keep every connection from being set up.
+    /// Checks for configuration errors that would make every connection fail.
     pub(crate) fn check(&self) -> Result<(), String> {
         self.config().map(drop)
     }
 
-    /// Speaks TLS over a connection to the host of an address.
+    /// Performs the TLS handshake over `stream`, verifying the server against the host in `to`.
     pub(crate) async fn connect<S>(&self, to: &Uri, stream: S) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -64,7 +64,8 @@ impl Tls {
 
     fn config(&self) -> Result<ClientConfig, String> {
         let mut roots = RootCertStore::empty();
-        // Without those of the machine an authority of one's own may do; what is missing is told at the first connection.
+        // Failures to load system roots are ignored, because a custom CA may be sufficient. A missing root is reported
+        // on the first connection.
         let (_taken, _unusable) = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         roots.add_parsable_certificates(self.extra_roots.iter().cloned());
         if let Some(path) = &self.ca {
@@ -103,7 +104,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     }
 }
 
-/// Why TLS with this host did not come about, if it was for TLS.
+/// Describes why the TLS handshake with `host` failed. Returns `None` if `error` is not a TLS error.
 pub(crate) fn reason(error: &io::Error, host: &str) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     Some(match error {
@@ -125,7 +126,7 @@ fn of_certificate(wrong: &CertificateError, host: &str) -> String {
     match wrong {
         CertificateError::NotValidForName => format!("is not valid for {host}"),
         CertificateError::NotValidForNameContext { presented, .. } => {
-            // As rustls has them: `DnsName("localhost")`.
+            // rustls formats names as `DnsName("localhost")`.
             let name = |name: &String| {
                 name.split(['"', '(', ')'])
                     .rfind(|part| !part.is_empty())
@@ -135,7 +136,7 @@ fn of_certificate(wrong: &CertificateError, host: &str) -> String {
             let names: Vec<_> = presented.iter().map(name).collect();
             format!("is valid for {}, but not for {host}", names.join(", "))
         }
-        // The latter: of another one with the same name.
+        // `BadSignature` occurs if the issuer is a different CA with the same name as a trusted CA.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             format!("was issued by an authority that is not trusted here: set {CA_VARIABLE} to the CA certificate file")
         }

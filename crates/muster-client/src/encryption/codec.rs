@@ -12,12 +12,13 @@ use crate::encryption::marker;
 use crate::error::{Error, Result};
 use crate::truncate::truncate_middle;
 
-/// Longest text of an error. Encrypted it has to fit into the 4 KiB that the cluster keeps.
+/// Maximum length of an error message before encryption. The encrypted message must fit into the 4 KiB that the cluster
+/// stores.
 const TEXT_BYTES_MAX: usize = 2_900;
 /// The longest stack trace that fits into 16 KiB once it is encrypted.
 const DETAILS_BYTES_MAX: usize = 12_000;
 
-/// What is encrypted, and whose it is. It cannot be passed off as something else.
+/// The context to which a ciphertext is bound: its data type, tenant and kind. Decryption fails in any other context.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Owner<'a> {
     pub what: What,
@@ -25,7 +26,7 @@ pub(crate) struct Owner<'a> {
     pub kind: &'a str,
 }
 
-/// Sorts of things that are encrypted.
+/// The types of data that are encrypted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum What {
     Payload,
@@ -33,7 +34,7 @@ pub(crate) enum What {
     Error,
 }
 
-/// Why something cannot be decrypted.
+/// The reason why data cannot be decrypted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Encrypted {
     #[error("the data is encrypted with key {key}, but this client has no keyring")]
@@ -44,12 +45,13 @@ pub(crate) enum Encrypted {
     Altered { key: String },
 }
 
-/// What stands for the kind when the payload of an event is encrypted: nobody knows yet which jobs get it. No kind has such a name.
+/// Returns the placeholder kind to which an event's payload is bound, because the jobs that will receive it are not
+/// known at encryption time. The result is never a valid kind name.
 pub(crate) fn event_kind(name: &str) -> String {
     format!("event:{name}")
 }
 
-/// With a keyring it encrypts; without one it lets all pass.
+/// Encrypts and decrypts job data. Without a keyring, plaintext passes through unchanged.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Codec(Option<Keyring>);
 
@@ -62,7 +64,7 @@ impl Codec {
         self.0.is_some()
     }
 
-    /// Encrypts the payload of a job. `tenant`: its owner if it names none.
+    /// Encrypts the payloads of a job and its cleanup job. `tenant` applies if the job does not specify one.
     pub(crate) fn seal_job(&self, tenant: &str, job: &mut v1::JobSpec) -> Result<()> {
         let (Some(keyring), Some(payload)) = (&self.0, &mut job.payload) else {
             return Ok(());
@@ -72,7 +74,8 @@ impl Codec {
             tenant: if job.tenant.is_empty() { tenant } else { &job.tenant },
             kind: &job.kind,
         };
-        // What a repeat has in common with the first call, so that equal payloads of different jobs do not look equal.
+        // This identifier is stable across retries but differs between jobs, so equal payloads of different jobs
+        // produce different ciphertexts.
         let call = if job.idempotency_key.is_empty() {
             &job.id
         } else {
@@ -91,7 +94,7 @@ impl Codec {
         payload.content_type = format!("{}{}", marker::PAYLOAD, keyring.current());
         payload.digest = sealed.digest;
         if let Some(next) = &mut job.on_cancel {
-            // It has no id yet, and is of the same tenant and call.
+            // The cleanup job has no ID yet, so it is encrypted with this job's ID and tenant.
             next.id.clone_from(&job.id);
             next.tenant.clone_from(&job.tenant);
             self.seal_job(tenant, next)?;
@@ -100,7 +103,8 @@ impl Codec {
         Ok(())
     }
 
-    /// The payload as it was enqueued: bytes and media type.
+    /// Decrypts a payload, and returns the data and media type with which it was enqueued. An unencrypted payload is
+    /// returned unchanged.
     pub(crate) fn open_payload(
         &self,
         tenant: &str,
@@ -120,7 +124,7 @@ impl Codec {
         Ok((plain.slice(1 + length..), own))
     }
 
-    /// The same of a job, which may have it from the event that its metadata names.
+    /// Decrypts a job's payload, which may be bound to the event that is named in the job's metadata.
     pub(crate) fn open_job_payload(
         &self,
         tenant: &str,
@@ -134,11 +138,11 @@ impl Codec {
             self.open_payload(tenant, &event_kind(name), data.clone(), content_type.clone())
                 .ok()
         });
-        // A redrive may have given it another one.
+        // Fall back to the job's kind, because a redrive may have replaced the event's payload.
         opened.map_or_else(|| self.open_payload(tenant, kind, data, content_type), Ok)
     }
 
-    /// Decrypts the event that a job waited for, if there is a key for it.
+    /// Decrypts the payload of the event that a job waited for, if the key is available.
     pub(crate) fn open_event(&self, tenant: &str, mut event: v1::ReceivedEvent) -> v1::ReceivedEvent {
         let kind = event_kind(&event.name);
         if let Some(payload) = &mut event.payload
@@ -149,7 +153,7 @@ impl Codec {
         event
     }
 
-    /// Encrypts a handler's result. `job`: its id.
+    /// Encrypts a handler's result. `job` is the job's ID.
     pub(crate) fn seal_result(&self, tenant: &str, kind: &str, job: &str, result: Bytes) -> Bytes {
         let Some(keyring) = self.0.as_ref().filter(|_| !result.is_empty()) else {
             return result;
@@ -162,7 +166,8 @@ impl Codec {
             .into()
     }
 
-    /// Encrypts the text of an error. Equal texts of a tenant and kind look equal, so that dead jobs can be grouped.
+    /// Encrypts an error message. Equal messages of the same tenant and kind produce equal ciphertexts, so that dead
+    /// jobs can be grouped.
     pub(crate) fn seal_error(&self, tenant: &str, kind: &str, mut text: String) -> String {
         if self.encrypts() {
             text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
@@ -185,7 +190,7 @@ impl Codec {
         format!("{}{};{content}", marker::TEXT, keyring.current())
     }
 
-    /// Decrypts all of a job that there are keys for. The rest stays as it is.
+    /// Decrypts every field of a job for which the key is available, and leaves the other fields unchanged.
     pub(crate) fn open_job(&self, job: &mut v1::Job) {
         if !self.encrypts() {
             return;
@@ -242,7 +247,7 @@ impl Codec {
         }
     }
 
-    /// What [`Self::seal_result`] encrypted; what is not encrypted passes.
+    /// Decrypts the output of [`Self::seal_result`]. An unencrypted result is returned unchanged.
     pub(crate) fn open_result(&self, tenant: &str, kind: &str, result: Bytes) -> Result<Bytes, Encrypted> {
         let Some((key, content)) = marker::result(&result) else {
             return Ok(result);
@@ -318,7 +323,7 @@ mod tests {
         let of_new = sealed(&new, job("a"));
         let lacks = old.open_payload("shop", "pay", of_new.data, of_new.content_type);
         assert_eq!(lacks, Err(Encrypted::NoKey { key: "2".into() }));
-        // What was never encrypted passes.
+        // An unencrypted payload passes through unchanged.
         assert_eq!(
             new.open_payload("shop", "pay", plain.0.clone(), plain.1.clone()),
             Ok(plain)

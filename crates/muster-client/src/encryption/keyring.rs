@@ -20,7 +20,7 @@ use crate::secret_file;
 const KEY_BYTES: usize = 32;
 /// Derives the nonce key from an encryption key.
 const NONCE_KEY_LABEL: &[u8] = b"muster nonce key";
-/// Key ids appear in content types and in encrypted text.
+/// Maximum length of a key ID, which appears in content types and in encrypted text.
 const ID_BYTES_MAX: usize = 32;
 
 /// The keys with which a client encrypts and decrypts payloads. See
@@ -40,19 +40,19 @@ struct Keys {
     nonce: hmac::Key,
 }
 
-/// The file: keys in base64.
+/// The format of a keyring file. Keys are encoded in base64.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Stored {
-    /// Id of the key that encrypts.
+    /// ID of the key that encrypts new data.
     current: String,
-    /// By id.
+    /// All encryption keys, by ID.
     keys: BTreeMap<String, String>,
-    /// The key of the digests by which repeats are recognised.
+    /// The key for the digests with which the cluster detects retries.
     digest: String,
 }
 
-/// Something encrypted, and a digest of what it was that is never 0.
+/// A ciphertext and a keyed digest of its plaintext. The digest is never 0.
 pub(crate) struct Sealed {
     pub digest: u64,
     pub bytes: Vec<u8>,
@@ -110,7 +110,7 @@ impl Keyring {
         stored.keys.insert(id.clone(), new_key()?);
         stored.current.clone_from(&id);
         let failed = |error: std::io::Error| invalid(path, &error.to_string());
-        // Put in place whole: a program may be reading it.
+        // Replace the file atomically, because another process may be reading it.
         let mut new = path.as_os_str().to_owned();
         new.push(".new");
         let new = Path::new(&new);
@@ -123,7 +123,8 @@ impl Keyring {
         &self.0.current
     }
 
-    /// Encrypts with the current key. `distinction`: equal things with the same one look equal. `None`: it is too long.
+    /// Encrypts `plain` with the current key. The output is deterministic for the same binding, `discriminator` and
+    /// plaintext. Returns `None` if the plaintext is too long.
     pub(crate) fn seal(&self, owner: Owner<'_>, distinction: &str, mut plain: Vec<u8>) -> Option<Sealed> {
         let key = self.0.by_id.get(&self.0.current)?;
         let owner = name(owner);
@@ -194,7 +195,8 @@ impl Stored {
     }
 }
 
-/// What is bound to the encrypted bytes. Lengths keep one name from running into the next.
+/// Encodes the associated data that is authenticated with a ciphertext. Each part has a length prefix, so that the
+/// encoding is unambiguous.
 fn name(owner: Owner<'_>) -> Vec<u8> {
     let what: &[u8] = match owner.what {
         What::Payload => b"payload",
@@ -229,7 +231,8 @@ fn stored(path: &Path) -> Result<Stored> {
     serde_json::from_slice(&bytes).map_err(|error| invalid(path, &malformed(&error)))
 }
 
-/// Describes a parse error without quoting the file, as serde does for a value of the wrong type.
+/// Describes a parse error without quoting the file's contents, which serde's own message does for a value of the wrong
+/// type.
 fn malformed(error: &serde_json::Error) -> String {
     if !error.is_data() {
         return format!("not valid JSON: {error}");
@@ -240,7 +243,7 @@ fn malformed(error: &serde_json::Error) -> String {
     )
 }
 
-/// Writes a new file for its owner alone.
+/// Creates a keyring file that only its owner can access. Fails if the file exists.
 fn write(path: &Path, stored: &Stored) -> std::io::Result<()> {
     let mut options = std::fs::OpenOptions::new();
     options.write(true).create_new(true);

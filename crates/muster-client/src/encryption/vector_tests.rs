@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::codec::{Codec, Encrypted};
 use crate::Keyring;
 
-/// The codec for the vectors' keyring, and the entries of one section.
+/// Returns the codec for the vectors' keyring, and the entries of the named section.
 fn section(name: &str) -> (Codec, Vec<Value>) {
     let vectors = include_str!("../../../../sdks/conformance/encryption-vectors.json");
     let vectors: Value = serde_json::from_str(vectors).unwrap();

@@ -76,7 +76,7 @@ impl Backoff {
     }
 }
 
-/// A [`Backoff`], or a list of delays, which that exhaustive enum cannot represent.
+/// A [`Backoff`] or a list of delays. `Backoff` is an exhaustive public enum, so a list variant cannot be added to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RetryDelays {
     Policy(Backoff),

@@ -100,7 +100,7 @@ impl Client {
         let job = self.wait(id, timeout).await?;
         match (job.cancel_outcome, job.state) {
             (Some(outcome), _) => Ok(outcome),
-            // It had succeeded before.
+            // The job succeeded before the cancellation request arrived.
             (None, JobState::Succeeded) => Ok(CancelOutcome::Succeeded),
             (None, state) => Err(Error::JobEnded {
                 id: job.id,
@@ -169,7 +169,7 @@ impl Client {
         }
     }
 
-    /// Returns the token of the next page.
+    /// Sends one cancellation request, adds its results to `all`, and returns the token of the next page.
     async fn send_cancel(&self, message: v1::CancelJobsRequest, all: &mut Cancelled) -> Result<String> {
         let response = self.call(rpc!(JobServiceClient::cancel_jobs), message).await?;
         all.cancelled += u64::from(response.cancelled);

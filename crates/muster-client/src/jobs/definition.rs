@@ -75,7 +75,8 @@ pub(super) fn json_of<J: Job>(job: &J) -> Result<Bytes> {
     Ok(data.into())
 }
 
-/// The JSON of a handler's output; empty for `()` and other nulls, which saves the cluster from keeping them.
+/// Serialises a handler's output as JSON. `()` and other null values become empty, so that the cluster does not have to
+/// store them.
 #[cfg(feature = "worker")]
 pub(crate) fn encode_output<T: Serialize>(output: &T) -> Result<Bytes, serde_json::Error> {
     let json = serde_json::to_vec(output)?;

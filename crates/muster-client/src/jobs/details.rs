@@ -1,4 +1,4 @@
-//! The properties of a job that [`JobInfo`] does not have.
+//! Job properties that [`JobInfo`] does not include.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use crate::jobs::views::JobInfo;
 
 /// The metadata key whose value is `true` for a job in debug mode.
 pub(crate) const DEBUG: &str = "muster-debug";
-/// The metadata key that holds the ID of a replay's original.
+/// The metadata key that holds the ID of the job that a replay was created from.
 pub(crate) const REPLAY_OF: &str = "muster-replay-of";
 
-/// A job with further properties. Returned by [`Client::get_details`].
+/// A job with additional properties. Returned by [`Client::get_details`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JobDetails {
@@ -98,7 +98,7 @@ impl Client {
 }
 
 impl StaleReads<'_> {
-    /// Returns a job with further properties. See [`Client::get_details`].
+    /// Returns a job with additional properties. See [`Client::get_details`].
     pub async fn get_details(&self, id: JobId) -> Result<Stale<JobDetails>> {
         self.client.read_details(id, Consistency::Stale).await.map(Stale::new)
     }

@@ -77,7 +77,7 @@ impl FromStr for JobId {
     }
 }
 
-/// Formats an optional ID for the wire, where an empty string means none.
+/// Formats an optional ID for the wire format, in which an empty string means no ID.
 pub(crate) fn id_text(id: Option<JobId>) -> String {
     id.map(|id| id.to_string()).unwrap_or_default()
 }

@@ -59,7 +59,8 @@ pub struct Enqueued {
 }
 
 impl Enqueued {
-    /// `minted` spares parsing the id in the usual case that the server kept it.
+    /// Converts an enqueue response. `sent_id` is the ID from the request, which avoids parsing the returned ID in the
+    /// usual case that the job is new.
     pub(crate) fn from_proto(enqueued: &v1::Enqueued, minted: JobId) -> Self {
         let id = if enqueued.existed {
             enqueued.id.parse().unwrap_or(minted)
@@ -195,7 +196,7 @@ impl Client {
         })
     }
 
-    /// A job on its way to the cluster, encrypted if the client has a keyring.
+    /// Builds the producer entry for a job, encrypting the payload if the client has a keyring.
     fn entry(&self, id: JobId, mut spec: v1::JobSpec) -> Result<Entry> {
         self.codec().seal_job(self.tenant(), &mut spec)?;
         Ok(Entry::new(id, spec))
@@ -223,7 +224,7 @@ impl Client {
         results
     }
 
-    /// The client of the tenant that a job is for.
+    /// Returns a client for the tenant that owns the job.
     fn owner(&self, spec: &v1::JobSpec) -> Result<Client> {
         if spec.tenant.is_empty() {
             Ok(self.clone())
@@ -325,7 +326,7 @@ impl Client {
         for (result, id) in response.results.into_iter().zip(&ids) {
             match result.result {
                 Some(v1::enqueue_result::Result::Job(enqueued)) => accepted.push(Enqueued::from_proto(&enqueued, *id)),
-                // Of a refused call, one item names the cause and the others only point at it.
+                // If the call was rejected, one item reports the cause and the others report `OTHER_ITEM_REFUSED`.
                 Some(v1::enqueue_result::Result::Error(error))
                     if refused.is_none() || error.reason != "OTHER_ITEM_REFUSED" =>
                 {
@@ -394,7 +395,7 @@ impl Client {
         Ok((page, response.freshness))
     }
 
-    /// A job as the cluster tells it, decrypted as far as this client has the keys.
+    /// Converts a job from a response, decrypting the fields for which this client has keys.
     pub(crate) fn job_info(&self, mut job: v1::Job) -> JobInfo {
         self.codec().open_job(&mut job);
         JobInfo::from(job)
@@ -473,7 +474,7 @@ impl Client {
         self.revive(id, new_id.to_string()).await
     }
 
-    /// An empty `new_id` leaves it to the server, which takes the same one each time.
+    /// Redrives a job. If `new_id` is empty, the server derives the new ID deterministically.
     async fn revive(&self, id: JobId, new_id: String) -> Result<Enqueued> {
         let message = v1::RedriveJobRequest {
             id: id.to_string(),
@@ -525,7 +526,7 @@ impl Watch {
                         continue;
                     };
                     self.ended = job.state.is_terminal();
-                    // After a change of node the state already told comes again.
+                    // After a reconnect, the stream repeats the state that was already delivered.
                     if job.changed_index > self.seen || self.ended {
                         self.seen = job.changed_index;
                         return Some(Ok(job));
@@ -543,7 +544,8 @@ impl Watch {
         }
     }
 
-    /// A pause keeps a node that ends every stream at once from being asked without end.
+    /// Drops the stream so that it is reopened. The delay prevents a busy loop if a node closes every stream
+    /// immediately.
     async fn reopen(&mut self) {
         self.stream = None;
         tokio::time::sleep(crate::connection::members::jittered(Duration::from_millis(100))).await;

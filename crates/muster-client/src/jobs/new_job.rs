@@ -41,7 +41,10 @@ impl NewJob {
         self
     }
 
-    /// As it is sent where the cluster gives it an id, and refuses one of the caller. `call`: what a repeat has in common with the first call.
+    /// Returns the encrypted specification for a request in which the cluster assigns the job's ID. A generated ID is
+    /// removed, but an ID that the caller set is sent, so that the cluster rejects it.
+    ///
+    /// `call` is an identifier for the encryption and must be stable across retries.
     pub(crate) fn sealed_in(self, codec: &Codec, tenant: &str, call: &str) -> Result<v1::JobSpec> {
         let mut spec = self.spec;
         let _sending = crate::spans::send([&mut spec]);

@@ -110,7 +110,7 @@ impl Client {
         }
     }
 
-    /// Returns the token of the next page.
+    /// Sends one request, adds its results to `done`, and returns the token of the next page.
     async fn send_run_now(&self, message: v1::RunJobsNowRequest, done: &mut ChangedJobs) -> Result<String> {
         let response = self.change(rpc!(JobServiceClient::run_jobs_now), message).await?;
         done.add(response.changed, response.refused);
@@ -172,7 +172,7 @@ struct Follow {
     client: Client,
     filter: v1::JobFilter,
     stream: Option<tonic::Streaming<v1::WatchJobsResponse>>,
-    /// Told after what was missed before it.
+    /// A received update that has not been yielded yet. It is yielded after any `Missed` event from the same message.
     next: Option<v1::Job>,
     over: bool,
 }
@@ -190,7 +190,7 @@ impl Follow {
                 return Some(Ok(JobEvent::Changed(Box::new(job))));
             }
             let Some(stream) = &mut self.stream else {
-                // Nobody told what happened between the two streams.
+                // Changes that occurred between the old stream and the new one were not delivered.
                 let opened = self.open().await.map(|()| JobEvent::Missed);
                 self.over = opened.is_err();
                 return Some(opened);
@@ -223,7 +223,8 @@ impl Follow {
         Ok(())
     }
 
-    /// A pause keeps a node that ends every stream at once from being asked without end.
+    /// Drops the stream so that it is reopened. The delay prevents a busy loop if a node closes every stream
+    /// immediately.
     async fn reopen(&mut self) {
         self.stream = None;
         tokio::time::sleep(crate::connection::members::jittered(Duration::from_millis(100))).await;

@@ -166,7 +166,7 @@ impl Enqueue {
         self
     }
 
-    /// Compresses the payload with Zstandard if that makes it smaller. The payload can have up to 64 MiB before
+    /// Compresses the payload with Zstandard if that makes it smaller. The payload can be up to 64 MiB before
     /// compression. Workers of release 0.2 cannot decompress it.
     pub fn compress(mut self) -> Self {
         self.compress = true;
@@ -381,14 +381,14 @@ impl Enqueue {
         self.id.is_some()
     }
 
-    /// With what the type says of its jobs.
+    /// Fills in unset options from the default options and the queue of the job type `J`.
     pub(crate) fn of_type<J: Job>(self) -> Self {
         let mut options = self.or(J::options());
         options.queue.get_or_insert_with(|| J::QUEUE.to_owned());
         options
     }
 
-    /// `self` where it is set, `defaults` elsewhere.
+    /// Fills in unset options from `defaults`, and merges the labels, metadata, tags and limit keys of both.
     fn or(mut self, defaults: Self) -> Self {
         let mut required_labels = defaults.required_labels;
         required_labels.extend(self.required_labels.drain());
@@ -431,7 +431,7 @@ impl Enqueue {
         }
     }
 
-    /// `queue` is the one if none was set.
+    /// Converts the options to a job specification. `queue` is used if the options do not set a queue.
     fn into_spec(
         self,
         kind: String,
@@ -487,7 +487,7 @@ impl Enqueue {
             nonce: rand::random(),
             on_cancel: self.on_cancel.map(on_cancel).transpose()?,
             unique: self.unique.into_proto()?,
-            // They are in the metadata, which older clusters know.
+            // Tags are sent in the metadata, which older clusters also support.
             tags: Vec::new(),
             heartbeat_timeout: optional("heartbeat_timeout", self.heartbeat_timeout)?,
             deadline: optional("job_deadline", self.job_deadline)?,
@@ -520,7 +520,7 @@ impl Enqueue {
     }
 }
 
-/// The metadata with these tags, each once.
+/// Adds `tags` to the metadata's tag list, skipping duplicates.
 fn with_tags(mut metadata: HashMap<String, String>, tags: &[String]) -> Result<HashMap<String, String>> {
     if tags.is_empty() {
         return Ok(metadata);
@@ -543,7 +543,7 @@ fn with_tags(mut metadata: HashMap<String, String>, tags: &[String]) -> Result<H
     }
 }
 
-/// The job that a cancel brings. The cluster gives it an id.
+/// Builds the specification of a cleanup job, without an ID, because the cluster assigns it.
 fn on_cancel(next: Box<(RawJob, Enqueue)>) -> Result<Box<v1::JobSpec>> {
     let (job, options) = *next;
     let id_given = options.id.is_some();

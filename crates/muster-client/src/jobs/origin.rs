@@ -63,7 +63,7 @@ impl Origin {
         }
     }
 
-    /// The proto has them in the same order, from 1.
+    /// Returns the protobuf value. The protobuf enum has the same variants in the same order, starting at 1.
     pub(crate) fn to_proto(self) -> i32 {
         self as i32 + 1
     }

@@ -15,7 +15,7 @@ use crate::queues::QueueInfo;
 use crate::tenants::TenantInfo;
 use crate::workers::WorkerInfo;
 
-/// How fresh an answer must be.
+/// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Consistency {
     Linearizable,
@@ -32,7 +32,7 @@ impl Consistency {
     }
 }
 
-/// An answer, and how old it is if it is stale.
+/// The result of a read and, for a stale read, its freshness.
 pub(crate) type Answer<T> = (T, Option<v1::Freshness>);
 
 /// The result of a stale read, with information about how out of date it may be.

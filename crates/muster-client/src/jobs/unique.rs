@@ -117,7 +117,7 @@ impl Unique {
     }
 }
 
-/// What was set of a job's uniqueness.
+/// The uniqueness options that were set for a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct UniqueOptions {
     pub(crate) key: Option<String>,
@@ -136,7 +136,7 @@ impl UniqueOptions {
         }
     }
 
-    /// `None` without a key.
+    /// Returns `None` if no unique key is set.
     pub(crate) fn into_proto(self) -> Result<Option<v1::Unique>> {
         if self.key.is_none() {
             return Ok(None);

@@ -163,7 +163,7 @@ pub struct JobInfo {
     pub cancel_outcome: Option<CancelOutcome>,
     /// ID of the cleanup job that is enqueued if this job finishes as cancelled.
     pub on_cancel: Option<String>,
-    /// Specification of that cleanup job.
+    /// Specification of the cleanup job that `on_cancel` identifies.
     pub on_cancel_job: Option<Box<NextJob>>,
     /// If this is a cleanup job, the ID of the job whose cancellation created it.
     pub cancelled_parent: Option<String>,
@@ -455,7 +455,7 @@ pub(crate) fn time(timestamp: Option<prost_types::Timestamp>) -> Option<SystemTi
     timestamp.and_then(|timestamp| timestamp.try_into().ok())
 }
 
-// The signature is serde's.
+// serde's `serialize_with` requires this signature.
 #[allow(clippy::ref_option)]
 pub(crate) fn rfc3339<S: Serializer>(time: &Option<SystemTime>, serializer: S) -> Result<S::Ok, S::Error> {
     match time {

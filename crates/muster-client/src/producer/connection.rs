@@ -17,21 +17,25 @@ use crate::connection::members::{Members, Timing};
 use crate::connection::metadata::Caller;
 use crate::error::{Attempt, local, silent};
 
-/// The server's bound.
+/// Maximum number of frames in flight, which is the server's limit.
 const UNANSWERED_MAX: usize = 64;
-/// A frame costs the cluster a log entry: a sync on three disks, however few jobs are in it. So a small frame goes out
-/// only when none is unanswered, and one of at least this many jobs when at most one is: what waits meanwhile goes into
-/// the next. Callers lose nothing by it, since the cluster would have had them wait for the entry before in any case.
+/// The minimum number of jobs in a medium frame, and the in-flight limit for sending one.
+///
+/// Each frame costs the cluster a log entry, and thus a sync on every node, however few jobs it contains. A small frame
+/// is therefore sent only if no frame is in flight, and a medium frame only if at most one is. Jobs that arrive in the
+/// meantime join the next frame. This adds no latency, because the cluster would make them wait for the previous entry
+/// anyway.
 const MEDIUM_JOBS: usize = 128;
 const UNANSWERED_MEDIUM_MAX: usize = 2;
 
-/// Least time for a frame: one job whose caller gives up in a moment does not hurry all others.
+/// Minimum timeout of a frame, so that one job with an imminent deadline does not make all the others time out.
 const TIMEOUT_MIN: Duration = Duration::from_millis(250);
 
-/// A frame on its way.
+/// A frame that has been sent and is awaiting its response.
 struct Frame {
     sent_at: Instant,
-    // Each with the number of its jobs in the frame. `None`: given up in the meantime.
+    // Each ticket with the number of its jobs in the frame. The ticket is `None` if it has expired since the frame was
+    // sent.
     tickets: Vec<(usize, Option<Ticket>)>,
 }
 
@@ -40,22 +44,24 @@ pub(super) struct Connection {
     frames: mpsc::Sender<v1::EnqueueStreamRequest>,
     responses: Streaming<v1::EnqueueStreamResponse>,
     unanswered: BTreeMap<u64, Frame>,
-    /// When the last answer came. Frames travel one after the other, so the next one had to wait until then.
+    /// When the last response arrived. Frames are transmitted in order, so the next frame's wait is measured from this
+    /// time.
     answered_at: Option<Instant>,
     sequence: u64,
-    /// Says how long an answer may take.
+    /// Determines the timeout for a response.
     timing: Timing,
-    /// No new frames: another node is better, as soon as this one has answered.
+    /// If true, no new frames are sent, and the driver switches to another node once all responses have arrived.
     pub(super) leaving: bool,
 }
 
-/// Why no stream could be opened; no job was sent.
+/// The reason why a stream could not be opened. No job was sent.
 pub(super) struct OpenFailure {
     pub(super) address: String,
     pub(super) attempt: Attempt,
 }
 
-/// Opens a stream to the leader as far as `first`, the node to ask, knows it. Every step has a time limit.
+/// After `wait`, queries the node at `first` for the leader and opens a stream to the preferred node. Every step has a
+/// timeout.
 pub(super) async fn open(
     members: Arc<Members>,
     caller: Caller,
@@ -100,7 +106,7 @@ pub(super) async fn open(
 }
 
 impl Connection {
-    /// May a frame with `jobs` jobs and `bytes` bytes go out now?
+    /// Returns true if a frame with `jobs` jobs and `bytes` bytes may be sent now.
     pub(super) fn has_room_for(&self, jobs: usize, bytes: usize) -> bool {
         let unanswered_max = if jobs >= FRAME_JOBS_MAX || bytes >= FRAME_BYTES_MAX {
             UNANSWERED_MAX
@@ -112,10 +118,10 @@ impl Connection {
         !self.leaving && self.unanswered.len() < unanswered_max
     }
 
-    /// Sends a frame. The tickets come back if the stream is gone.
+    /// Sends a frame. Returns the tickets if the stream has closed.
     pub(super) fn send(&mut self, tickets: Vec<Ticket>, now: Instant) -> Result<(), Vec<Ticket>> {
         let jobs = tickets.iter().flat_map(Ticket::specs).collect();
-        // By then the node says what became of them, so that callers need not wonder.
+        // Make the node respond by the earliest deadline, so that callers receive a definite outcome.
         let left = tickets.iter().map(|ticket| ticket.time_left(now)).min();
         let limit = self.timing.attempt_with(tickets.iter().map(Ticket::bytes).sum());
         let timeout = left.map_or(limit, |left| left.max(TIMEOUT_MIN).min(limit));
@@ -139,12 +145,12 @@ impl Connection {
         Ok(())
     }
 
-    /// The next response. Cancel-safe.
+    /// Receives the next response. Cancel-safe.
     pub(super) async fn next(&mut self) -> Result<Option<v1::EnqueueStreamResponse>, Status> {
         self.responses.message().await
     }
 
-    /// The tickets that a response answers, each with the number of its jobs.
+    /// Removes the frame with this sequence number, and returns its tickets, each with its number of jobs.
     pub(super) fn take(&mut self, sequence: u64, now: Instant) -> Vec<(usize, Option<Ticket>)> {
         self.answered_at = Some(now);
         self.unanswered
@@ -161,13 +167,13 @@ impl Connection {
         self.unanswered.len()
     }
 
-    /// Has a frame been waiting for its answer since before `since`, without any other answer?
+    /// Returns true if the oldest frame in flight was sent before `since`, and no response has arrived since then.
     pub(super) fn is_silent_since(&self, since: Instant) -> bool {
         let waits = |frame: &Frame| Some(frame.sent_at).max(self.answered_at) < Some(since);
         self.unanswered.values().next().is_some_and(waits)
     }
 
-    /// Bytes of the frame whose answer comes next.
+    /// Returns the size in bytes of the oldest frame in flight.
     pub(super) fn awaited_bytes(&self) -> usize {
         let awaited = self.unanswered.values().next();
         let tickets = awaited.into_iter().flat_map(|frame| &frame.tickets);
@@ -177,7 +183,7 @@ impl Connection {
             .sum()
     }
 
-    /// Gives up the tickets whose deadline has come.
+    /// Fails the tickets whose deadline has passed.
     pub(super) fn expire(&mut self, now: Instant) {
         for frame in self.unanswered.values_mut() {
             for (_, place) in &mut frame.tickets {
@@ -188,7 +194,7 @@ impl Connection {
         }
     }
 
-    /// All unanswered tickets, oldest first.
+    /// Returns all tickets in flight, oldest first.
     pub(super) fn into_unanswered(self) -> impl DoubleEndedIterator<Item = Ticket> {
         self.unanswered
             .into_values()
@@ -197,7 +203,7 @@ impl Connection {
     }
 }
 
-/// The facts for callers whose stream ended without a word.
+/// Returns the error for a stream that the node closed without an error status.
 pub(super) fn stream_ended(address: &str) -> Attempt {
     Attempt::Unanswered(local(
         tonic::Code::Unavailable,

@@ -16,11 +16,12 @@ use crate::connection::members::{DOUBT, Members};
 use crate::connection::metadata::Caller;
 use crate::error::{Attempt, Reason, local, silent};
 
-/// How often deadlines are looked at while something waits.
+/// Interval at which deadlines are checked while any jobs are pending.
 const SWEEP: Duration = Duration::from_millis(20);
-/// Frames turned away in a row before another node is tried.
+/// Number of consecutive rejected frames after which another node is tried.
 const TURNED_AWAY_MAX: u32 = 2;
-/// A change of stream because of a hint happens at most this often: two nodes may name each other for a moment.
+/// Minimum interval between switches that a leader hint causes, because two nodes may briefly report each other as the
+/// leader.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(500);
 
 enum ConnectionState {
@@ -36,7 +37,7 @@ enum Event {
 }
 
 impl ConnectionState {
-    /// What happens next on it. Cancel-safe; never, while it is down.
+    /// Waits for the next event on the connection. Never completes while the connection is down. Cancel-safe.
     async fn next(&mut self) -> Event {
         match self {
             Self::Down => std::future::pending().await,
@@ -54,23 +55,23 @@ pub(super) struct Driver {
     members: Arc<Members>,
     caller: Caller,
     incoming: mpsc::UnboundedReceiver<Ticket>,
-    /// To be sent, oldest first, with the sums of its jobs and bytes.
+    /// Tickets that are waiting to be sent, oldest first. `jobs` and `bytes` are their totals.
     queue: VecDeque<Ticket>,
     jobs: usize,
     bytes: usize,
-    /// To be sent later.
+    /// Tickets that are backing off, each with the time of its retry.
     delayed: Vec<(Instant, Ticket)>,
     link: ConnectionState,
-    /// Frames in a row of which every job was turned away.
+    /// Number of consecutive frames in which every job was rejected with an error that another node might not return.
     turned_away: u32,
     followed_at: Option<Instant>,
-    /// Why there was no stream when one was last tried.
+    /// The error from the last attempt to open a stream, if that attempt failed.
     obstacle: Option<Reason>,
-    /// While the stream's node stays silent: ends when another is known to lead.
+    /// Set while the stream's node is not responding. Completes when another node is known to be the leader.
     doubt: Option<BoxFuture<'static, ()>>,
 }
 
-/// The end of a doubt; never, without one. Cancel-safe.
+/// Waits for the leader check to complete, or forever if there is none. Cancel-safe.
 async fn confirmed(doubt: &mut Option<BoxFuture<'static, ()>>) {
     match doubt {
         Some(doubt) => doubt.await,
@@ -96,7 +97,7 @@ impl Driver {
         }
     }
 
-    /// Runs until all callers are gone and all tickets are answered or given up.
+    /// Runs until all senders have been dropped and every ticket has completed or failed.
     pub(super) async fn run(mut self) {
         let mut sweep = tokio::time::interval(SWEEP);
         sweep.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -110,8 +111,8 @@ impl Driver {
                 event = self.link.next() => self.on_event(event),
                 count = self.incoming.recv_many(&mut arrived, FRAME_JOBS_MAX), if open => {
                     open = count > 0;
-                    // One caller woke this task; those that the same response woke come right after. Letting them run
-                    // first makes one frame of them all.
+                    // One caller woke this task, and the other callers that the same response woke are about to enqueue
+                    // too. Yielding lets all of their jobs share one frame.
                     tokio::task::yield_now().await;
                     while arrived.len() < 2 * FRAME_JOBS_MAX && let Ok(ticket) = self.incoming.try_recv() {
                         arrived.push(ticket);
@@ -133,7 +134,7 @@ impl Driver {
         in_flight || !self.queue.is_empty() || !self.delayed.is_empty()
     }
 
-    /// Sends what waits, as far as the stream has room; opens one if there is none.
+    /// Sends queued tickets while the stream's in-flight limit allows, and opens a stream if there is none.
     fn send(&mut self) {
         while !self.queue.is_empty() {
             if matches!(&self.link, ConnectionState::Up(connection) if connection.leaving && connection.is_idle()) {
@@ -250,14 +251,16 @@ impl Driver {
         }
     }
 
-    /// The stream is gone: what it left unanswered goes to the next one, under the same ids.
+    /// Handles a broken stream. If the error is retryable, the tickets in flight are requeued and later resent with the
+    /// same job IDs. Otherwise, all tickets fail.
     fn on_broken(&mut self, attempt: Attempt, leave_for: Duration) {
         self.doubt = None;
         let ConnectionState::Up(connection) = std::mem::replace(&mut self.link, ConnectionState::Down) else {
             return;
         };
         let address = connection.address.clone();
-        // The cluster does not say which frame it refuses. Of several it may have taken the others.
+        // A stream error does not identify the rejected frame. If several frames were in flight, the cluster may have
+        // accepted the others.
         let certain = matches!(attempt, Attempt::Refused(_)) && connection.unanswered_frames() == 1;
         match attempt {
             Attempt::Refused(reason) | Attempt::Strange(reason) => {
@@ -281,7 +284,8 @@ impl Driver {
         }
     }
 
-    /// The node has not answered for `time`: another one gets its frames, and it is left alone for as long as an attempt takes.
+    /// Abandons a node that has not responded for `time`. Its frames are resent to another node, and it is avoided for
+    /// one attempt timeout.
     fn leave_silent(&mut self, time: Duration) {
         if let ConnectionState::Up(connection) = &self.link {
             let attempt = Attempt::Unanswered(silent(time, &connection.address));
@@ -289,7 +293,7 @@ impl Driver {
         }
     }
 
-    /// The cluster will not have this client: everyone who waits is told.
+    /// Fails all queued and delayed tickets with `reason`, after an error that retrying cannot fix.
     fn refuse_queue(&mut self, reason: &Reason) {
         let delayed = self.delayed.drain(..).map(|(_, ticket)| ticket);
         for ticket in self.queue.drain(..).chain(delayed) {
@@ -298,7 +302,7 @@ impl Driver {
         (self.jobs, self.bytes) = (0, 0);
     }
 
-    /// Gives up what is past its deadline, queues what has waited out its pause, leaves a silent node.
+    /// Fails expired tickets, requeues tickets whose backoff has elapsed, and abandons an unresponsive node.
     fn sweep(&mut self, now: Instant) {
         if let ConnectionState::Up(connection) = &mut self.link {
             connection.expire(now);
@@ -339,7 +343,8 @@ impl Driver {
     }
 }
 
-/// Takes the tickets of one frame off the queue: at least one, within the frame's bounds. Abandoned ones are dropped.
+/// Removes the tickets for one frame from the queue. The first ticket is taken even if it exceeds the frame limits.
+/// Tickets whose caller has stopped waiting are dropped.
 fn next_frame(queue: &mut VecDeque<Ticket>, jobs_left: &mut usize, bytes_left: &mut usize) -> Vec<Ticket> {
     let mut frame = Vec::new();
     let (mut jobs, mut bytes) = (0, 0);

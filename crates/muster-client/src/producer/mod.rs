@@ -24,18 +24,19 @@ use crate::jobs::Enqueued;
 pub(crate) use ticket::Entry;
 use ticket::Ticket;
 
-/// A frame's size.
+/// Maximum number of jobs and of bytes in a frame.
 const FRAME_JOBS_MAX: usize = 1_000;
 const FRAME_BYTES_MAX: usize = 1 << 20;
-/// What may wait for results, in bytes; more callers wait for room.
+/// Maximum total size in bytes of the jobs that are awaiting results. Further callers wait for capacity.
 const PENDING_BYTES_MAX: usize = 64 << 20;
 
-/// A client's producers, one for each runtime that enqueues: a driver ends with its runtime.
+/// A client's producers. Each runtime that enqueues has its own, because a driver task stops when its runtime shuts
+/// down.
 #[derive(Default)]
 pub(crate) struct Producers(Vec<(Option<RuntimeId>, Producer)>);
 
 impl Producers {
-    /// That of the runtime that the caller runs in; `start` makes it.
+    /// Returns the producer for the current runtime, calling `start` to create it if necessary.
     pub(crate) fn of_this_runtime(&mut self, start: impl FnOnce() -> Producer) -> Producer {
         let here = runtime();
         let own = self.0.iter().find(|(runtime, _)| *runtime == here);
@@ -53,16 +54,16 @@ impl Producers {
     }
 }
 
-/// The callers' end.
+/// The handle through which callers submit jobs to the driver.
 #[derive(Clone)]
 pub(crate) struct Producer {
     tickets: mpsc::UnboundedSender<Ticket>,
-    // Bounds what is in the channel.
+    // Limits the total size of the pending tickets, because the channel is unbounded.
     room: Arc<Semaphore>,
 }
 
 impl Producer {
-    /// Starts the driver on the current runtime. It ends with the last clone of the client.
+    /// Starts the driver on the current runtime. The driver exits after the last clone of the client is dropped.
     pub(crate) fn start(members: Arc<Members>, caller: Caller) -> Self {
         let (tickets, incoming) = mpsc::unbounded_channel();
         tokio::spawn(driver::Driver::new(members, caller, incoming).run());
@@ -72,9 +73,9 @@ impl Producer {
         }
     }
 
-    /// Waits until all that was handed over is answered. What comes meanwhile is handed over after that.
+    /// Waits until all submitted jobs have their results. Jobs that arrive in the meantime are submitted afterwards.
     pub(crate) async fn flush(&self) {
-        // Each ticket holds a part of the room until its caller has its results.
+        // Each ticket holds permits until its caller has received the results.
         let _all = self.room.acquire_many(PENDING_BYTES_MAX as u32).await;
     }
 
@@ -149,7 +150,7 @@ fn stopped() -> Error {
     )))
 }
 
-/// Cuts into chunks that each fit a frame.
+/// Splits the entries into chunks that each fit into one frame.
 fn split(entries: Vec<Entry>) -> Vec<Vec<Entry>> {
     let mut chunks = Vec::new();
     let mut chunk = Vec::new();

@@ -13,20 +13,21 @@ use crate::error::{Attempt, Error, Reason, Result, local, settle};
 use crate::jobs::Enqueued;
 use crate::jobs::id::JobId;
 
-/// What a job weighs besides its payload: ids, names, framing.
+/// Estimated size of a job in bytes, excluding its payload: IDs, names and framing.
 const OVERHEAD: usize = 256;
-/// First wait of jobs that were turned away, doubled with each further time.
+/// Initial and maximum backoff for jobs that were rejected with a retryable error. The backoff doubles with each
+/// rejection.
 const RETRY: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(500);
-/// What every node says alike.
+/// Error reasons that every node would return, so switching nodes does not help.
 const SAME_EVERYWHERE: [&str; 2] = ["QUOTA_EXCEEDED", "MEMORY_FULL"];
 
-/// A job on its way.
+/// A job that is being enqueued.
 #[derive(Debug)]
 pub(crate) struct Entry {
     id: JobId,
     spec: v1::JobSpec,
-    // An attempt went unanswered, so it may have been accepted.
+    // True if an attempt received no response, so the job may have been accepted.
     maybe_done: bool,
 }
 
@@ -48,7 +49,7 @@ impl Entry {
     }
 }
 
-/// The jobs of one call, at most a frame of them.
+/// The jobs of one enqueue call, or as many of them as fit into one frame.
 pub(super) struct Ticket {
     waiting: Vec<(usize, Entry)>,
     results: Vec<Option<Result<Enqueued>>>,
@@ -60,17 +61,17 @@ pub(super) struct Ticket {
     _room: OwnedSemaphorePermit,
 }
 
-/// What is to happen with a ticket after an answer.
+/// The next step for a ticket after a response.
 pub(super) enum Next {
-    /// The caller has its results.
+    /// The results have been sent to the caller.
     Finished,
-    /// Some jobs are to be sent again, not before this instant.
+    /// Some jobs must be resent.
     Again {
-        /// With the jobs that are left.
+        /// The ticket with the remaining jobs.
         ticket: Box<Ticket>,
-        /// When.
+        /// The earliest time of the retry.
         at: Instant,
-        /// Another node might have taken them.
+        /// True if another node might have accepted the jobs.
         elsewhere: bool,
     },
 }
@@ -111,7 +112,7 @@ impl Ticket {
         self.deadline <= now
     }
 
-    /// Nobody waits for it any more.
+    /// Returns true if the caller has stopped waiting for the results.
     pub(super) fn is_abandoned(&self) -> bool {
         self.done.is_closed()
     }
@@ -120,12 +121,12 @@ impl Ticket {
         self.waiting.iter().map(|(_, entry)| entry.spec.clone())
     }
 
-    /// Why it was last turned away.
+    /// Returns the most recent retryable error.
     pub(super) fn last(&self) -> Option<&Reason> {
         self.last.as_ref()
     }
 
-    /// Its frame will not be answered.
+    /// Records that the ticket's frame will never receive a response, so its jobs may have been accepted.
     pub(super) fn unanswered(&mut self, reason: &Reason) {
         for (_, entry) in &mut self.waiting {
             entry.maybe_done = true;
@@ -133,7 +134,7 @@ impl Ticket {
         self.last = Some(reason.clone());
     }
 
-    /// Takes the results of its jobs, one per job in order.
+    /// Applies the results from a response, which has one result per waiting job, in order.
     pub(super) fn answer(mut self, results: impl Iterator<Item = v1::EnqueueResult>, now: Instant) -> Next {
         let mut again = Vec::new();
         let mut elsewhere = false;
@@ -189,8 +190,8 @@ impl Ticket {
         }
     }
 
-    /// Ends it without (further) answers: all that waits gets `reason`, or its last one. `in_flight`: a frame with it
-    /// is unanswered.
+    /// Fails all waiting jobs with `reason`, or else with the ticket's most recent error. `in_flight` is true if the
+    /// ticket's frame is still awaiting a response.
     pub(super) fn give_up(mut self, reason: Option<&Reason>, in_flight: bool) {
         for (slot, entry) in std::mem::take(&mut self.waiting) {
             let reason = reason.or(self.last.as_ref()).cloned().unwrap_or_else(|| {
@@ -209,7 +210,7 @@ impl Ticket {
         self.finish();
     }
 
-    /// Ends it with an unknown outcome.
+    /// Fails all waiting jobs with an unknown outcome.
     pub(super) fn doubt(mut self, reason: &Reason) {
         for (slot, _) in std::mem::take(&mut self.waiting) {
             self.fill(slot, Err(Error::Unknown(Box::new(reason.clone()))));
@@ -230,7 +231,7 @@ impl Ticket {
             .into_iter()
             .map(|result| result.unwrap_or_else(|| Err(missing())))
             .collect();
-        // A caller that stopped waiting does not mind.
+        // Sending fails only if the caller has stopped waiting.
         let _ = self.done.send(results);
     }
 }

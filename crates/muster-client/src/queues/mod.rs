@@ -107,7 +107,7 @@ impl Client {
     ///
     /// All unweighted queues together count as one queue with a weight of 100.
     pub async fn set_queue_weight(&self, queue: &str, weight: Option<u32>) -> Result<()> {
-        // On the wire 0 takes the weight away. Whoever computed a share of 0 did not mean that.
+        // In the wire format, 0 removes the weight, which is not what a caller that computed a weight of 0 intends.
         if weight == Some(0) {
             return Err(Error::Invalid {
                 field: "weight",

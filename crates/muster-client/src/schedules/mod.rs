@@ -90,7 +90,8 @@ pub struct Schedule {
 
 impl Schedule {
     fn new(name: &str, job: v1::JobSpec) -> Self {
-        // Each job gets an id of its own. Where payloads are encrypted, equal ones of a schedule have to look equal.
+        // The ID and nonce belong to a single enqueue. Each tick's job gets its own ID, and equal definitions must stay
+        // equal when they are encrypted.
         let job = v1::JobSpec {
             id: String::new(),
             nonce: 0,
@@ -188,7 +189,8 @@ impl Schedule {
 }
 
 impl Client {
-    /// As it goes over the wire, encrypted if the client has a keyring.
+    /// Converts a schedule to the wire format, encrypting the payload if the client has a keyring. The schedule's name
+    /// stands in for the job ID, so that equal payloads of one schedule have equal digests.
     fn sealed(&self, mut schedule: Schedule) -> Result<v1::Schedule> {
         if let Some(job) = &mut schedule.spec.job {
             job.id.clone_from(&schedule.spec.name);
@@ -416,7 +418,7 @@ impl Client {
     }
 }
 
-/// Payload of the job that a schedule makes, and its media type.
+/// Returns the payload and media type of a schedule's job.
 pub(crate) fn payload(job: &v1::JobSpec) -> (Bytes, String) {
     let payload = job.payload.clone().unwrap_or_default();
     (payload.data, payload.content_type)

@@ -101,7 +101,7 @@ pub struct TickInfo {
     pub decided_at: Option<SystemTime>,
     /// The outcome: `fired`, `missed`, `overlapped`, `replaced`, `paused` or `refused`.
     pub outcome: &'static str,
-    /// What caused the run: `tick`, `trigger` or `backfill`.
+    /// The cause of the run: `tick`, `trigger` or `backfill`.
     pub cause: &'static str,
     /// The reason why the tick's job was rejected, if it was.
     pub reason: String,
@@ -238,7 +238,7 @@ fn span(length: Option<prost_types::Duration>) -> Option<Duration> {
     length.and_then(|length| length.try_into().ok())
 }
 
-// The signature is serde's.
+// serde's `serialize_with` requires this signature.
 #[allow(clippy::ref_option)]
 fn millis<S: Serializer>(length: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
     match length {

@@ -263,7 +263,7 @@ impl Client {
         Ok(self.read_tenants(Consistency::Linearizable, None).await?.0)
     }
 
-    /// `busiest`: only this many, by running slots and then by available jobs.
+    /// Lists all tenants or, if `busiest` is set, only that many, ordered by running slots and then by available jobs.
     pub(crate) async fn read_tenants(
         &self,
         consistency: Consistency,

@@ -75,7 +75,7 @@ impl Fault {
         }
     }
 
-    /// The job is delivered twice. Nothing of the first delivery is recorded, so its steps also run twice.
+    /// The job is delivered twice. Nothing from the first delivery is recorded, so its steps also run twice.
     pub fn duplicate_delivery() -> Self {
         Self::new("duplicate_delivery")
     }

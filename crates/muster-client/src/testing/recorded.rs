@@ -12,7 +12,7 @@ use crate::jobs::id::JobId;
 use crate::jobs::states::Priority;
 use crate::jobs::views::time;
 
-/// The cluster's defaults.
+/// The cluster's default values for these job options.
 const MAX_ATTEMPTS: u32 = 20;
 const ATTEMPT_TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 600, nanos: 0 };
 
@@ -45,7 +45,7 @@ pub struct RecordedJob {
 }
 
 impl RecordedJob {
-    /// `tenant` applies unless the job names its own.
+    /// Records a job. `tenant` applies unless the job specifies its own.
     pub(crate) fn new(tenant: &str, spec: v1::JobSpec) -> Self {
         let set = |text: String| Some(text).filter(|text| !text.is_empty());
         Self {
@@ -92,7 +92,7 @@ pub(crate) fn next_fence() -> u64 {
     NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
-/// The first attempt of a job, as a node would deliver it.
+/// Builds the first attempt of a job, as a node would deliver it.
 pub(crate) fn lease(spec: v1::JobSpec) -> v1::LeasedJob {
     v1::LeasedJob {
         id: spec.id,

@@ -23,9 +23,9 @@ use crate::jobs::id::JobId;
 use crate::jobs::states::JobState;
 use crate::worker::{InlineWorker, Worker};
 
-/// Stops handlers that enqueue jobs without end.
+/// Maximum number of recorded jobs, which stops handlers that enqueue jobs endlessly.
 const JOBS_MAX: usize = 100_000;
-/// How much of the recorded jobs a failed assertion shows.
+/// Maximum number of jobs, and of bytes per payload, that a failed assertion prints.
 const LISTED_JOBS_MAX: usize = 50;
 const LISTED_BYTES_MAX: usize = 200;
 

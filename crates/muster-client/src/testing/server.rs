@@ -19,7 +19,7 @@ use crate::client::Client;
 
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 const READY_LINE_BYTES_MAX: u64 = 64 << 10;
-/// The time that the server has to respond after a request's own timeout.
+/// Extra time that the server has to respond after a request's own timeout.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(10);
 
 /// An error from a [`TestServer`].
@@ -119,7 +119,7 @@ impl TestServerBuilder {
     }
 }
 
-/// Ends the server and removes its data when dropped.
+/// Kills the server and removes its data when dropped.
 #[derive(Debug)]
 struct Process {
     child: Child,
@@ -208,7 +208,7 @@ impl TestServer {
         self.drain_with(Wait::new()).await
     }
 
-    /// Like [`Self::drain`], with other settings.
+    /// Like [`Self::drain`], but with custom wait settings.
     pub async fn drain_with(&self, wait: Wait) -> Result<Status> {
         self.wait("/drain", json!({}), wait).await
     }
@@ -218,12 +218,12 @@ impl TestServer {
         self.advance_with(by, Wait::new()).await
     }
 
-    /// Like [`Self::advance`], with other settings.
+    /// Like [`Self::advance`], but with custom wait settings.
     pub async fn advance_with(&self, by: Duration, wait: Wait) -> Result<Status> {
         self.wait("/advance", json!({"by": format_duration(by)}), wait).await
     }
 
-    /// Like [`Self::advance`], up to and including the given time.
+    /// Like [`Self::advance`], but advances up to and including the given time.
     pub async fn advance_to(&self, time: SystemTime) -> Result<Status> {
         self.wait("/advance", json!({"to": format_time(time)}), Wait::new())
             .await
@@ -275,7 +275,7 @@ impl TestServer {
         serde_json::from_value(response).map_err(|error| unreachable(&error))
     }
 
-    /// The endpoint also speaks HTTP/2, so the transport of the gRPC client is sufficient.
+    /// Sends one control request. The endpoint also supports HTTP/2, so the gRPC client's transport can be reused.
     async fn exchange(
         &self,
         method: Method,

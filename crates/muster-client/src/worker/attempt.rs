@@ -85,7 +85,7 @@ impl Launcher {
             fence: Some(context.fence()),
         };
         let task = async move {
-            // As the first local variable, it is dropped after the handler.
+            // The guard is the first local variable, so it is dropped after the handler.
             let mut slot = slot;
             // Boxed, so that the tasks of other jobs stay small.
             if context.is_suspect() && !Box::pin(confirm_start(&context)).await {
@@ -97,7 +97,7 @@ impl Launcher {
             add(&slot.launcher.counters.started);
             let result = run(&handler, payload, &context, &slot.launcher.counters).await;
             slot.record(Some(result));
-            // Attempts that are about to finish can then be reported in the same frame.
+            // Yield so that other attempts that are about to finish can be reported in the same frame.
             tokio::task::yield_now().await;
         };
         self.runtime.spawn(task.instrument(span)).abort_handle()
@@ -123,8 +123,8 @@ pub(super) fn span(context: &Context) -> Span {
     span
 }
 
-/// Tells the cluster that a suspect is about to start. Returns false if the lease is lost. Otherwise it retries until the
-/// pool aborts the task.
+/// Confirms to the cluster that a job that is suspected of causing crashes is about to start. Returns false if the
+/// lease is lost. Other errors are retried until the pool aborts the task.
 async fn confirm_start(context: &Context) -> bool {
     let request = v1::ConfirmStartRequest {
         job_id: context.job_id().to_string(),
@@ -175,7 +175,7 @@ pub(super) async fn run(
     spans::process(context, caught(context, counters, run)).await
 }
 
-/// A panic is a failure of the attempt, not of the worker.
+/// Awaits `run` and converts a panic into a failure of the attempt, so that the worker survives.
 pub(super) async fn caught(
     context: &Context,
     counters: &Counters,

@@ -24,22 +24,23 @@ use crate::duration::length;
 use crate::error::{Error, Result};
 use crate::jobs::definition::Job;
 
-/// The protocol's bounds.
+/// Limits that the protocol imposes on a worker's name and labels.
 const NAME_BYTES_MAX: usize = 128;
 const LABELS_MAX: usize = 16;
 /// The label that holds the build ID.
 const BUILD_LABEL: &str = "muster.build";
-/// A job that waits for others counts as running.
+/// Maximum linger time of a group handler. It is limited because a job counts as running while it waits for its group.
 const LINGER_MAX: Duration = Duration::from_mins(1);
-/// Orchestrators give a process 30 s to end.
+/// Default shutdown and stuck-handler timeouts. The drain period fits within the 30 seconds that orchestrators give a
+/// process to exit.
 const DRAIN: Duration = Duration::from_secs(25);
 const STOP_GRACE: Duration = Duration::from_millis(500);
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 
-/// Stands for every kind.
+/// The wildcard kind under which the fallback handler is registered.
 pub(super) const EVERY: &str = "*";
 
-/// By kind.
+/// Registered handlers by job kind.
 pub(super) type Handlers = HashMap<String, Arc<Registered>>;
 
 /// Returns the handler of the job's kind and schema version, or else the fallback handler.
@@ -137,7 +138,7 @@ pub struct WorkerBuilder {
     handlers: Vec<Registered>,
     hooks: Vec<Hook>,
     state: State,
-    /// A type of which two values were given.
+    /// The name of a state type for which more than one value was provided.
     twice: Option<&'static str>,
     concurrency: u32,
     prefetch: u32,
@@ -202,7 +203,7 @@ impl WorkerBuilder {
         self
     }
 
-    /// Sets how long the cluster waits without hearing from this worker before it reassigns the worker's jobs, from 1
+    /// Sets how long the cluster waits without a message from this worker before it reassigns the worker's jobs, from 1
     /// second to 10 minutes. Defaults to 10 seconds.
     pub fn session_ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;

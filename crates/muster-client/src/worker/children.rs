@@ -12,11 +12,11 @@ use crate::jobs::definition::Job;
 use crate::jobs::new_job::NewJob;
 use crate::jobs::options::Enqueue;
 
-/// Children of one job, and their bytes. A report with more would not fit into a message.
+/// Maximum number and total size of one job's children. A larger report would not fit into a message.
 const CHILDREN_MAX: usize = 10_000;
 const BYTES_MAX: usize = 16 << 20;
 
-/// What is enqueued with the success of an attempt.
+/// The child jobs that are enqueued if an attempt succeeds.
 #[derive(Debug, Default)]
 pub(super) struct Children {
     pub(super) jobs: Vec<v1::JobSpec>,
@@ -42,13 +42,13 @@ impl Children {
     }
 }
 
-/// What a job takes in a message.
+/// Returns the encoded size of a job within a message.
 pub(super) fn spec_bytes(spec: &v1::JobSpec) -> usize {
     const FRAMING: usize = 8;
     FRAMING + muster_proto::encoded_len(spec)
 }
 
-/// The next attempt would bring the same.
+/// Converts an invalid child into a permanent failure, because the next attempt would create the same child.
 fn refused(error: Error) -> JobError {
     JobError::permanent(error.to_string()).with_class("ChildRefused")
 }

@@ -9,28 +9,28 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::session::{Session, SessionEvent, work};
 
-/// For the goodbye to reach the node.
+/// How long to wait for the final `bye` frame to reach the node.
 const BYE_TIME: Duration = Duration::from_secs(2);
 
-/// What comes of sessions that are being left.
+/// An event from a closing session.
 #[derive(Debug)]
 pub(super) enum Left {
-    /// The node said something.
+    /// The node sent a frame.
     Frame(v1::NodeFrame),
-    /// The session is over; its leases stand until then at most.
+    /// The session has closed. Its leases remain valid until `until` at the latest.
     Over { session: u64, until: Instant },
 }
 
-/// A session that is being left.
+/// A session that takes no new jobs and closes once its jobs have finished.
 #[derive(Debug)]
 pub(super) struct ClosingSession {
-    /// Which of the worker's sessions it is.
+    /// The session's number within this worker.
     pub(super) session: u64,
     bye: Option<oneshot::Sender<()>>,
 }
 
 impl ClosingSession {
-    /// Keeps the session alive in the background until it is said goodbye to.
+    /// Spawns a task that keeps the session alive until `say_bye` is called.
     pub(super) fn begin(number: u64, session: Session, heard: mpsc::UnboundedSender<Left>) -> Self {
         let (bye, asked) = oneshot::channel();
         tokio::spawn(async move {
@@ -43,7 +43,8 @@ impl ClosingSession {
         }
     }
 
-    /// The cluster knows the end of all that the session started.
+    /// Closes the session. Call this once the cluster has received the outcome of every attempt that the session
+    /// started.
     pub(super) fn say_bye(&mut self) {
         if let Some(bye) = self.bye.take() {
             let _over = bye.send(());
@@ -51,7 +52,8 @@ impl ClosingSession {
     }
 }
 
-/// Signs of life out, frames in, until `bye` or the end of the session. Returns until when its leases stand.
+/// Sends heartbeats and forwards the node's frames until `bye` fires or the session closes. Returns the time until
+/// which the session's leases remain valid.
 async fn keep(mut session: Session, bye: oneshot::Receiver<()>, heard: &mpsc::UnboundedSender<Left>) -> Instant {
     let outgoing = session.outgoing();
     let mut beat = tokio::time::interval(session.ttl / 3);
@@ -66,7 +68,7 @@ async fn keep(mut session: Session, bye: oneshot::Receiver<()>, heard: &mpsc::Un
     tokio::pin!(bye);
     loop {
         tokio::select! {
-            // It is kept for the jobs that it still has.
+            // The session is kept open only because it still holds jobs.
             news = session.next(true) => match news {
                 SessionEvent::Frame(frame) => {
                     if heard.send(Left::Frame(frame)).is_err() {
@@ -76,7 +78,7 @@ async fn keep(mut session: Session, bye: oneshot::Receiver<()>, heard: &mpsc::Un
                 SessionEvent::Over { leases_until } => return leases_until,
             },
             _ = beat.tick() => {
-                // A full channel holds a sign of life already.
+                // If the channel is full, the queued frame serves as the heartbeat.
                 let _full = outgoing.try_send(quiet(false));
             }
             asked = &mut bye => {

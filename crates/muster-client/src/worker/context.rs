@@ -79,7 +79,7 @@ struct Inner {
     children: Mutex<Children>,
     token: CancellationToken,
     stop: OnceLock<StopReason>,
-    /// Of a handler that takes jobs in groups: it has this one.
+    /// True once the job has been passed to its group handler.
     in_call: AtomicBool,
 }
 
@@ -395,7 +395,7 @@ impl Context {
         });
     }
 
-    /// What was logged and is to be sent.
+    /// Takes the log lines that have not been sent yet.
     pub(super) fn take_lines(&self) -> Option<v1::JobLog> {
         self.inner.lines.take()
     }
@@ -407,14 +407,14 @@ impl Context {
         }
         let saved = &self.inner.saved_checkpoint;
         if saved.lock().is_some() {
-            // Read while the notes are locked, so that it cannot replace a newer checkpoint.
+            // Read the checkpoint while the notes are locked, so that it cannot overwrite a newer checkpoint.
             self.inner
                 .notes
                 .say(self.fence(), |note| note.checkpoint.clone_from(&saved.lock()));
         }
     }
 
-    /// It waits no longer for others that are to form a group with it.
+    /// Records that the job has stopped waiting for its group and has been passed to the group handler.
     pub(super) fn begin_call(&self) {
         self.inner.in_call.store(true, Ordering::Relaxed);
     }
@@ -439,14 +439,16 @@ impl Context {
         self.stop_reason().unwrap_or(StopReason::Cancel)
     }
 
-    /// The first reason given stays, except that a lost lease outweighs the others in [`super::pool`].
+    /// Asks the attempt to stop. The first reason is retained, although [`super::pool`] gives a lost lease precedence
+    /// over other reasons.
     pub(super) fn stop(&self, reason: StopReason) {
         let _ = self.inner.stop.set(reason);
         self.inner.token.cancel();
     }
 }
 
-/// The time that an attempt has as the node sent it. Older nodes say only when it ends.
+/// Returns the attempt's remaining time as reported by the node. Older nodes report only a deadline, which is compared
+/// with `now`.
 fn time_left(job: &v1::LeasedJob, now: SystemTime) -> Option<Duration> {
     let told = job.time_left.and_then(|left| left.try_into().ok());
     let computed = || Some(time(job.deadline)?.duration_since(now).unwrap_or_default());

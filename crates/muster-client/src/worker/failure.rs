@@ -9,7 +9,7 @@ use std::time::Duration;
 use muster_proto::v1;
 use muster_proto::v1::attempt_report::Outcome;
 
-/// Bounds of the protocol; longer texts and times are cut.
+/// Limits of the protocol. Longer strings are truncated, and longer delays are capped.
 const CLASS_MAX: usize = 128;
 const MESSAGE_MAX: usize = 4 << 10;
 const DETAILS_MAX: usize = 16 << 10;
@@ -92,7 +92,8 @@ impl JobError {
         Self::new(Disposition::Permanent, "InvalidPayload", message)
     }
 
-    /// The attempt was running while the handlers' runtime was blocked. The cluster counts a crash instead of a failure.
+    /// Creates the error for an attempt that was running while the handlers' runtime was blocked. The cluster counts it
+    /// as a crash instead of a failure.
     pub(super) fn blocked() -> Self {
         let message = "the worker's Tokio runtime was blocked while this attempt was running; use `blocking_handler` or \
             `spawn_blocking` for code that blocks its thread";
@@ -151,7 +152,7 @@ impl JobError {
         Self::new(Disposition::Retry(None), "Panic", text)
     }
 
-    /// `limit_keys`: those of the job.
+    /// Converts the error to the outcome that is reported to the cluster. `limit_keys` are the job's limit keys.
     pub(super) fn into_outcome(self, limit_keys: &[String]) -> Outcome {
         let mut message = self.message;
         if message.is_empty() {
@@ -184,7 +185,7 @@ impl JobError {
                 error,
             }),
             Disposition::Throttled(key, retry_after) => Outcome::Throttled(v1::Throttled {
-                // The cluster has no use for another one, and does not take every text for a key.
+                // The cluster ignores a key that the job does not have, and would reject a malformed key.
                 key: if limit_keys.contains(&key) { key } else { String::new() },
                 retry_after: wait(retry_after.max(Duration::from_millis(1))),
                 error,
@@ -209,8 +210,8 @@ impl fmt::Display for JobError {
     }
 }
 
-// `JobError` is not an `Error` itself, or this would collide with `From<T> for T`. The bound takes in what is no `Error` but
-// becomes one: boxed errors, those of anyhow, texts.
+// `JobError` does not implement `Error`, because this impl would then conflict with `From<T> for T`. The `Into` bound
+// also accepts types that do not implement `Error`: boxed errors, `anyhow` errors and strings.
 impl<E: Into<Box<dyn Error + Send + Sync>> + 'static> From<E> for JobError {
     fn from(error: E) -> Self {
         let error: Box<dyn Error + Send + Sync> = error.into();
@@ -229,12 +230,13 @@ impl<E: Into<Box<dyn Error + Send + Sync>> + 'static> From<E> for JobError {
     }
 }
 
-/// A type's name without its path. Many crates call their error just `Error`: then with the crate's name.
+/// Returns the error class for a type, which is its name without the path. Many crates name their error type `Error`,
+/// so that name is prefixed with the crate's name.
 fn class_of(type_name: &str) -> String {
     let path = type_name.split('<').next().unwrap_or(type_name);
     let name = path.rsplit("::").next().unwrap_or(path);
     match name {
-        // They say nothing of what is in them.
+        // These names do not describe the underlying error.
         "Box" | "String" | "Cow" | "&str" => "Error".to_owned(),
         "Error" => format!("{}::Error", path.split("::").next().unwrap_or(path)),
         _ => name.to_owned(),

@@ -22,7 +22,7 @@ use crate::jobs::new_job::NewJob;
 use crate::jobs::states::JobState;
 use crate::workflows::ParentResult;
 
-/// Wait of the cluster when not said.
+/// The cluster's default wait time for a fetch.
 const WAIT: Duration = Duration::from_secs(20);
 
 /// Selects the jobs to lease with [`Client::fetch_jobs`].
@@ -103,7 +103,7 @@ impl Client {
             name: wanted.name.clone(),
             confirms_starts: false,
         };
-        // The jobs have to be given out and to travel, too.
+        // Allow extra time for the cluster to lease the jobs and send the response.
         let time = wanted
             .wait
             .unwrap_or(WAIT)

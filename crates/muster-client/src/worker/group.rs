@@ -40,24 +40,25 @@ impl<J: Job> GroupedJob<J> {
     }
 }
 
-/// How a job in a group ended.
+/// The outcome of one job in a group.
 #[derive(Clone, Debug)]
 enum Verdict {
     Ended(Result<Bytes, JobError>),
     Panicked(String),
 }
 
-/// What all groups of a handler have in common.
+/// State that all invocations of one group handler share.
 #[derive(Debug, Default)]
 struct Shared {
-    /// Jobs that a call of the handler works on.
+    /// The jobs that an invocation of the handler is currently processing.
     busy: Mutex<HashSet<JobId>>,
-    /// A job was let go of, or an attempt is over before its outcome.
+    /// Notified when a job is removed from `busy`, or when an attempt leaves its group.
     changed: Notify,
 }
 
 impl Shared {
-    /// Waits until no call works on the job any more: its last attempt lost its lease there, and a job never runs twice at once.
+    /// Waits until no invocation is processing the job. An earlier attempt that lost its lease may still be in a
+    /// running group, and a job must never run twice at once.
     async fn let_go(&self, job: JobId) {
         self.until(|| !self.busy.lock().contains(&job)).await;
     }
@@ -74,10 +75,10 @@ impl Shared {
     }
 }
 
-/// A call of the handler.
+/// One invocation of the group handler.
 #[derive(Debug)]
 struct Call {
-    /// By fence: jobs without an outcome, and who waits for it.
+    /// The jobs that have no outcome yet, by fence, each with the sender for its outcome.
     open: Mutex<BTreeMap<u64, (JobId, oneshot::Sender<Verdict>)>>,
     shared: Arc<Shared>,
 }
@@ -88,7 +89,7 @@ impl Call {
         self.tell(open, &verdict);
     }
 
-    /// The handler has returned.
+    /// Gives `verdict` to every job that has no outcome when the handler returns.
     fn end_rest(&self, verdict: &Verdict) {
         let rest = std::mem::take(&mut *self.open.lock());
         self.tell(rest.into_values(), verdict);
@@ -97,13 +98,13 @@ impl Call {
     fn tell(&self, jobs: impl IntoIterator<Item = (JobId, oneshot::Sender<Verdict>)>, verdict: &Verdict) {
         for (job, waits) in jobs {
             self.shared.busy.lock().remove(&job);
-            // Its lease may be lost.
+            // The receiver has been dropped if the attempt lost its lease.
             let _gone = waits.send(verdict.clone());
         }
         self.shared.changed.notify_waiters();
     }
 
-    /// All jobs that have no outcome yet have lost their leases.
+    /// Returns true if some jobs have no outcome yet and all of them have lost their leases.
     fn is_in_vain(&self) -> bool {
         let open = self.open.lock();
         !open.is_empty() && open.values().all(|(_, waits)| waits.is_closed())
@@ -116,20 +117,21 @@ struct Member<J> {
     waits: oneshot::Sender<Verdict>,
 }
 
-/// Jobs that wait for others.
+/// A group that is still collecting jobs.
 struct Gathering<J> {
     number: u64,
     members: Vec<Member<J>>,
 }
 
 struct State<J> {
-    /// By tenant: a call never mixes them.
+    /// The pending group of each tenant. A group never mixes tenants.
     gathering: HashMap<String, Gathering<J>>,
     number: u64,
 }
 
 impl<J: Job> State<J> {
-    /// The members of a group, unless that has begun.
+    /// Removes the tenant's pending group with this number and returns its members. Returns `None` if that group is no
+    /// longer pending.
     fn take(&mut self, tenant: &str, number: u64) -> Option<Vec<Member<J>>> {
         self.gathering.get(tenant).filter(|group| group.number == number)?;
         self.gathering.remove(tenant).map(|group| group.members)
@@ -138,7 +140,7 @@ impl<J: Job> State<J> {
 
 type Function<J> = Box<dyn Fn(Vec<GroupedJob<J>>) -> BoxFuture<'static, Result<(), JobError>> + Send + Sync>;
 
-/// The groups of one handler.
+/// Collects jobs into groups and invokes one group handler.
 pub(super) struct Groups<J> {
     max_batch: usize,
     linger: Duration,
@@ -151,7 +153,7 @@ fn is<J>(member: &Member<J>, context: &Context) -> bool {
     member.context.fence() == context.fence()
 }
 
-/// An attempt in a group, which may be dropped at any time.
+/// A guard that removes an attempt from its pending group when the attempt's task finishes or is aborted.
 struct GroupMembership<J: Job> {
     groups: Arc<Groups<J>>,
     context: Context,
@@ -182,13 +184,14 @@ impl<J: Job> Groups<J> {
         }
     }
 
-    /// Runs a job with others.
+    /// Adds a job to a group and waits for its outcome.
     pub(super) async fn run(self: Arc<Self>, job: J, context: Context) -> Result<Bytes, JobError> {
         tokio::select! {
             () = self.shared.let_go(context.job_id()) => {}
             _ = context.cancelled() => return Err(JobError::cancelled()),
         }
-        // Dropped after the channel, which then tells the call that nobody waits.
+        // Declared before the channel so that it is dropped after the receiver. The invocation that it wakes then sees
+        // that the channel is closed.
         let _place = GroupMembership {
             groups: Arc::clone(&self),
             context: context.clone(),
@@ -206,13 +209,13 @@ impl<J: Job> Groups<J> {
                 if self.withdraw(&context) {
                     return Err(JobError::cancelled());
                 }
-                // The handler has it, and decides.
+                // The handler already has the job, so it decides the outcome.
                 verdict.await
             }
         };
         match verdict {
             Ok(Verdict::Ended(result)) => result,
-            // Caught and told like that of any other handler.
+            // Resume the panic in this task, so that it is caught and reported like any other handler's panic.
             Ok(Verdict::Panicked(text)) => std::panic::resume_unwind(Box::new(text)),
             Err(_) => Err(JobError::retry("the runtime is shutting down")),
         }
@@ -229,7 +232,7 @@ impl<J: Job> Groups<J> {
         gathering.members.push(member);
         let (number, members) = (gathering.number, gathering.members.len());
         state.number = state.number.max(number);
-        // Taken out under the same lock, or another thread could add to a full group.
+        // Remove a full group under the same lock, so that another thread cannot add to it.
         let full = (members >= self.max_batch)
             .then(|| state.take(&tenant, number))
             .flatten();
@@ -248,7 +251,7 @@ impl<J: Job> Groups<J> {
         }
     }
 
-    /// Takes out a job that waits for others. False: it does not.
+    /// Removes a job from its pending group. Returns false if the job is not in a pending group.
     fn withdraw(&self, context: &Context) -> bool {
         let mut state = self.state.lock();
         let Some(gathering) = state.gathering.get_mut(context.tenant()) else {
@@ -262,7 +265,7 @@ impl<J: Job> Groups<J> {
         found.is_some()
     }
 
-    /// Calls the handler with a group.
+    /// Spawns an invocation of the handler for a group.
     fn begin(self: &Arc<Self>, members: Vec<Member<J>>) {
         let mut open = BTreeMap::new();
         let mut jobs = Vec::new();
@@ -291,7 +294,8 @@ impl<J: Job> Groups<J> {
         tokio::spawn(work.instrument(span));
     }
 
-    /// Runs the handler, as long as somebody waits for an outcome. Returns that of the jobs that it gave none.
+    /// Runs the handler until it returns or all remaining jobs have lost their leases. Returns the outcome for the jobs
+    /// that the handler did not report.
     async fn call(&self, jobs: Vec<GroupedJob<J>>, call: &Call) -> Verdict {
         let run = AssertUnwindSafe(async { (self.handler)(jobs).await }).catch_unwind();
         let result = tokio::select! {

@@ -18,7 +18,7 @@ use super::group::{GroupedJob, Groups};
 use super::stats::Counters;
 use crate::jobs::definition::{Job, encode_output};
 
-/// Results are kept with the job in the cluster.
+/// Maximum size of a result, which the cluster stores with the job.
 const RESULT_BYTES_MAX: usize = 64 << 10;
 
 /// The input of a raw handler.
@@ -52,22 +52,23 @@ impl std::fmt::Debug for Run {
 
 type Running = BoxFuture<'static, Result<Bytes, JobError>>;
 type Function = Arc<dyn Fn(RawPayload, Context) -> Running + Send + Sync>;
-/// Runs something before and after a handler.
+/// Middleware that wraps a handler invocation.
 pub(super) type Hook = Arc<dyn Fn(Context, Run) -> Running + Send + Sync>;
 
-/// A handler and what it accepts.
+/// A handler, with the kind and schema versions that it accepts.
 #[derive(Clone)]
 pub(super) struct Registered {
     pub kind: v1::WorkerKind,
-    /// Cannot be dropped midway: it runs on a thread.
+    /// True if the handler runs on a blocking thread and therefore cannot be aborted.
     pub blocking: bool,
-    /// It takes so many jobs at once, and lets the first one wait for so long.
+    /// For a group handler, the maximum group size and the linger time.
     pub group: Option<(u32, Duration)>,
     run: Function,
 }
 
 impl Registered {
-    /// Schema versions up to the type's own are accepted, since fields that were added can have serde defaults.
+    /// Creates the registration for the job type `J`. It accepts all schema versions up to `J::VERSION`, because added
+    /// fields can have serde defaults.
     fn of<J: Job>(blocking: bool, run: Function) -> Self {
         let kind = v1::WorkerKind {
             kind: J::KIND.to_owned(),
@@ -82,7 +83,7 @@ impl Registered {
         }
     }
 
-    /// Whether it accepts this version of a payload's schema.
+    /// Returns true if the handler accepts this schema version.
     pub(super) fn takes(&self, version: u32) -> bool {
         let most = match self.kind.max_version {
             0 => u32::MAX,
@@ -101,7 +102,7 @@ impl Registered {
             false,
             Arc::new(move |payload, context| {
                 match decode::<J>(&payload) {
-                    // The closure's own code runs here, inside the attempt's task, whose panics are caught.
+                    // The closure's synchronous code runs here, inside the attempt's task, where panics are caught.
                     Ok(job) => handler(job, context).map(|output| encode(&output?)).boxed(),
                     Err(error) => futures_util::future::ready(Err(error)).boxed(),
                 }
@@ -168,7 +169,7 @@ impl Registered {
         }
     }
 
-    /// With these hooks round each run, the first one outermost.
+    /// Wraps the handler in `hooks`, with the first hook outermost.
     pub(super) fn within(mut self, hooks: &[Hook], counters: &Arc<Counters>) -> Self {
         if hooks.is_empty() {
             return self;
@@ -186,7 +187,7 @@ impl Registered {
             let hook = Arc::clone(hook);
             let outer: Function = Arc::new(move |payload, context| {
                 let run = Run(inner(payload, context.clone()));
-                // A hook may return another result.
+                // A hook may replace the result, so check its size again.
                 hook(context, run).map(|result| check_size(result?)).boxed()
             });
             outer

@@ -53,7 +53,7 @@ async fn serve_connection(stream: TcpStream, health: watch::Receiver<Health>) {
     let connection = http1::Builder::new()
         .keep_alive(false)
         .serve_connection(TokioIo::new(stream), service);
-    // A failed probe is the client's to report.
+    // Errors are ignored, because the client reports a failed probe.
     let _ = tokio::time::timeout(CONNECTION_TIMEOUT, connection).await;
 }
 

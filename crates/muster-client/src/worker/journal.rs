@@ -8,10 +8,11 @@ use muster_proto::v1::attempt_report::Outcome;
 
 use super::context::Context;
 
-/// The job took its way to the worker, and the node only estimates the cluster's time.
+/// An attempt that loses its lease with at most this much time left is logged as timed out. The margin covers the
+/// delivery latency and the error in the node's estimate of cluster time.
 const ABOUT: Duration = Duration::from_secs(1);
 
-/// A handler is done.
+/// Logs the outcome of an attempt whose handler has returned, unless it succeeded.
 pub(super) fn ended(context: &Context, outcome: &Outcome) {
     let job = context.job_id();
     let (kind, attempt, max_attempts) = (context.kind(), context.attempt(), context.max_attempts());
@@ -31,14 +32,14 @@ pub(super) fn ended(context: &Context, outcome: &Outcome) {
     }
 }
 
-/// The cluster took the report of a failure, and that was the last one allowed.
+/// Logs that the cluster accepted a failure report and that the job is now dead.
 pub(super) fn dead(context: &Context) {
     let job = context.job_id();
     let (kind, attempt) = (context.kind(), context.attempt());
     tracing::error!(%job, kind, attempt, "job is dead and will not be retried unless it is redriven");
 }
 
-/// The lease is over before the handler is done.
+/// Logs that an attempt lost its lease or timed out while its handler was running.
 pub(super) fn lease_lost(context: &Context, blocking: bool) {
     let job = context.job_id();
     let (kind, attempt, max_attempts) = (context.kind(), context.attempt(), context.max_attempts());
@@ -49,14 +50,14 @@ pub(super) fn lease_lost(context: &Context, blocking: bool) {
     }
 }
 
-/// The cluster did not take the end of an attempt, since its lease was over.
+/// Logs that the cluster rejected an attempt's outcome because the lease had been lost.
 pub(super) fn too_late(context: &Context) {
     let job = context.job_id();
     let (kind, attempt) = (context.kind(), context.attempt());
     tracing::warn!(%job, kind, attempt, "lease lost before the outcome was reported; the job will be retried");
 }
 
-/// The cluster did not take a success, since it did not take the children.
+/// Logs that the cluster rejected a successful outcome because it rejected a child job.
 pub(super) fn child_refused(context: &Context) {
     let job = context.job_id();
     let (kind, attempt) = (context.kind(), context.attempt());

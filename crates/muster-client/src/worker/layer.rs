@@ -76,10 +76,10 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Filter<S> for JobLogFilter {
     }
 }
 
-/// Lies with the span of an attempt.
+/// The span extension that holds the context of the span's attempt.
 struct Attempt(Context);
 
-/// Lets the events in the span of an attempt find it, if somebody wants them.
+/// Stores the attempt's context in its span, if the subscriber has a `LogLayer`.
 pub(super) fn attach(span: &Span, context: &Context) {
     span.with_subscriber(|(id, subscriber)| {
         if subscriber.downcast_ref::<LogLayer>().is_some()
@@ -111,7 +111,7 @@ struct Line {
 
 impl Visit for Line {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        // Writing to a text cannot fail.
+        // Writing to a `String` cannot fail.
         let _ = match field.name() {
             "message" => write!(self.message, "{value:?}"),
             name => write!(self.fields, " {name}={value:?}"),

@@ -6,31 +6,31 @@ use std::time::SystemTime;
 use muster_proto::v1;
 use parking_lot::Mutex;
 
-/// What the cluster keeps of an attempt; a line counts its text and [`LINE`].
+/// Maximum size of the log that the cluster retains per attempt. Each line counts as its text plus [`LINE`].
 const BYTES_MAX: usize = 16 << 10;
-/// See there.
+/// The fixed number of bytes that each line adds to the size of the log.
 const LINE: usize = 16;
-/// What the lines of one note take in a frame at most.
+/// Upper bound on the encoded size of the log lines in one note.
 pub(super) const NOTE_BYTES_MAX: usize = 2 * BYTES_MAX;
-/// Longest line.
+/// Maximum length of a line in bytes.
 const LINE_BYTES_MAX: usize = 4 << 10;
 
-/// The latest lines of an attempt. They are kept after they were sent: a session that breaks may take some along, and the cluster knows those that
-/// come again by their number.
+/// The most recent log lines of an attempt. Lines are retained after they are sent, because a broken session may lose
+/// them. The cluster deduplicates resent lines by line number.
 #[derive(Debug, Default)]
 pub(super) struct Lines(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// So many were left out before those that are kept.
+    /// Number of older lines that have been dropped from `kept`.
     before: u64,
     kept: VecDeque<v1::LogLine>,
     bytes: usize,
-    /// So many were sent or left out.
+    /// Number of lines that have been sent or dropped.
     sent: u64,
 }
 
-/// A line as far as it is kept.
+/// Truncates a line to the maximum length.
 pub(super) fn cut(line: &str) -> &str {
     &line[..line.floor_char_boundary(LINE_BYTES_MAX)]
 }
@@ -51,7 +51,7 @@ impl Lines {
         }
     }
 
-    /// What is to be sent now.
+    /// Returns the unsent lines and marks them as sent.
     pub(super) fn take(&self) -> Option<v1::JobLog> {
         let mut state = self.0.lock();
         let from = state.sent.max(state.before);
@@ -64,7 +64,7 @@ impl Lines {
         })
     }
 
-    /// All is to be sent again. False: there is nothing.
+    /// Marks all retained lines as unsent. Returns false if there are none.
     pub(super) fn again(&self) -> bool {
         let mut state = self.0.lock();
         state.sent = 0;

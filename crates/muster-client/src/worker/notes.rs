@@ -14,13 +14,14 @@ use super::log;
 use super::secret;
 use crate::encryption::codec::Codec;
 
-/// The cluster takes what jobs say to its log that often, so nobody hears more.
+/// Default interval between flushes. The cluster writes notes to its log at this interval, so sending them more often
+/// has no benefit.
 const EVERY: Duration = Duration::from_secs(1);
-/// Bytes of one frame, besides the last words of attempts that ended.
+/// Maximum size of the notes in one frame, excluding the final notes of finished attempts.
 const BYTES_MAX: usize = 4 << 20;
-/// What an attempt may leave for the next one. Encrypted it is somewhat longer.
+/// Maximum size of a checkpoint before encryption, which makes it slightly larger.
 const CHECKPOINT_BYTES_MAX: usize = 64 << 10;
-/// What a note takes in a frame besides its checkpoint and lines, at most.
+/// Upper bound on the encoded size of a note, excluding its checkpoint and log lines.
 const OTHERS: usize = 1 << 10;
 
 #[derive(Debug, Default)]
@@ -33,13 +34,14 @@ pub(super) struct Notes {
 
 #[derive(Debug, Default)]
 struct PendingNotes {
-    /// By fence: all that an attempt said since it was last sent.
+    /// The unsent note of each attempt, by fence. A note merges all updates since the last flush.
     notes: BTreeMap<u64, v1::JobNote>,
-    /// When the last round was through; `None`: the next frame need not wait.
+    /// When the last flush completed. `None` if the next frame can be sent immediately.
     sent_at: Option<Instant>,
-    /// The time between two rounds, if a job with a short heartbeat timeout has made it shorter than [`EVERY`].
+    /// The interval between flushes, which a job with a short heartbeat timeout reduces below [`EVERY`].
     every: Option<Duration>,
-    /// Where a round goes on that one frame could not carry. Else those in front might say so much that the last ones are never heard.
+    /// The fence at which to resume a flush that did not fit into one frame. Without it, attempts with large notes
+    /// could starve those with higher fences.
     rest: Option<u64>,
 }
 
@@ -48,7 +50,7 @@ fn bytes(note: &v1::JobNote) -> usize {
     OTHERS + lines + note.checkpoint.as_ref().map_or(0, bytes::Bytes::len)
 }
 
-/// Whether a checkpoint of so many bytes is taken.
+/// Fails if a checkpoint of this size exceeds the limit.
 pub(super) fn check_checkpoint(bytes: usize) -> Result<(), JobError> {
     if bytes <= CHECKPOINT_BYTES_MAX {
         return Ok(());
@@ -83,7 +85,7 @@ impl Notes {
         self.said.lock().notes.get(&fence)?.checkpoint.clone()
     }
 
-    /// Sends rounds often enough to keep a lease with this heartbeat timeout.
+    /// Shortens the flush interval enough to keep a lease with this heartbeat timeout.
     pub(super) fn keep_up_with(&self, heartbeat_timeout: Duration) {
         let mut said = self.said.lock();
         said.every = Some(said.every.unwrap_or(EVERY).min(heartbeat_timeout / 8));
@@ -101,12 +103,12 @@ impl Notes {
         }
     }
 
-    /// Waits until somebody says something after all was sent. Cancel-safe.
+    /// Waits until a note is added to the empty buffer. Cancel-safe.
     pub(super) async fn some(&self) {
         self.some.notified().await;
     }
 
-    /// When there is something to send; `None`: there is nothing.
+    /// Returns the time of the next flush, or `None` if no notes are pending.
     pub(super) fn due_at(&self) -> Option<Instant> {
         let said = self.said.lock();
         let due = || {
@@ -116,13 +118,13 @@ impl Notes {
         (!said.notes.is_empty()).then(due)
     }
 
-    /// What the last words of an attempt take in a frame.
+    /// Returns an upper bound on the encoded size of an attempt's pending note.
     pub(super) fn bytes_of(&self, fence: u64) -> usize {
         self.said.lock().notes.get(&fence).map_or(0, bytes)
     }
 
-    /// What is to be sent now: the last words of attempts that `ended`, and what others said as far as there is room. Attempts without a
-    /// lease say nothing any more.
+    /// Takes the notes for the next frame: the final notes of the `finished` attempts, and as many other notes as fit.
+    /// Notes of attempts that no longer hold a lease are discarded.
     pub(super) fn take<'a>(
         &self,
         ended: impl Iterator<Item = u64>,

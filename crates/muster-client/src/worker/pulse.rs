@@ -1,8 +1,8 @@
 //! Tracks how long a session's leases remain valid.
 //!
-//! The cluster reassigns a session's jobs once it has not heard from the session for its TTL. The worker must stop
-//! those jobs by then, even if its connection appears to be open. It therefore measures the TTL from the node's last
-//! message, and probes the node when the stream has been idle for a while.
+//! The cluster reassigns a session's jobs once it has received nothing from the session for its TTL. The worker must
+//! stop those jobs by then, even if its connection appears to be open. It therefore measures the TTL from the node's
+//! last message, and probes the node when the stream has been idle for a while.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +18,9 @@ pub(super) struct Pulse {
     address: String,
     channel: Channel,
     ttl: Duration,
-    /// When the node last was there for certain, and in touch with the cluster.
+    /// The latest time at which the node was known to be alive and in contact with the cluster.
     alive_at: Instant,
-    /// When it was last asked.
+    /// When the last probe was sent.
     asked_at: Instant,
     question: Option<BoxFuture<'static, bool>>,
 }
@@ -44,17 +44,17 @@ impl Pulse {
         }
     }
 
-    /// The node said something.
+    /// Records that a message from the node has arrived.
     pub(super) fn heard(&mut self) {
         self.alive_at = Instant::now();
     }
 
-    /// The leases stand until then at most, unless the node is heard again.
+    /// Returns the time at which the leases expire unless the node sends another message or responds to a probe.
     pub(super) fn leases_until(&self) -> Instant {
         self.alive_at + self.ttl
     }
 
-    /// Ends when the leases are over although the stream is not. Cancel-safe.
+    /// Probes the node periodically, and completes when the leases expire while the stream is still open. Cancel-safe.
     pub(super) async fn lost(&mut self) {
         loop {
             let until = self.leases_until();
@@ -78,7 +78,7 @@ impl Pulse {
     }
 }
 
-/// The answer, if there is a question. Cancel-safe.
+/// Waits for the result of the probe, or forever if no probe is in flight. Cancel-safe.
 async fn answer(question: &mut Option<BoxFuture<'static, bool>>) -> bool {
     match question {
         Some(question) => question.await,
@@ -86,10 +86,11 @@ async fn answer(question: &mut Option<BoxFuture<'static, bool>>) -> bool {
     }
 }
 
-/// Is the node there, and in touch with the cluster? Asked over the session's own connection.
+/// Returns true if the node is alive and in contact with the cluster. The probe uses the session's own connection.
 async fn ask(members: Arc<Members>, address: String, channel: Channel) -> bool {
     match members.ask(&address, channel).await {
-        // Without a leader nobody can take the leases away. But perhaps only this node is without.
+        // Leases cannot be revoked while the cluster has no leader. However, this node may be partitioned from a leader
+        // that other nodes know.
         Ok(status) => status.leader_id != 0 || !members.is_led_without(&address).await,
         Err(_) => false,
     }

@@ -25,24 +25,24 @@ use crate::error::{Attempt, Result, local, settle};
 /// The exit status of a stuck worker: `EX_SOFTWARE` in `sysexits.h`.
 const EXIT_STUCK: i32 = 70;
 const NO_SESSION: &str = "the worker has no session with the cluster";
-/// For the last reports and the goodbye.
+/// How long to wait for the final reports to be acknowledged, and for the `bye` frame to reach the node.
 const BYE_TIME: Duration = Duration::from_secs(2);
-/// A node that sent the worker elsewhere is left alone for so long.
+/// How long to avoid a node after it has asked the worker to move to another node.
 const LEAVE_ALONE: Duration = Duration::from_secs(5);
 
-/// Where a shutdown stands.
+/// The phase of the worker's shutdown.
 enum Phase {
     Working,
-    /// No new jobs; what runs may go on until then.
+    /// The worker takes no new jobs, and running jobs may continue until this time.
     Draining(Instant),
-    /// Asked to stop; handed back then.
+    /// Handlers have been asked to stop, and their jobs are handed back at this time.
     Stopping(Instant),
-    /// All is reported or handed back; the last answers are waited for until then.
+    /// All jobs have been reported or handed back, and the worker waits for acknowledgements until this time.
     Leaving(Instant),
 }
 
 impl Phase {
-    /// When the next one begins at the latest.
+    /// Returns the latest time at which the next phase starts.
     fn ends(&self) -> Option<Instant> {
         match self {
             Self::Working => None,
@@ -52,11 +52,12 @@ impl Phase {
 }
 
 enum End {
-    /// The stream broke, or the node closed or lost the session, whose leases stand until then at most.
+    /// The stream broke, or the node closed or lost the session. Its leases remain valid until `leases_until` at the
+    /// latest.
     Over { leases_until: Instant },
-    /// The node is drained: the session goes on without new jobs, beside another one.
+    /// The node is being drained. The session stays open for its running jobs while a new session takes new jobs.
     Leaving(Box<Session>),
-    /// The worker is done.
+    /// The worker has finished shutting down.
     Done,
 }
 
@@ -74,15 +75,15 @@ impl Worker {
     /// immediately.
     ///
     /// A [blocking handler](super::WorkerBuilder::blocking_handler) cannot be interrupted. Its job is handed back on
-    /// time, but the runtime waits for its thread when `main` returns. If such handlers outlive their leases, the worker
-    /// may [exit the process](super::WorkerBuilder::stuck_after).
+    /// time, but the runtime waits for its thread when `main` returns. If such handlers outlive their leases, the
+    /// worker may [exit the process](super::WorkerBuilder::stuck_after).
     ///
-    /// Handlers run on the caller's runtime. The worker talks to the cluster from a thread of its own, unless the client has a
-    /// [custom connector](crate::ClientBuilder::connector), which may depend on the caller's runtime.
+    /// Handlers run on the caller's runtime. The worker communicates with the cluster from a dedicated thread, unless
+    /// the client has a [custom connector](crate::ClientBuilder::connector), which may depend on the caller's runtime.
     pub async fn run_until(self, shutdown: impl Future<Output = ()> + Send + 'static) -> Result<WorkerStats> {
         let stop = CancellationToken::new();
         let asked = stop.clone();
-        // Ends with this future.
+        // The `JoinSet` aborts the task when this future completes or is dropped.
         let mut waiting = JoinSet::new();
         waiting.spawn(async move {
             shutdown.await;
@@ -104,7 +105,7 @@ impl Worker {
         result.map(|()| worker.counters.snapshot())
     }
 
-    /// Runs the main loop. It returns the worker, so that the handlers' state is dropped on the handlers' runtime.
+    /// Runs the main loop. Returns the worker, so that the handlers' state is dropped on the handlers' runtime.
     async fn supervise(self, handlers: Handle, stop: CancellationToken) -> (Self, Result<()>) {
         let (heard, left) = mpsc::unbounded_channel();
         let mut life = Life {
@@ -138,7 +139,7 @@ impl Worker {
 struct Life {
     worker: Worker,
     pool: Pool,
-    /// Sessions at drained nodes, whose jobs go on.
+    /// Sessions on drained nodes whose jobs are still running.
     farewells: Vec<ClosingSession>,
     heard: mpsc::UnboundedSender<Left>,
     left: mpsc::UnboundedReceiver<Left>,
@@ -192,7 +193,7 @@ impl Life {
         }
     }
 
-    /// Opens a session, trying node after node. `None`: the worker is done without one.
+    /// Opens a session, trying nodes in turn. Returns `None` if the worker finishes shutting down first.
     async fn connect(&mut self, first: bool) -> Result<Option<Session>> {
         loop {
             let open = session::open(self.worker.client.clone(), self.worker.hello.clone());
@@ -230,7 +231,7 @@ impl Life {
         }
     }
 
-    /// Something from a session that is being left. Its reports go out with the present one.
+    /// Handles an event from a closing session. Reports for that session's jobs are sent through the current session.
     fn hear(&mut self, left: Left) {
         match left {
             Left::Frame(frame) => {
@@ -248,7 +249,7 @@ impl Life {
         }
     }
 
-    /// Says goodbye where nothing is owed any more.
+    /// Closes each closing session that has no outstanding jobs or reports.
     fn say_byes(&mut self) {
         for farewell in &mut self.farewells {
             if !self.pool.owes(farewell.session) {
@@ -283,11 +284,12 @@ impl Life {
                             self.worker.drained.cancel();
                         }
                         self.pool.on_frame(frame);
-                        // A worker that stops anyway need not go elsewhere for that.
+                        // A worker that is already shutting down does not need to move to another node.
                         if elsewhere && matches!(self.phase, Phase::Working) {
                             return End::Leaving(Box::new(session));
                         }
-                        // A job that crossed the goodbye: nobody will wait for it.
+                        // Hand back any job that arrives while the worker is closing the session, because it will not
+                        // be run.
                         if matches!(self.phase, Phase::Leaving(_)) {
                             self.pool.preempt_all();
                         }
@@ -304,7 +306,7 @@ impl Life {
                     let mut frame = self.pool.take_frame();
                     frame.quiet = self.is_quiet();
                     if self.worker.drained.is_cancelled() {
-                        // Another session would get jobs before it is quiet.
+                        // Withhold credits, or a new session could be assigned jobs before it is marked as quiet.
                         frame.credits = 0;
                     }
                     frame.bye = bye_due;
@@ -319,7 +321,7 @@ impl Life {
                 () = &mut beat => {
                     beat_due = sent_at + heartbeat <= Instant::now();
                     beat.as_mut().reset(if beat_due { Instant::now() } else { sent_at } + heartbeat);
-                    // A program that only works learns of new nodes here.
+                    // An application that only runs a worker makes no other calls, so it discovers new nodes here.
                     self.worker.client.members().refresh_if_due();
                 }
                 () = tokio::time::sleep_until(wake) => {}
@@ -335,32 +337,32 @@ impl Life {
         }
     }
 
-    /// Whether it wants no more jobs.
+    /// Returns true if the worker takes no new jobs, because it is shutting down or drained.
     fn is_quiet(&self) -> bool {
         !matches!(self.phase, Phase::Working) || self.worker.drained.is_cancelled()
     }
 
-    /// Lets the goodbye reach the node, which then ends the stream.
+    /// Waits for the node to receive the `bye` frame and close the stream.
     async fn close(mut session: Session, outgoing: mpsc::Sender<muster_proto::v1::WorkRequest>) {
         drop(outgoing);
         let ending = async { while let SessionEvent::Frame(_) = session.next(false).await {} };
         let _ = tokio::time::timeout(BYE_TIME, ending).await;
     }
 
-    /// What runs may go on for a while; what has not begun is handed back.
+    /// Starts the drain period. Running jobs continue, and jobs that have not started are handed back.
     fn begin_drain(&mut self) {
         self.phase = Phase::Draining(after(Instant::now(), self.worker.drain));
-        // Signals until here asked for no more than this.
+        // Signals received so far count as part of the first shutdown request.
         self.again.mark_unchanged();
         self.pool.return_waiting();
     }
 
-    /// Would a further signal make a difference?
+    /// Returns true if a second signal would shorten the shutdown.
     fn may_hurry(&self) -> bool {
         matches!(self.phase, Phase::Draining(_) | Phase::Stopping(_))
     }
 
-    /// Ends the drain: nobody wants to wait for what still runs.
+    /// Cuts the drain period short and hands back all running jobs.
     fn hand_back(&mut self) {
         tracing::info!(
             running = self.pool.running(),
@@ -370,9 +372,9 @@ impl Life {
         self.phase = Phase::Leaving(Instant::now() + BYE_TIME);
     }
 
-    /// When there will be something to do although nothing happens.
+    /// Returns the time of the next timer: a lease expiry, a phase deadline, a flush of notes or a watchdog check.
     fn wakes_at(&self) -> Instant {
-        // What is due already goes out as soon as the stream has room.
+        // Notes that are already due need no timer, because they are sent as soon as the stream has capacity.
         let notes = self.pool.notes_due_at().filter(|at| *at > Instant::now());
         let ends = self.pool.leases_end().into_iter().chain(self.phase.ends());
         ends.chain(notes).fold(self.watchdog.due_at(), Instant::min)
@@ -415,7 +417,8 @@ impl Life {
         });
     }
 
-    /// Ends leases whose time is over, and moves a shutdown on. True: the time for last answers is over.
+    /// Expires leases, runs a due health check and advances the shutdown. Returns true once the wait for the final
+    /// acknowledgements has elapsed.
     fn is_over(&mut self, now: Instant) -> bool {
         self.pool.expire_leases(now);
         if self.watchdog.due_at() <= now {

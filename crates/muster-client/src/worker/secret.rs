@@ -8,10 +8,11 @@ use super::context::Context;
 use super::handler::check_size;
 use crate::encryption::codec::Codec;
 
-/// Longest line that comes with progress. Encrypted it has to fit into the 512 bytes that the cluster keeps.
+/// Maximum length of a progress message before encryption. The encrypted message must fit into the 512 bytes that the
+/// cluster stores.
 const PROGRESS_BYTES_MAX: usize = 256;
 
-/// The report as the cluster gets it. `job`: its id, `of`: its tenant and kind.
+/// Encrypts the result or error of an outcome. `job` is the job's ID, and `owner` is its tenant and kind.
 pub(super) fn seal(codec: &Codec, of: (&str, &str), limit_keys: &[String], job: &str, outcome: Outcome) -> Outcome {
     if !codec.encrypts() {
         return outcome;
@@ -25,7 +26,7 @@ pub(super) fn seal(codec: &Codec, of: (&str, &str), limit_keys: &[String], job: 
         })
     };
     match outcome {
-        // Encrypted it is somewhat longer.
+        // Encryption makes the result larger, so check its size again.
         Outcome::Succeeded(done) => match check_size(codec.seal_result(tenant, kind, job, done.result)) {
             Ok(result) => Outcome::Succeeded(v1::Succeeded { result, ..done }),
             Err(error) => error.into_outcome(limit_keys),
@@ -46,7 +47,7 @@ pub(super) fn seal(codec: &Codec, of: (&str, &str), limit_keys: &[String], job: 
     }
 }
 
-/// What a running attempt says, as the cluster gets it.
+/// Encrypts the checkpoint and the progress message of a note.
 pub(super) fn seal_note(codec: &Codec, context: &Context, mut note: v1::JobNote) -> v1::JobNote {
     let (tenant, kind) = (context.tenant(), context.kind());
     note.checkpoint = note
@@ -60,7 +61,8 @@ pub(super) fn seal_note(codec: &Codec, context: &Context, mut note: v1::JobNote)
     note
 }
 
-/// What an earlier attempt left, as its handler wrote it. Without the key the job begins anew.
+/// Takes and decrypts the checkpoint that an earlier attempt saved. If it cannot be decrypted, returns an empty
+/// checkpoint, so that the job starts from the beginning.
 pub(super) fn open_checkpoint(codec: &Codec, job: &mut v1::LeasedJob) -> Bytes {
     let state = std::mem::take(&mut job.checkpoint);
     codec

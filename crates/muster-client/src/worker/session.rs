@@ -25,22 +25,22 @@ pub(super) struct Session {
     pulse: Pulse,
 }
 
-/// What comes of a session.
+/// An event from a session.
 #[derive(Debug)]
 pub(super) enum SessionEvent {
-    /// The node said something.
+    /// The node sent a frame.
     Frame(v1::NodeFrame),
-    /// The session is over. What it got may go on until then at most.
+    /// The session has closed. Its jobs may keep running until `leases_until` at the latest.
     Over { leases_until: Instant },
 }
 
-/// Why no session could be opened.
+/// The reason why a session could not be opened.
 pub(super) struct OpenFailure {
     pub(super) address: String,
     pub(super) attempt: Attempt,
 }
 
-/// Opens a session on the node that the client would ask next. Every step has a time limit.
+/// Opens a session on the client's preferred node. Every step has a timeout.
 pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Session, OpenFailure> {
     let members = client.members();
     let pick = members.pick();
@@ -61,7 +61,7 @@ pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Sessi
         .channel(&address)
         .await
         .map_err(|reason| failure(Attempt::unheard(reason)))?;
-    // One frame in the channel: what ends while it waits forms the next one.
+    // The channel holds one frame, so attempts that finish while it is queued are batched into the next frame.
     let (outgoing, frames) = mpsc::channel(1);
     let ttl = hello
         .session_ttl
@@ -102,8 +102,9 @@ pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Sessi
     })
 }
 
-/// A session whose opening took long can be over before the worker hears of it: given up with its node, or forgotten by
-/// the cluster. That says nothing against the worker; another session may be opened.
+/// Makes `SESSION_CLOSED` retryable. If the handshake is slow, the cluster may close the session, because it lost the
+/// node or the session expired, before the worker receives the welcome. This is not a rejection of the worker, so it
+/// can open another session.
 fn unopened(attempt: Attempt) -> Attempt {
     match attempt {
         Attempt::Refused(reason) if reason.reason == "SESSION_CLOSED" => Attempt::Retry(reason),
@@ -112,8 +113,8 @@ fn unopened(attempt: Attempt) -> Attempt {
 }
 
 impl Session {
-    /// What comes next. While the worker is `busy` with jobs of the session, it also looks after their leases: it ends the session
-    /// when they must be taken for lost. Cancel-safe.
+    /// Waits for the next event. If `busy` is true, the worker holds leases, and the session is treated as closed once
+    /// they must be presumed expired. Cancel-safe.
     pub(super) async fn next(&mut self, busy: bool) -> SessionEvent {
         loop {
             tokio::select! {
@@ -126,7 +127,7 @@ impl Session {
                         }
                     }
                     Ok(None) => return self.over(),
-                    // The node's own word that the session is over: its leases are as well.
+                    // The node itself reported that the session is closed, so its leases are no longer valid.
                     Err(status) if is_of_cluster(&status) => {
                         tracing::debug!(address = self.address, %status, "worker session closed by its node");
                         return SessionEvent::Over { leases_until: Instant::now() };
@@ -141,19 +142,20 @@ impl Session {
         }
     }
 
-    /// The node did not say that the session is over, so the leases stand for as long as its silence may last.
+    /// Returns the event for a stream that broke without a status from the node. The leases remain valid until the
+    /// session's TTL elapses.
     fn over(&self) -> SessionEvent {
         SessionEvent::Over {
             leases_until: self.leases_until(),
         }
     }
 
-    /// Until when its leases stand without a further sign of life.
+    /// Returns the time at which the leases expire unless the node shows that it is alive.
     pub(super) fn leases_until(&self) -> Instant {
         self.pulse.leases_until()
     }
 
-    /// Where to put frames. Room for one means that the one before is on its way.
+    /// Returns the sender for outgoing frames. It has capacity once the transport has taken the previous frame.
     pub(super) fn outgoing(&self) -> mpsc::Sender<v1::WorkRequest> {
         self.outgoing.clone()
     }

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use tokio::sync::watch;
 
-/// Told of each signal that comes after the one that a [`shutdown_signal`] ended with.
+/// Notified of each signal that arrives after a [`shutdown_signal`] has completed.
 static AGAIN: LazyLock<watch::Sender<()>> = LazyLock::new(|| watch::Sender::new(()));
 
 /// Waits for SIGTERM or SIGINT or, on platforms other than Unix, for Ctrl-C.
@@ -21,12 +21,12 @@ pub async fn shutdown_signal() {
     });
 }
 
-/// Changes with each further signal.
+/// Returns a receiver that is notified of each signal after the first.
 pub(super) fn again() -> watch::Receiver<()> {
     AGAIN.subscribe()
 }
 
-/// Ends at a further signal. Cancel-safe.
+/// Waits for another signal. Cancel-safe.
 pub(super) async fn further(again: &mut watch::Receiver<()>) {
     // The sender is never dropped.
     if again.changed().await.is_err() {
@@ -44,7 +44,7 @@ struct Signals {
 impl Signals {
     fn listen() -> Self {
         use tokio::signal::unix::{SignalKind, signal};
-        // An error means that no such signal can be listened to: then none will ever come.
+        // If a signal handler cannot be registered, that signal is treated as never arriving.
         Self {
             terminate: signal(SignalKind::terminate()).ok(),
             interrupt: signal(SignalKind::interrupt()).ok(),

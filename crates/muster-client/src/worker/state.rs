@@ -5,12 +5,12 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// Values by their type.
+/// A map with at most one value per type.
 #[derive(Clone, Default)]
 pub(super) struct State(HashMap<TypeId, Arc<dyn Any + Send + Sync>>);
 
 impl State {
-    /// False: there was one of this type.
+    /// Inserts a value. Returns false if it replaced a value of the same type.
     pub(super) fn insert<T: Any + Send + Sync>(&mut self, value: T) -> bool {
         self.0.insert(TypeId::of::<T>(), Arc::new(value)).is_none()
     }

@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::connection::rpc::rpc;
 use crate::encryption::codec::Codec;
 
-/// The steps of an attempt, and the way to keep more.
+/// The completed steps of a job, and the client that stores new steps.
 #[derive(Debug)]
 pub(super) struct Steps {
     client: Client,
@@ -149,7 +149,8 @@ impl Context {
         };
         let failed = |error: crate::Error| {
             let message = format!("step {name:?} could not be stored: {error}");
-            // Its name or its size would be refused again, each time after the step has run.
+            // An invalid name or size would be rejected on every retry, each time after the step has run again, so it
+            // fails the job permanently. An insufficient feature level is retryable.
             let refusal = error.reason().filter(|reason| reason.code == Code::InvalidArgument);
             let is_wrong = refusal.is_some_and(|reason| reason.field.as_deref() != Some("level"));
             let failure = if is_wrong {

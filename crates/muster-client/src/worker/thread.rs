@@ -30,7 +30,7 @@ pub(super) async fn run<T: Send + 'static>(future: impl Future<Output = T> + Sen
                             () = sender.closed() => None,
                         }
                     });
-                    // A name lookup may still be in progress.
+                    // Do not wait for blocking tasks, because a DNS lookup may still be in progress.
                     runtime.shutdown_background();
                     output
                 });

@@ -1,4 +1,4 @@
-//! Unary calls: rotation, deadlines, waiting, watching.
+//! Tests for unary calls: node rotation, deadlines, waiting and watching.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ async fn a_node_without_a_leader_is_left_and_a_refusal_is_final() {
 
 #[tokio::test]
 async fn what_a_proxy_says_proves_nothing() {
-    // The first attempt may have been done; then the proxy has lost the way.
+    // The first attempt may have taken effect. After that, a proxy responds because it has no route to the node.
     let node = Fake::start(&Cluster::default(), |number| match number {
         0 => Act::Break,
         _ => Act::Intercept(Code::Unimplemented),
@@ -118,7 +118,8 @@ async fn why_a_connection_was_refused_is_told() {
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            // No settings, then the frame that ends a connection: no call was begun, there is too much to do, and a text.
+            // An empty SETTINGS frame, then a GOAWAY frame with last stream ID 0, the code `ENHANCE_YOUR_CALM` and a
+            // message.
             let mut said = vec![0, 0, 0, 4, 0, 0, 0, 0, 0];
             said.extend([0, 0, 8 + WHY.len() as u8, 7, 0, 0, 0, 0, 0]);
             said.extend([0, 0, 0, 0, 0, 0, 0, 11]);
@@ -188,7 +189,7 @@ async fn a_call_ends_by_its_deadline() {
 
 #[tokio::test]
 async fn wait_asks_again_until_the_end_and_gives_the_typed_output() {
-    // Frames and calls are counted apart: the first two of each are turned away.
+    // Frames and calls are counted separately, and the first two of each are rejected.
     let node = Fake::start(&Cluster::default(), |number| {
         if number < 2 {
             Act::Refuse(Code::Aborted, "LIVE", None)

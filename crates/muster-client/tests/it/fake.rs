@@ -1,4 +1,4 @@
-//! A node that follows a script.
+//! A fake node whose responses follow a script.
 
 use std::collections::HashSet;
 use std::pin::Pin;
@@ -17,38 +17,38 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Code, Request, Response, Status, Streaming};
 use tonic_types::{ErrorDetails, StatusExt};
 
-/// What to do with a frame or a call.
+/// The scripted response to a frame or a call.
 #[derive(Clone)]
 pub enum Act {
     Accept,
-    /// Takes the jobs and breaks the stream instead of answering.
+    /// Accepts the jobs, and then breaks the stream instead of responding.
     AcceptAndBreak,
-    /// Breaks the stream, having taken nothing.
+    /// Breaks the stream without accepting any jobs.
     Break,
-    /// Never answers.
+    /// Never responds.
     Silent,
-    /// Answers every item like this.
+    /// Rejects every item with this code, reason and retry delay.
     Refuse(Code, &'static str, Option<Duration>),
     /// Accepts once the test allows it.
     AcceptAfter(Arc<tokio::sync::Notify>),
-    /// Something before the node answers in its place, as a proxy does.
+    /// Responds with a status that lacks Muster's error details, as a proxy would.
     Intercept(Code),
 }
 
 type Script = Arc<dyn Fn(usize) -> Act + Send + Sync>;
 type Frames<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// What the nodes of a cluster have in common.
+/// State that the fake nodes of one cluster share.
 #[derive(Clone, Default)]
 pub struct Cluster {
     pub accepted: Arc<Mutex<HashSet<String>>>,
     pub leader: Arc<Mutex<String>>,
     pub members: Arc<Mutex<Vec<String>>>,
-    /// Ids of administrative requests as they came.
+    /// The request IDs of administrative calls, in order of arrival.
     pub requests: Arc<Mutex<Vec<String>>>,
-    /// The nodes do not say who the members are.
+    /// If set, the nodes never respond to status requests.
     pub mute: Arc<AtomicBool>,
-    /// What every call and stream must bring; empty: nothing.
+    /// The API key that every call and stream must present. If empty, no key is required.
     pub key: Arc<Mutex<String>>,
 }
 
@@ -69,7 +69,7 @@ impl WorkerStream {
         self.lease(leased(fence, kind, payload)).await;
     }
 
-    /// A job that takes so many slots.
+    /// Leases a job that occupies `slots` slots.
     pub async fn wide_job(&self, fence: u64, kind: &str, payload: &str, slots: u32) {
         let job = v1::LeasedJob {
             slots,
@@ -90,7 +90,7 @@ impl WorkerStream {
         self.ack_as(report, result, v1::JobState::Unspecified).await;
     }
 
-    /// With the state that the job has by the report.
+    /// Acknowledges a report, and includes the job's resulting state.
     pub async fn ack_as(&self, report: &v1::AttemptReport, result: v1::report_ack::Result, state: v1::JobState) {
         let ack = v1::ReportAck {
             job_id: report.job_id.clone(),
@@ -118,7 +118,7 @@ impl WorkerStream {
         .await;
     }
 
-    /// Ends the session with the node's own word.
+    /// Closes the session with an error status from the node.
     pub async fn close(self, reason: &str) {
         let closed = refusal(Code::Unavailable, reason, None);
         self.to_worker.send(Err(closed)).await.unwrap();
@@ -130,7 +130,7 @@ impl WorkerStream {
             .expect("the worker's stream ended")
     }
 
-    /// The next report, past frames without one.
+    /// Returns the next report, skipping frames that contain none.
     pub async fn report(&mut self) -> v1::AttemptReport {
         loop {
             if let Some(report) = self.next().await.reports.pop() {
@@ -158,7 +158,7 @@ pub fn leased(fence: u64, kind: &str, payload: &str) -> v1::LeasedJob {
     }
 }
 
-/// Nothing in these tests takes longer.
+/// Awaits `future`, and panics if it takes more than 10 seconds.
 pub async fn within<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(10), future)
         .await
@@ -174,12 +174,12 @@ struct Service {
     workers: mpsc::Sender<WorkerStream>,
 }
 
-/// What the node was sent.
+/// A record of the requests that the node received.
 #[derive(Default)]
 pub struct Log {
-    /// Ids, frame by frame.
+    /// The job IDs in each frame.
     pub frames: Vec<Vec<String>>,
-    /// All jobs of them.
+    /// The jobs of all frames.
     pub jobs: Vec<v1::JobSpec>,
     pub calls: usize,
     pub tenants: HashSet<String>,
@@ -193,7 +193,7 @@ pub struct Fake {
 }
 
 impl Fake {
-    /// A node that does `script(n)` with the n-th frame or call.
+    /// Starts a node that responds to the n-th frame or call with `script(n)`.
     pub async fn start(cluster: &Cluster, script: impl Fn(usize) -> Act + Send + Sync + 'static) -> Self {
         Self::start_with_ttl(cluster, Duration::from_secs(10), script).await
     }
@@ -257,7 +257,7 @@ impl Fake {
     }
 }
 
-/// The address of a gRPC server that is no node of Muster.
+/// Starts a gRPC server that is not a Muster node, and returns its address.
 pub async fn stranger() -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -407,7 +407,7 @@ impl JobService for Service {
     }
 
     async fn wait_job(&self, request: Request<v1::WaitJobRequest>) -> Result<Response<v1::WaitJobResponse>, Status> {
-        // Live until the script accepts.
+        // The job is running until the script returns `Accept`.
         let state = match self.call().await {
             Ok(()) => v1::JobState::Succeeded,
             Err(status) if status.code() == Code::Aborted => v1::JobState::Running,
@@ -434,7 +434,7 @@ impl JobService for Service {
             };
             Ok(v1::WatchJobResponse { job: Some(job) })
         };
-        // The first stream breaks half way, the next one begins where the job stands.
+        // The first stream breaks halfway, and the next stream starts with the job's current state.
         let items = match first {
             Ok(()) => vec![job(v1::JobState::Running, 2), job(v1::JobState::Succeeded, 3)],
             Err(status) => vec![

@@ -1,4 +1,4 @@
-//! Handlers that take jobs in groups.
+//! Tests for group handlers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::fake::{Act, Cluster, Fake, WorkerStream, leased, within};
 
-/// Long enough for a group to fill up.
+/// A linger time that is long enough for a group to fill up.
 const LONG: Duration = Duration::from_mins(1);
 
 #[derive(Serialize, Deserialize)]
@@ -32,7 +32,7 @@ fn worker(node: &Fake) -> WorkerBuilder {
     Worker::builder(&client.unwrap()).concurrency(4)
 }
 
-/// Runs until the sender is dropped.
+/// Runs the worker until the returned sender is dropped.
 fn start(worker: WorkerBuilder) -> oneshot::Sender<()> {
     let (stop, stopped) = oneshot::channel::<()>();
     tokio::spawn(worker.build().unwrap().run_until(async {
@@ -41,7 +41,7 @@ fn start(worker: WorkerBuilder) -> oneshot::Sender<()> {
     stop
 }
 
-/// How so many attempts ended, by fence.
+/// Collects the outcomes of `jobs` attempts, by fence.
 async fn outcomes(session: &mut WorkerStream, jobs: usize) -> BTreeMap<u64, Outcome> {
     let mut outcomes = BTreeMap::new();
     while outcomes.len() < jobs {
@@ -170,7 +170,7 @@ async fn a_job_that_comes_again_waits_until_the_handler_has_let_go_of_it() {
     };
     session.lease(first).await;
     assert_eq!(within(told.recv()).await, Some("begun"));
-    // The new lease says that the one before is over.
+    // The new lease implies that the previous lease is lost.
     session.lease(again).await;
     assert_eq!(within(told.recv()).await, Some("dropped"));
     assert_eq!(within(told.recv()).await, Some("begun"));
@@ -191,7 +191,7 @@ async fn a_shutdown_hands_back_what_waits_for_others() {
     let mut session = node.worker().await;
     session.job(1, "row", "0").await;
     session.job(2, "row", "0").await;
-    // One that is cancelled while it waits ends at once.
+    // A job that is cancelled while it waits for its group finishes immediately.
     session.stop(1, Reason::Cancel).await;
     assert!(matches!(outcomes(&mut session, 1).await[&1], Outcome::Cancelled(_)));
     within(async {

@@ -1,4 +1,4 @@
-//! Lines that handlers log for the cluster.
+//! Tests for the log lines that handlers send to the cluster.
 
 use std::sync::Arc;
 
@@ -19,7 +19,8 @@ impl Job for Import {
     type Output = ();
 }
 
-/// The next lines, with the number of those before, and whether the report came along.
+/// Returns the next batch of log lines: the number of earlier lines, the lines, and whether the same frame contained a
+/// report.
 async fn lines(session: &mut WorkerStream) -> (u64, Vec<String>, bool) {
     loop {
         let frame = session.next().await;
@@ -55,7 +56,7 @@ async fn lines_go_out_at_once_and_again_on_a_new_session_and_before_the_end() {
     session.job(1, "import", "null").await;
     let both = vec!["reading".to_owned(), "7 rows".to_owned()];
     assert_eq!(lines(&mut session).await, (0, both.clone(), false));
-    // The stream breaks: nobody knows whether they came to the cluster.
+    // The stream breaks, so the worker cannot know whether the lines reached the cluster.
     drop(session);
     let mut session = node.worker().await;
     assert_eq!(lines(&mut session).await, (0, both, false));
@@ -67,7 +68,7 @@ async fn lines_go_out_at_once_and_again_on_a_new_session_and_before_the_end() {
 #[tokio::test]
 async fn events_of_a_handler_are_lines_of_its_attempt() {
     let layer = LogLayer::new().with_filter(LevelFilter::INFO);
-    // Of this thread, on which the test's runtime runs all of its tasks.
+    // The subscriber applies only to this thread, on which the test's runtime runs all of its tasks.
     let _guard = tracing_subscriber::registry().with(layer).set_default();
     let mut node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let client = Client::builder()

@@ -1,4 +1,4 @@
-//! What a worker says in the log of its process.
+//! Tests for the events that a worker writes to its process log.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -26,7 +26,7 @@ impl io::Write for Lines {
 }
 
 impl Lines {
-    /// Warnings and worse of this thread, on which a test's runtime runs all of its tasks.
+    /// Captures warnings and errors on this thread, on which a test's runtime runs all of its tasks.
     fn of_this_thread() -> (Self, DefaultGuard) {
         let lines = Self::default();
         let writer = lines.clone();
@@ -38,7 +38,7 @@ impl Lines {
         (lines, tracing::subscriber::set_default(subscriber))
     }
 
-    /// The line with these words, once it is there.
+    /// Waits for a line that contains `words`, and returns it.
     async fn with(&self, words: &str) -> String {
         within(async {
             loop {

@@ -1,4 +1,4 @@
-//! The client against servers that do as the tests tell them.
+//! Integration tests of the client against scripted fake servers.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod calls;

@@ -1,4 +1,4 @@
-//! Enqueues: coalescing, retries under the same id, the three outcomes, the way to the leader.
+//! Tests for enqueueing: batching, retries with the same ID, the three call outcomes and leader discovery.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,7 +23,7 @@ async fn enqueue(client: &Client) -> Result<muster_client::Enqueued, Error> {
     within(client.enqueue_raw(RawJob::new("k", "x"), Enqueue::new())).await
 }
 
-/// `first` for the first frame, then accept.
+/// Returns a script that applies `act` to the first frame and accepts all later frames.
 fn first(act: Act) -> impl Fn(usize) -> Act + Send + Sync + 'static {
     move |number| if number == 0 { act.clone() } else { Act::Accept }
 }
@@ -48,7 +48,7 @@ async fn concurrent_calls_share_frames() {
             tokio::spawn(async move { enqueue(&client).await.unwrap().id })
         })
         .collect();
-    // The first frames wait for the gate; what comes meanwhile shares the next ones.
+    // The first frames wait for the gate, and jobs that arrive in the meantime share the following frames.
     within(async {
         while node.frames().is_empty() {
             tokio::task::yield_now().await;
@@ -65,7 +65,7 @@ async fn concurrent_calls_share_frames() {
     let frames = node.frames();
     assert!(frames.len() <= 8, "1,000 calls made {} frames", frames.len());
     assert_eq!(frames.iter().map(Vec::len).sum::<usize>(), 1_000);
-    // Each caller got its own id.
+    // Each caller received its own ID.
     let accepted = cluster.accepted.lock().unwrap();
     assert!(ids.iter().all(|id| accepted.contains(id)) && accepted.len() == 1_000);
 }
@@ -97,7 +97,7 @@ async fn unanswered_until_the_deadline_is_unknown() {
 
 #[tokio::test]
 async fn never_sent_is_not_done() {
-    // A port that nobody listens on.
+    // Find a port on which nothing is listening.
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     drop(listener);
@@ -178,7 +178,7 @@ async fn a_silent_leader_is_left_for_another_node_and_not_asked_again() {
     let cluster = Cluster::default();
     let isolated = Fake::start(&cluster, |_| Act::Silent).await;
     let other = Fake::start(&cluster, |_| Act::Accept).await;
-    // Both name the isolated one.
+    // Both nodes report the isolated node as the leader.
     *cluster.leader.lock().unwrap() = isolated.address.clone();
     let client = client(&[&isolated]);
     let enqueued = enqueue(&client).await.unwrap();
@@ -194,7 +194,7 @@ async fn the_hint_leads_to_the_leader() {
     let follower = Fake::start(&cluster, |_| Act::Accept).await;
     let leader = Fake::start(&cluster, |_| Act::Accept).await;
     let client = client(&[&follower]);
-    // No leader is known at first: any node forwards.
+    // No leader is known at first, so the client uses the follower, which would forward the jobs.
     enqueue(&client).await.unwrap();
     assert_eq!((follower.frames().len(), leader.frames().len()), (1, 0));
     *cluster.leader.lock().unwrap() = leader.address.clone();

@@ -1,6 +1,6 @@
-//! Code that a program written for release 0.2 may contain: a literal of every exhaustive struct, and a match on every variant of
-//! every exhaustive enum. It stops compiling if one of these types gains or loses a field or variant, or becomes
-//! `non_exhaustive`. Do not update these lists; add a method or a new type instead.
+//! Code that an application written for release 0.2 may contain: a literal of every exhaustive struct, and a match on
+//! every variant of every exhaustive enum. It stops compiling if one of these types gains or loses a field or variant,
+//! or becomes `non_exhaustive`. Do not update these lists; add a method or a new type instead.
 
 use muster_client::*;
 

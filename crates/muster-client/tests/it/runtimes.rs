@@ -1,4 +1,4 @@
-//! One client in several runtimes, as in a `static` that tests share.
+//! Tests for using one client from several runtimes, as happens when tests share it in a `static`.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ fn a_client_outlives_the_runtimes_that_use_it() {
         .unwrap();
     small().block_on(use_it(&client));
     small().block_on(use_it(&client));
-    // One that ends while another one is at work.
+    // One runtime shuts down while another is using the client.
     let (runtime, (ended, end)) = (small(), mpsc::channel());
     runtime.block_on(use_it(&client));
     let shared = &client;

@@ -1,4 +1,4 @@
-//! What the cluster gets to see of a program with a keyring, and what a worker makes of it.
+//! Tests for the data that the cluster receives from a client with a keyring, and for how a worker decrypts it.
 
 use muster_client::{Client, Enqueue, JobError, Keyring, RawJob, Worker};
 use muster_proto::v1;
@@ -8,7 +8,8 @@ use crate::fake::{Act, Cluster, Fake, leased, within};
 
 const SECRET: &str = "card 4711";
 
-/// The outcome that a worker reports of a job with this payload, whose handler fails with what it got.
+/// Runs a job with this payload, and returns the error that the worker reports. The handler fails with the payload that
+/// it received as its message.
 async fn work(node: &mut Fake, client: &Client, payload: v1::Payload) -> v1::JobError {
     let handler = |payload: muster_client::RawPayload, _| async move {
         Err(JobError::permanent(String::from_utf8_lossy(&payload.data)))
@@ -52,7 +53,7 @@ async fn the_cluster_sees_nothing_and_a_worker_with_the_keyring_everything() {
     let error = work(&mut node, &without, payload).await;
     let expected = "the data is encrypted with key 1, but this client has no keyring";
     assert_eq!((&*error.class, &*error.message), ("Encrypted", expected));
-    // Jobs from before there was a keyring.
+    // A job that was enqueued without a keyring is not encrypted.
     let plain = v1::Payload {
         data: SECRET.into(),
         ..v1::Payload::default()

@@ -1,4 +1,4 @@
-//! The tools for unit tests. `tests/tests/processes/test_server.rs` covers the test server.
+//! Tests for the unit-testing tools. `tests/tests/processes/test_server.rs` covers the test server.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -31,7 +31,7 @@ impl Job for Receipt {
 
 type Charges = Arc<AtomicU32>;
 
-/// The first attempt of order 0 fails after its step.
+/// Charges an order in a step, and enqueues its receipt. The first attempt of order 0 fails after the step.
 async fn order(Order(cents): Order, context: Context) -> Result<u32, JobError> {
     let charges = context.state::<Charges>()?;
     context.progress(1, 2, "steps", "charging");

@@ -1,4 +1,4 @@
-//! TLS and keys: whom the client trusts, how it shows who it is, and what it says when that fails.
+//! Tests for TLS and API keys: server verification, client authentication and error messages.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tokio_rustls::rustls::{RootCertStore, ServerConfig, crypto};
 
 use crate::fake::{Act, Cluster, Fake, within};
 
-/// Makes certificates, and keeps its own in a file.
+/// A CA that issues certificates and stores its own certificate in a file.
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
     pem: String,
@@ -43,7 +43,7 @@ impl Authority {
         self.dir.path().join("ca.pem")
     }
 
-    /// A certificate and its key in PEM form.
+    /// Issues a certificate, and returns it and its private key in PEM format.
     fn issue(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> (String, String) {
         let mut params = CertificateParams::new([name.to_owned()]).unwrap();
         change(&mut params);
@@ -52,7 +52,8 @@ impl Authority {
         (certificate.pem(), key.serialize_pem())
     }
 
-    /// The address of a node that speaks TLS. `wants_certificate`: also of the client.
+    /// Starts a TLS proxy in front of `node`, and returns its address. If `wants_certificate` is true, the proxy
+    /// requires a client certificate.
     async fn guard(&self, node: &Fake, (certificate, key): (String, String), wants_certificate: bool) -> String {
         let provider = Arc::new(crypto::ring::default_provider());
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -84,7 +85,8 @@ impl Authority {
                     let mut caller = match acceptor.accept(caller).into_fallible().await {
                         Ok(caller) => caller,
                         Err((error, mut caller)) => {
-                            // Closed at once, the connection could lose what was just said on it.
+                            // Drain the connection, because closing it immediately could discard the TLS alert that was
+                            // just sent.
                             tokio::io::copy(&mut caller, &mut tokio::io::sink()).await?;
                             return Err(error);
                         }
@@ -118,7 +120,7 @@ async fn a_client_speaks_tls_and_brings_its_key_with_every_call_and_stream() {
     let address = authority
         .guard(&node, authority.issue("127.0.0.1", |_| ()), false)
         .await;
-    // As nodes name themselves.
+    // Nodes report their addresses without a scheme.
     *cluster.members.lock().unwrap() = vec![address.trim_start_matches("https://").to_owned()];
 
     let builder = builder(&address, &authority.file()).key("mst_1_good").tenant("shop");
@@ -138,7 +140,7 @@ async fn a_stranger_is_told_at_once_and_nothing_was_done() {
     let cluster = Cluster::default();
     "mst_1_good".clone_into(&mut cluster.key.lock().unwrap());
     let node = Fake::start(&cluster, |_| Act::Accept).await;
-    // Longer than a test may take.
+    // The deadline exceeds the test's timeout, so the calls must fail without retrying.
     let builder = Client::builder()
         .addresses([node.address.clone()])
         .key("mst_1_bad")
@@ -203,7 +205,7 @@ async fn plain_text_and_tls_are_told_apart() {
     let refused = refusal(builder(&guarded.replace("https://", "http://"), &authority.file())).await;
     assert!(refused.contains("this port requires TLS: use https://"), "{refused}");
 
-    // One that says so itself.
+    // A server that explains the mismatch in an HTTP/1 response.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -227,7 +229,7 @@ async fn a_renewed_file_counts_at_the_next_connection() {
     let address = authority
         .guard(&node, authority.issue("127.0.0.1", |_| ()), false)
         .await;
-    // A node that failed is left alone for half of that.
+    // The deadline must exceed the wait of up to 500 ms before a failed node is retried.
     let builder = builder(&address, &old.file()).deadline(Duration::from_secs(1));
     let client = builder.connect_lazy().unwrap();
     let refused = within(client.cancel(muster_client::JobId::new())).await.unwrap_err();

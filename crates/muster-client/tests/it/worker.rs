@@ -1,4 +1,4 @@
-//! The worker: runs, fails, stops, drains, reconnects.
+//! Tests for the worker: running, failing and stopping jobs, draining and reconnecting.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -92,7 +92,7 @@ fn worker(nodes: &[&Fake]) -> WorkerBuilder {
         })
 }
 
-/// Attempts of the kind `stuck`, which never end by themselves.
+/// Tracks attempts of the kind `stuck`, which never complete on their own.
 #[derive(Default)]
 struct Stuck {
     running: AtomicUsize,
@@ -169,14 +169,15 @@ async fn jobs_fetched_ahead_wait_for_a_slot_and_can_be_taken_back() {
     let mut node = node().await;
     let running = Running::start(worker(&[&node]).concurrency(1).prefetch(4));
     let mut session = node.worker().await;
-    // No job that takes more slots than it has is to come here.
+    // The announced slots exclude the prefetch, so that the worker never receives a job that is too large to run.
     assert_eq!((session.hello.slots, session.next().await.credits), (1, 5));
     session.job(1, "wait", "null").await;
     running.until_started(1).await;
     for (fence, number) in [(2, 1), (3, 2), (4, 3), (5, 4)] {
         session.job(fence, "double", &number.to_string()).await;
     }
-    // Those that have not begun: one is cancelled, one is lost, one begins when the first has ended.
+    // Of the jobs that have not started, one is cancelled, one loses its lease, and the others start after the first
+    // job finishes.
     session.stop(2, Reason::Cancel).await;
     let frame = session.next().await;
     assert_eq!((frame.reports[0].fence, frame.credits), (2, 1));
@@ -190,7 +191,7 @@ async fn jobs_fetched_ahead_wait_for_a_slot_and_can_be_taken_back() {
         ended.extend(session.next().await.reports.into_iter().map(|report| report.fence));
     }
     assert_eq!(ended, [1, 4, 5]);
-    // A shutdown hands back at once what has not begun.
+    // A shutdown immediately hands back jobs that have not started.
     session.job(6, "wait", "null").await;
     running.until_started(4).await;
     session.job(7, "double", "1").await;
@@ -347,7 +348,7 @@ async fn a_job_that_comes_again_ends_its_earlier_attempt_first() {
     let job = leased(1, "stuck", "");
     session.lease(job.clone()).await;
     stuck.until(1).await;
-    // The node lives and gives the session up at once, long before its TTL is over.
+    // The node is still running and closes the session immediately, long before its TTL elapses.
     drop(session);
     let session = node.worker().await;
     session.lease(v1::LeasedJob { fence: 2, ..job }).await;
@@ -377,7 +378,7 @@ async fn a_connection_that_only_seems_to_live_keeps_no_lease() {
     let mut session = node.worker().await;
     session.job(1, "stuck", "").await;
     stuck.until(1).await;
-    // As long as the node answers, a long job goes on.
+    // A long job keeps running as long as the node responds to probes.
     for _ in 0..6 {
         session.next().await;
     }
@@ -546,7 +547,7 @@ async fn a_job_that_crosses_the_goodbye_is_handed_back() {
     session.next().await;
     session.job(1, "double", "1").await;
     let report = session.report().await;
-    // The goodbye waits for the answer to that report; meanwhile comes another job.
+    // The `bye` frame waits for the acknowledgement of that report, and another job arrives in the meantime.
     let ending = tokio::spawn(running.end());
     while !session.next().await.quiet {}
     session.job(2, "wait", "null").await;
@@ -580,7 +581,7 @@ async fn a_broken_stream_moves_the_worker_and_resends_what_was_not_answered() {
     let report = frame.reports.pop().expect("the report without an answer");
     assert_eq!((report.fence, report.outcome.clone()), (1, unanswered.outcome));
     session.ack(&report, Ack::LeaseLost).await;
-    // The attempt of the old session goes on and is judged by its lease.
+    // The old session's attempt keeps running, and its report is checked against its lease.
     session.stop(2, Reason::Cancel).await;
     let report = session.report().await;
     session.ack(&report, Ack::Accepted).await;
@@ -683,13 +684,14 @@ async fn a_drained_node_is_left_without_leaving_its_jobs() {
         ..v1::NodeFrame::default()
     })
     .await;
-    // New jobs come through the other node at once, as many as there are free slots.
+    // The worker immediately offers its free slots to the other node.
     let mut new = other.worker().await;
     assert_eq!(new.next().await.credits, 2);
     new.job(3, "double", "4").await;
     let report = new.report().await;
     new.ack(&report, Ack::Accepted).await;
-    // The old session lives on for its jobs; what it says is still heard. Their reports go through the new one.
+    // The old session stays open for its jobs, and its frames are still processed. The jobs' reports use the new
+    // session.
     for _ in 0..2 {
         let beat = old.next().await;
         assert!(beat.quiet && !beat.bye && beat.reports.is_empty(), "{beat:?}");
@@ -725,7 +727,7 @@ async fn attempts_of_a_session_that_is_gone_are_dropped_after_its_ttl() {
     let mut session = node.worker().await;
     session.next().await;
     session.job(1, "wait", "null").await;
-    // Heartbeats keep coming although nothing happens.
+    // Heartbeats continue while the session is idle.
     for _ in 0..3 {
         assert!(session.next().await.reports.is_empty());
     }

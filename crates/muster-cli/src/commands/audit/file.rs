@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use crate::failure::Failure;
 use crate::output::{Output, human};
 
-/// What an export must satisfy.
+/// The requirements that an export must meet.
 pub(super) struct Rules {
     /// The number and hash of a record that must be in the file.
     pub(super) known: Option<(u64, String)>,
@@ -44,7 +44,7 @@ struct Record {
 }
 
 impl Record {
-    /// `None` if `at` is not a timestamp.
+    /// Computes the record's hash. Returns `None` if `at` is not a timestamp.
     fn computed_hash(&self) -> Option<String> {
         let fields: [&str; 16] = [
             &self.previous_hash,

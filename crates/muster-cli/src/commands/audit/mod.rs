@@ -15,7 +15,7 @@ use crate::input::parse;
 use crate::output::human;
 use crate::output::lines::Lines;
 
-/// Records per call while all are read.
+/// The maximum number of records to request per call.
 const PAGE: u32 = 1_000;
 
 /// Subcommands for the audit log.

@@ -16,7 +16,8 @@ use crate::output::human;
 
 /// Maximum number of jobs in flight.
 const AT_ONCE: usize = 5_000;
-/// Of the file. It is read whole, so that a mistake in its last line adds no job.
+/// The maximum size of the input file. The whole file is read first, so that no job is added if even its last line is
+/// invalid.
 const BYTES_MAX: u64 = 1 << 30;
 
 /// Jobs that differ only in their payloads.
@@ -36,7 +37,7 @@ pub struct AddArgs {
     job: EnqueueArgs,
 }
 
-/// Options that make sense for a single job only.
+/// The options that apply only to a single job.
 const SINGLE: [&str; 5] = ["payload", "content_type", "key", "batch", "wait"];
 
 fn hide_single(arg: clap::Arg) -> clap::Arg {
@@ -64,7 +65,7 @@ fn read(path: &Path) -> std::io::Result<String> {
         .into_owned())
 }
 
-/// The lines that are not empty, with their numbers.
+/// Returns the non-empty lines with their line numbers, or an error if any line is not JSON.
 fn payloads(text: &str) -> Result<Vec<(u64, &str)>, String> {
     let lines = (1..)
         .zip(text.lines().map(str::trim))

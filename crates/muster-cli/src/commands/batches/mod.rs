@@ -18,7 +18,7 @@ use crate::input::payload;
 use crate::output::human;
 use crate::views::batches;
 
-/// Between two words about a batch that is waited for.
+/// The interval between progress reports while waiting for a batch.
 const TELL: Duration = Duration::from_secs(3);
 const SAFE: &str = "it is safe to retry the command";
 
@@ -142,7 +142,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         } => {
             let mut filter = JobSearch::default();
             (filter.batch, filter.not_redriven) = (Some(id), true);
-            // An empty list would not tell a mistyped id from an empty batch. Without a leader that cannot be asked.
+            // An empty list does not distinguish a mistyped id from an empty batch, so check that the batch exists. The
+            // check needs a leader, so stale reads skip it.
             if !stale.stale {
                 let not_listed = |error| Failure::new(format!("list the jobs of batch {id}"), error);
                 let page = client.search(&filter).await.map_err(not_listed)?;

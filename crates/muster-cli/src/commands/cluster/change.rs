@@ -71,7 +71,8 @@ pub(super) async fn abort(run: &Run, reason: &str, wait: Wait) -> Result<(), Fai
     follow::end(run, action, id).await
 }
 
-/// An `add` or `replace` whose node has not come yet has changed nothing: there is only a token, with which it may come.
+/// Aborts an `add` or `replace` whose node has not joined yet. The membership is still unchanged at that point, so only
+/// the join token needs to be revoked.
 async fn abort_join(run: &Run, action: &str, no_change: Error) -> Result<(), Failure> {
     let tokens = run.client.join_tokens().await;
     let tokens = tokens.map_err(|error| failed(action, error))?;

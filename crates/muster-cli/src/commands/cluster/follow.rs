@@ -12,17 +12,17 @@ use crate::input::global::Format;
 use crate::output::human;
 use crate::views::cluster;
 
-/// Between two looks.
+/// The interval at which the cluster status is polled.
 const LOOK: Duration = Duration::from_millis(200);
 /// Time within which every reachable node learns of a change and a new leader is elected.
 const LAG: Duration = Duration::from_secs(3);
 
-/// Tells people how it goes.
+/// Reports progress to the user.
 struct ProgressReporter<'a> {
     run: &'a Run,
     bar: Option<ProgressBar>,
     said: String,
-    /// When there was a leader last.
+    /// When the cluster was last seen to have a leader.
     led_at: Instant,
 }
 
@@ -50,7 +50,8 @@ impl<'a> ProgressReporter<'a> {
             bar.set_message(muster_print::escape_line(text).into_owned());
             return;
         }
-        // Lines that differ in a number alone would only fill the screen.
+        // Compare only the text before the first comma, so that lines that differ only in a count do not flood the
+        // output.
         let begin = text.split(',').next().unwrap_or_default();
         if !begin.is_empty() && begin != self.said {
             begin.clone_into(&mut self.said);
@@ -58,7 +59,8 @@ impl<'a> ProgressReporter<'a> {
         }
     }
 
-    /// Whether the cluster is stalled. Reported only if it persists, because many changes include an election.
+    /// Returns whether the cluster is stalled, meaning unreachable or without a leader. A stall is reported only if it
+    /// persists, because many changes include an election.
     fn stands_still(&mut self, status: Option<&ClusterStatus>) -> bool {
         let why = match status {
             Some(status) if status.leader_id.is_some() => {
@@ -84,11 +86,11 @@ impl Drop for ProgressReporter<'_> {
 }
 
 async fn look(run: &Run) -> Option<ClusterStatus> {
-    // A change of leader is part of many changes; the next look finds the new one.
+    // Ignore errors: many membership changes involve a leader change, and a later poll reaches the new leader.
     run.client.cluster_status().await.ok()
 }
 
-/// Waits until a change is through, and shows what came of it.
+/// Waits until a membership change has finished and prints its outcome. Fails unless the change was applied.
 pub(super) async fn change(run: &Run, action: &str, id: u64) -> Result<(), Failure> {
     let change = until_over(run, id).await;
     show(run, &change);
@@ -98,7 +100,8 @@ pub(super) async fn change(run: &Run, action: &str, id: u64) -> Result<(), Failu
     Err(Failure::undone(action, undone(&change)))
 }
 
-/// Waits until a change is over, whatever comes of it.
+/// Waits until an aborted membership change has finished and prints its outcome. Fails if the change was applied
+/// regardless.
 pub(super) async fn end(run: &Run, action: &str, id: u64) -> Result<(), Failure> {
     let change = until_over(run, id).await;
     show(run, &change);
@@ -122,7 +125,8 @@ async fn until_over(run: &Run, id: u64) -> MembershipChange {
             }
             let mut changes = status.change.iter().chain(&status.last_change);
             if changes.any(|change| change.id > id) {
-                // Another one came since, so this one is over, and only the last is remembered.
+                // A later change has started, so this one has finished. Its outcome is lost, because only the last
+                // change is recorded.
                 return MembershipChange {
                     id,
                     outcome: "over",
@@ -137,7 +141,8 @@ async fn until_over(run: &Run, id: u64) -> MembershipChange {
     }
 }
 
-/// Waits for a new node: until it shows its token, and then until it belongs. Ends when its token is good no longer.
+/// Waits until a new node has presented its join token and become a member. Fails if the token expires or is revoked
+/// first.
 pub(super) async fn join(run: &Run, action: &str, node: u64, expires_at: Option<SystemTime>) -> Result<(), Failure> {
     let Some(id) = begun(run, node).await else {
         let expired = expires_at.is_some_and(|at| SystemTime::now() >= at);
@@ -155,12 +160,14 @@ pub(super) async fn join(run: &Run, action: &str, node: u64, expires_at: Option<
     change(run, action, id).await
 }
 
-/// The change with which a node joins, once it has begun; 0: it is over, and the node is a member. `None`: its token is good no longer.
+/// Waits until a node starts to join, and returns the id of its membership change. Returns 0 if the change has already
+/// finished and the node is a member, and `None` if the node's token is no longer valid.
 async fn begun(run: &Run, node: u64) -> Option<u64> {
     let mut teller = ProgressReporter::new(run);
     let mut useless_since: Option<Instant> = None;
     loop {
-        // Asked before the status: a token that was used in between shows there.
+        // Fetch the tokens before the status, so that a token used between the two calls shows up as a change in the
+        // status.
         let tokens = run.client.join_tokens().await.ok();
         let status = look(run).await;
         if let Some(status) = &status {
@@ -175,7 +182,7 @@ async fn begun(run: &Run, node: u64) -> Option<u64> {
             }
         }
         match tokens {
-            // The node that told the status may lag a little.
+            // The token is gone, but the node that reported the status may lag behind, so allow it time to catch up.
             Some(tokens) if tokens.iter().all(|token| token.node_id != node) => {
                 if useless_since.get_or_insert_with(Instant::now).elapsed() >= LAG {
                     return None;
@@ -190,7 +197,7 @@ async fn begun(run: &Run, node: u64) -> Option<u64> {
     }
 }
 
-/// Waits until a drained node neither leads nor holds worker sessions.
+/// Waits until a drained node is not the leader and has no worker sessions.
 pub(super) async fn drain(run: &Run, action: &str, node: u64) -> Result<(), Failure> {
     let mut teller = ProgressReporter::new(run);
     loop {

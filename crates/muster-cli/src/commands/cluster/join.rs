@@ -44,7 +44,7 @@ async fn join(run: &Run, new: NewNode, joining: Joining, action: String) -> Resu
     let unusable = |reason: String| Failure::usage(&action, reason);
     free_addresses(&status.members, &new).map_err(unusable)?;
     let backups = run.client.backup_status().await.map_err(safe)?;
-    // Nodes that clients reach by TLS speak it among each other too.
+    // If clients connect over TLS, the nodes also use TLS between themselves.
     let is_encrypted = run
         .client
         .addresses()
@@ -80,7 +80,8 @@ Then start the node with its single-use join token:
     follow::join(run, &action, node, token.expires_at).await
 }
 
-/// A member beside which the new node is to be. That an id is used already is for the cluster to say.
+/// Returns whether `member` will remain in the cluster alongside the new node. A member with the same id is ignored
+/// here, because the cluster reports that conflict.
 fn stays(member: &MemberInfo, new: &NewNode) -> bool {
     Some(member.node_id) != new.replaces && member.node_id != new.node_id
 }
@@ -101,7 +102,7 @@ fn free_addresses(members: &[MemberInfo], new: &NewNode) -> Result<(), String> {
     Ok(())
 }
 
-/// A `cluster.toml` with which the new node starts.
+/// Generates a `cluster.toml` for the new node.
 fn file(members: &[MemberInfo], backups: &BackupStatus, new: &NewNode, joining: &Joining) -> String {
     let mut file = "  cluster = \"demo\"    # use the same name as the other nodes\n".to_owned();
     let nodes = members
@@ -134,7 +135,7 @@ fn file(members: &[MemberInfo], backups: &BackupStatus, new: &NewNode, joining: 
             file,
             "\n  [backup]    # copy any other settings in this section from the other nodes\n  url = {url:?}\n  {key}"
         );
-        // Or this node, once it leads, would archive the log in plain text.
+        // Without this key, the node would archive the log unencrypted once it became the leader.
         if let Some(key) = &backups.encrypted_to {
             let _ = writeln!(file, "  encrypt_to = {key:?}");
         }
@@ -216,7 +217,7 @@ mod tests {
         assert!(taken.contains("127.0.0.1:7002 is an address of node 2") && taken.contains("replace 2 4"));
         assert!(free("127.0.0.1:7004", "127.0.0.1:7001", None).is_err());
         assert_eq!(free("127.0.0.1:7002", "127.0.0.1:7102", Some(2)), Ok(()));
-        // Two of its own that are the same make no file that starts.
+        // Identical API and peer addresses produce an invalid configuration.
         let twice = joining("127.0.0.1:7004", "127.0.0.1:7004");
         let file = file(&members, &BackupStatus::default(), &new(&twice, None), &twice);
         assert!(ServerConfig::parse(&file).unwrap_err().contains("127.0.0.1:7004"));

@@ -18,7 +18,7 @@ pub struct UpgradeArgs {
     check: bool,
 }
 
-/// Shows what the nodes understand, then switches.
+/// Shows the feature levels that each node supports, then raises the cluster's level unless `--check` is given.
 pub(super) async fn run(run: &Run, args: UpgradeArgs) -> Result<(), Failure> {
     let failed = |error| Failure::new("raise the feature level", error);
     let before = run.client.upgrade_info().await.map_err(failed)?;

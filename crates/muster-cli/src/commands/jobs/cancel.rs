@@ -50,7 +50,7 @@ pub struct GraceArgs {
     kind: Option<String>,
 }
 
-/// A length of time, or the word `none`.
+/// A duration, or the word `none`.
 #[derive(Clone, Copy, Debug)]
 struct Time(Option<Duration>);
 
@@ -103,7 +103,7 @@ pub(crate) async fn run(run: &Run, args: CancelArgs) -> Result<(), Failure> {
     result.map_err(|error| Failure::new("cancel jobs by filter", error).if_unknown("it is safe to retry the command"))
 }
 
-/// Goes through all ids, then reports the first failure.
+/// Cancels each job by id, continuing after errors, and then returns the first failure.
 async fn by_id(run: &Run, args: &CancelArgs) -> Result<(), Failure> {
     let mut first = None;
     let mut done = Vec::new();
@@ -151,7 +151,8 @@ async fn by_id(run: &Run, args: &CancelArgs) -> Result<(), Failure> {
     first.map_or(Ok(()), Err)
 }
 
-/// A job that had succeeded before the cancel has succeeded all the same.
+/// Returns the outcome of a job's cancellation. A job that had already succeeded before it was cancelled counts as
+/// succeeded.
 fn outcome_of(job: &JobInfo) -> Option<CancelOutcome> {
     let succeeded = (job.state == JobState::Succeeded).then_some(CancelOutcome::Succeeded);
     job.cancel_outcome.or(succeeded)

@@ -123,7 +123,7 @@ pub struct EnqueueArgs {
 }
 
 pub(super) async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure> {
-    // Minted here, so that an unknown outcome can be repeated under the same id.
+    // Generate the id here, so that the user can retry with the same id if the outcome is unknown.
     let id = args.id.unwrap_or_default();
     let wait_for_end = args.wait;
     let action = format!("enqueue a job of kind {:?}", args.kind);
@@ -139,7 +139,8 @@ pub(super) async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure>
         run.output
             .remark("a job with this id, idempotency key or unique key already exists:");
     }
-    // People and `$(…)` get the id at once and nothing else. Scripts get one value: the job at its end if they wait for that.
+    // In table format, print only the id, and print it immediately, for people and for `$(…)`. JSON output is a single
+    // value, which with `--wait` is the finished job.
     if !wait_for_end || run.output.format == Format::Table {
         run.output.text(jobs::enqueued(&enqueued), &enqueued.id.to_string());
     }

@@ -15,16 +15,17 @@ use crate::views::jobs::timeline;
 #[derive(Default)]
 struct Seen(HashMap<u64, u64>);
 
-/// Lines of one attempt that were not shown yet.
+/// The log lines of one attempt that have not been printed yet.
 struct News<'a> {
     attempt: &'a AttemptInfo,
-    /// So many before them are gone.
+    /// The number of unprinted lines before `lines` that are no longer retained.
     left_out: u64,
     lines: &'a [LogLine],
 }
 
 impl Seen {
-    /// `number`: only of the attempts with this number.
+    /// Returns the unprinted lines of each attempt and marks them as printed. If `number` is given, only attempts with
+    /// that number are included.
     fn news<'a>(&mut self, job: &'a JobInfo, number: Option<u32>) -> Vec<News<'a>> {
         let wanted = |attempt: &&AttemptInfo| number.is_none_or(|number| attempt.number == number);
         let mut news = Vec::new();
@@ -56,7 +57,7 @@ impl News<'_> {
         })
     }
 
-    /// `2026-03-05T10:14:02.120Z  attempt 1  page 3 is long`.
+    /// Formats each line like `2026-03-05T10:14:02.120Z  attempt 1  page 3 is long`.
     fn text(&self) -> String {
         let number = self.attempt.number;
         let gone = (self.left_out > 0).then(|| timeline::left_out(self.left_out));
@@ -92,7 +93,7 @@ pub(crate) async fn run(run: &Run, id: JobId, follow: bool, number: Option<u32>)
     Ok(())
 }
 
-/// Shows what comes until the job ends, or the wanted attempt is over.
+/// Prints new log lines until the job finishes or an attempt after the requested one starts.
 async fn tail(run: &Run, id: JobId, number: Option<u32>, action: &str) -> Result<(), Failure> {
     let mut seen = Seen::default();
     let mut changes = Box::pin(run.client.watch(id));

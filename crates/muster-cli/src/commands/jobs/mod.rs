@@ -28,7 +28,7 @@ use crate::views::jobs;
 use crate::views::jobs::explain;
 use crate::views::kinds;
 
-/// Jobs asked for in one call.
+/// The maximum number of jobs to request per call.
 const PAGE_MAX: u32 = 1_000;
 
 /// Subcommands for jobs.
@@ -318,7 +318,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     }
 }
 
-/// Bytes that are to be written as they are. `key`: they are encrypted with this one.
+/// Returns `bytes` for raw output, or an error if they are still encrypted with `key`.
 fn plain<'a>(bytes: &'a [u8], key: Option<&str>) -> Result<&'a [u8], Failure> {
     key.map_or(Ok(bytes), |key| {
         let message =
@@ -353,7 +353,7 @@ pub(super) async fn list(
 ) -> Result<(), Failure> {
     let failed = |error| Failure::new(format!("list the jobs of tenant {:?}", run.client.tenant()), error);
     let mut jobs: Vec<JobInfo> = Vec::new();
-    // Of the page that may be the oldest.
+    // The staleness of the page that may be the most out of date.
     let mut oldest = None;
     let mut more;
     loop {
@@ -399,7 +399,8 @@ pub(super) async fn list(
     Ok(())
 }
 
-/// The states asked for, or all, without those of ended jobs. None left means no job, while a filter without states means all.
+/// Returns the non-terminal states among `states`, or all non-terminal states if `states` is empty. An empty result
+/// means that no job can match, so it must not be used as a filter, where no states means all states.
 pub(super) fn live(mut states: Vec<JobState>) -> Vec<JobState> {
     if states.is_empty() {
         states = JobState::ALL.to_vec();

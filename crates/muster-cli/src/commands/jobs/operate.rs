@@ -115,7 +115,7 @@ pub(crate) async fn watch(run: &Run, filter: JobFilter) -> Result<(), Failure> {
     Ok(())
 }
 
-/// `given`: the session or the name of a worker.
+/// Drains the worker whose session id or name is `given`.
 pub(crate) async fn drain(run: &Run, given: &str) -> Result<(), Failure> {
     let action = || format!("drain worker {given}");
     let workers = run.client.workers().await;
@@ -141,7 +141,8 @@ pub(crate) async fn drain(run: &Run, given: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The worker that is meant, or why none is, and the exit code for that.
+/// Finds the worker whose session id or name is `given`. Returns an error message and an exit code if there is no
+/// unique match.
 fn chosen<'a>(workers: &'a [WorkerInfo], given: &str) -> Result<&'a WorkerInfo, (String, u8)> {
     let by_session = workers.iter().find(|worker| worker.session_id == given);
     let mut named = workers.iter().filter(|worker| worker.name == given);

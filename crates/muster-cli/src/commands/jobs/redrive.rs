@@ -35,8 +35,8 @@ async fn one(run: &Run, id: JobId, new_id: Option<JobId>) -> Result<(), Failure>
     Ok(())
 }
 
-/// Has the cluster redrive the jobs that match the filter, and waits for the result. Unlike `muster dead redrive`, it gives up if the
-/// redrive is blocked, for example by a quota, for the whole of `--timeout`.
+/// Starts a redrive of the jobs that match the filter, and waits for the result. Unlike `muster dead redrive`, it gives
+/// up if the redrive is blocked, for example by a quota, for the whole of `--timeout`.
 async fn many(run: &Run, which: Dead) -> Result<(), Failure> {
     const ACTION: &str = "redrive jobs by filter";
     let failed = |error| Failure::new(ACTION, error).if_unknown("it is safe to retry the command");

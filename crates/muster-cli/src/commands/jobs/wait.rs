@@ -12,12 +12,12 @@ use crate::views::jobs::explain;
 
 /// The effectively unlimited wait that applies without `--timeout`.
 const FOR_EVER: Duration = Duration::from_hours(365 * 24);
-/// Most jobs have started by then.
+/// The delay before the first explanation. Most jobs have started by then.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Between two looks at why the job does not run.
+/// The interval between later checks of why the job is not running.
 const LOOK: Duration = Duration::from_secs(10);
 
-/// The job at its end.
+/// Waits for a job to finish, and returns the finished job.
 pub(crate) async fn until_ended(run: &Run, id: JobId) -> Result<JobInfo, Error> {
     let ended = run.client.wait(id, run.global.timeout.unwrap_or(FOR_EVER));
     if run.output.format == Format::Json {
@@ -51,7 +51,7 @@ async fn tell_why(run: &Run, id: JobId) -> Infallible {
     }
 }
 
-/// A failure unless the job has succeeded.
+/// Returns a failure unless the job has succeeded.
 pub(crate) fn succeeded(
     action: String,
     id: JobId,

@@ -24,7 +24,7 @@ struct File {
     calendar: BTreeMap<Key, Vec<toml::Value>>,
 }
 
-/// The contents of a file.
+/// The schedules and calendars that a file defines.
 #[derive(Debug, Default)]
 pub(crate) struct DesiredSchedules {
     schedules: BTreeMap<String, Schedule>,
@@ -34,7 +34,7 @@ pub(crate) struct DesiredSchedules {
     excepted: BTreeMap<String, String>,
 }
 
-/// What happens to one schedule or calendar.
+/// The change to one schedule or calendar.
 struct Change {
     name: String,
     what: String,

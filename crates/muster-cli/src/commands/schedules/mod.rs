@@ -221,7 +221,7 @@ impl Described {
     }
 }
 
-/// For scripts, with the payload as it was sent.
+/// Returns the JSON form of a schedule, with its payload exactly as it was sent.
 pub(super) fn told(schedule: &ScheduleInfo) -> Json {
     Json::from(json!(schedule)).with("payload", json::bytes(&schedule.payload))
 }
@@ -314,7 +314,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         } => {
             let action = format!("backfill schedule {name:?}");
             if dry_run {
-                // One earlier, as previews begin after an instant.
+                // A preview starts strictly after the given time, so subtract 1 ms to include `from`.
                 let after = from - Duration::from_millis(1);
                 let instants = client.preview_schedule(&name, Some(after), 1_000).await;
                 let mut instants = instants.map_err(|error| Failure::new(action, error))?;

@@ -18,7 +18,7 @@ use crate::output::json::Json;
 use crate::output::lines::Lines;
 use crate::views::{alerts, jobs, kinds, limits, queues, rollouts, tenants};
 
-/// Jobs of one page, and payloads that are asked for at once.
+/// The number of jobs per page of an export.
 const PAGE: u32 = 1_000;
 const AT_ONCE: usize = 32;
 
@@ -168,7 +168,8 @@ async fn write_jobs(client: &Client, lines: &mut Lines, name: &str, payloads: bo
     Ok(jobs)
 }
 
-/// The job with its payload. `None`: it has left the history since it was listed.
+/// Fetches a listed job again with its payload, if `payload` is set. Returns `None` if the job has been removed from
+/// the history since it was listed.
 async fn whole(client: &Client, job: JobInfo, payload: bool) -> Result<Option<JobInfo>, Error> {
     if !payload {
         return Ok(Some(job));
@@ -181,7 +182,7 @@ fn line(sort: &str, value: Json) -> String {
     serde_json::to_string(&Json::from(json!({})).with(sort, value)).unwrap_or_default()
 }
 
-/// A listed item may have been deleted before it is fetched.
+/// Converts a not-found error to `None`, because a listed item may be deleted before it is fetched.
 fn unless_gone<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
     match found {
         Ok(found) => Ok(Some(found)),

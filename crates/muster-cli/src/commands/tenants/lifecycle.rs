@@ -52,7 +52,7 @@ pub(crate) async fn purge(run: &Run, name: &str, yes: bool) -> Result<(), Failur
     Ok(())
 }
 
-/// Has its name typed once more.
+/// Asks the user to confirm by typing the tenant's name.
 fn confirm(action: &str, name: &str) -> Result<(), Failure> {
     let input = std::io::stdin();
     if !input.is_terminal() {

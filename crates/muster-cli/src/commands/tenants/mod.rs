@@ -236,7 +236,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 (run.client.tenants().await.map_err(failed)?, None)
             };
             let value = found.iter().map(tenants::json).collect::<Value>();
-            // People look here for who fills the memory. Scripts keep the order of the names.
+            // Sort the table by size, so that the tenants that use the most memory come first. The JSON output stays in
+            // name order.
             found.sort_by_key(|tenant| Reverse(tenant.bytes));
             let rows = found.iter().map(tenants::row).collect();
             run.output.rows_of(value, &tenants::HEADINGS, rows, stale.as_ref());

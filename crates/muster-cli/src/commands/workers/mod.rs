@@ -26,7 +26,7 @@ use crate::views::events;
 use crate::views::jobs;
 use crate::views::workers;
 
-/// Longest payload in a table.
+/// The maximum length of a payload in a table, in characters.
 const PAYLOAD_CHARS: usize = 200;
 const FETCHED: [&str; 5] = ["ID", "FENCE", "KIND", "ATTEMPT", "PAYLOAD"];
 
@@ -184,7 +184,7 @@ async fn report(
     children: &[String],
 ) -> Result<(), Failure> {
     let failed = |error| Failure::new(format!("report job {id}"), error).if_unknown("it is safe to retry the command");
-    // Encryption goes by the kind.
+    // Fetch the job to learn its kind, which encryption depends on.
     let job = run.client.get(id).await.map_err(failed)?;
     let child = |text: &String| {
         let (kind, given) = text

@@ -39,7 +39,7 @@ pub(super) struct JobCommand {
     pub(super) arguments: Vec<OsString>,
     /// The time between SIGTERM and SIGKILL when the job is cancelled.
     pub(super) kill_after_cancel: Duration,
-    /// The same when the worker shuts down.
+    /// The time between SIGTERM and SIGKILL when the worker shuts down.
     pub(super) kill_after_shutdown: Duration,
     pub(super) guard: Guard,
     pub(super) is_shutting_down: AtomicBool,
@@ -48,11 +48,11 @@ pub(super) struct JobCommand {
 enum Exit {
     /// The command exited by itself.
     Status(ExitStatus),
-    /// The worker or its process manager signalled the command, so its exit status says nothing about the job.
+    /// The worker or its process manager signalled the command, so its exit status does not reflect the job's outcome.
     Interrupted,
 }
 
-/// What the command has written so far.
+/// The output that the command has written so far.
 #[derive(Default)]
 struct Output {
     result: Vec<u8>,

@@ -9,7 +9,7 @@ use muster_client::{ClusterStatus, JobsMemory, JoinTokenInfo, MemberLevel, Membe
 
 use crate::output::human;
 
-/// A clock that is off by less is right, in milliseconds.
+/// The smallest clock offset that is reported, in milliseconds.
 const CLOCK_OFF_MS: u64 = 1_000;
 
 pub(crate) const TOKENS: [&str; 4] = ["NODE", "EXPIRES", "ROLE", "REPLACES"];
@@ -69,7 +69,7 @@ pub(crate) fn levels(info: &UpgradeInfo) -> Vec<Vec<String>> {
     info.members.iter().map(row).collect()
 }
 
-/// The lines above the members of `cluster status`.
+/// Formats the lines that `cluster status` prints above the member table.
 pub(crate) fn status(status: &ClusterStatus) -> String {
     let mut lines = vec![
         ("cluster", status.cluster_id.clone()),
@@ -134,7 +134,7 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
     text
 }
 
-/// The way out for a cluster that has no majority; empty: it has one.
+/// Returns recovery advice if a majority of the voters is unreachable, and otherwise an empty string.
 fn without_majority(status: &ClusterStatus) -> String {
     let voters = status.members.iter().filter(|member| member.role != "learner");
     let (silent, answer): (Vec<_>, Vec<_>) = voters.partition(|member| member.reachable == Some(false));
@@ -180,7 +180,7 @@ fn disk(status: &ClusterStatus) -> String {
     )
 }
 
-/// Which clocks are off, and whether the cluster's time is.
+/// Describes the offsets of the nodes' clocks and of the cluster's time.
 fn clocks(status: &ClusterStatus) -> String {
     let off = |what: String, ahead: Option<i64>| {
         let ahead = ahead.filter(|ahead| ahead.unsigned_abs() >= CLOCK_OFF_MS)?;
@@ -199,7 +199,7 @@ fn clocks(status: &ClusterStatus) -> String {
     }
 }
 
-/// What live jobs take of memory.
+/// Describes the memory that live jobs use.
 fn memory(memory: &JobsMemory) -> String {
     let JobsMemory {
         used_bytes,

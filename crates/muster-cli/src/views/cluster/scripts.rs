@@ -39,7 +39,7 @@ pub(crate) fn status(status: &ClusterStatus) -> Value {
         "available": status.available,
         "running": status.running,
         "retrying": status.retrying,
-        // As text: scripts that read numbers as floating point would lose digits.
+        // The hash is a string, because scripts that parse numbers as floating point would lose digits.
         "state_hash": format!("{:016x}", status.state_hash),
         "durability": status.durability,
         "membership_index": status.membership_index,

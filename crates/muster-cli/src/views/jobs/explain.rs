@@ -19,7 +19,7 @@ use crate::views::jobs;
 use crate::views::limits;
 use crate::views::routing;
 
-/// All that is known, a line per fact.
+/// Formats the explanation as a detail page, with one field per line.
 pub(crate) fn page(explained: &JobExplanation, problem: Option<&RoutingProblem>, now: SystemTime) -> String {
     let job = &explained.job;
     let mut page = String::new();
@@ -84,7 +84,8 @@ pub(crate) fn page(explained: &JobExplanation, problem: Option<&RoutingProblem>,
     page
 }
 
-/// What holds a live job up, or who runs it, as the rest of a sentence about it. `None` if it is about to start or has ended.
+/// Describes what a live job is waiting for or which worker is running it, as a phrase that follows the job's id.
+/// Returns `None` if the job is about to start or has finished.
 pub(crate) fn standing(
     explained: &JobExplanation,
     problem: Option<&RoutingProblem>,
@@ -136,7 +137,7 @@ fn no_reason(explained: &JobExplanation, now: SystemTime) -> String {
     )
 }
 
-/// A reason in words, with what can be done about it.
+/// Describes a wait reason, including how to resolve it.
 fn line(reason: &WaitReason, explained: &JobExplanation, now: SystemTime) -> String {
     let job = &explained.job;
     match reason {
@@ -218,7 +219,7 @@ fn ordering(wait: &OrderingWait, job: &JobInfo) -> String {
     )
 }
 
-/// The first thing that no connected worker has.
+/// Returns the first requirement that no connected worker meets.
 pub(crate) fn lacking(workers: &WorkerMatch) -> &'static str {
     let found = [
         (workers.open, "connection"),
@@ -232,7 +233,7 @@ pub(crate) fn lacking(workers: &WorkerMatch) -> &'static str {
     lacking.map_or("slots", |(_, what)| *what)
 }
 
-/// What no worker has.
+/// Describes the worker that the job is waiting for, in terms of the first unmet requirement.
 fn missing(job: &JobInfo, workers: WorkerMatch) -> String {
     if workers.open == 0 {
         return "a worker: no workers are connected".to_owned();

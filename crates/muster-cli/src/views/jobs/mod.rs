@@ -17,10 +17,10 @@ use crate::output::json::rfc3339;
 use crate::output::table::{ERROR_CHARS, fact, pairs};
 use crate::views::events;
 
-/// Why a job comes without payload and result.
+/// The explanation that is shown when a job's payload and result are withheld.
 pub(crate) const WITHHELD: &str = "withheld: your role cannot read payloads, or this node has no leader";
 
-/// Most of a payload or result on a page. `job get --payload` gives all of it.
+/// The maximum number of bytes of a payload or result on a detail page. `job get --payload` prints all of it.
 const BLOB_BYTES: usize = 4_096;
 
 pub(crate) const HEADINGS: [&str; 8] = [
@@ -52,19 +52,19 @@ pub(crate) fn row(job: &JobInfo, now: SystemTime) -> Vec<String> {
     ]
 }
 
-/// `running, stuck?` if it runs for far longer than others of its kind.
+/// Formats the job's state, as `running, stuck?` if the job has been running far longer than is typical for its kind.
 fn state(job: &JobInfo) -> String {
     let doubt = if job.suspected_stuck { ", stuck?" } else { "" };
     format!("{}{doubt}", job.state)
 }
 
-/// The last error, unless the job succeeded in spite of it.
+/// Returns the job's last error, unless the job later succeeded.
 fn error(job: &JobInfo) -> Option<String> {
     let failure = job.failure.as_ref().filter(|_| job.state != JobState::Succeeded)?;
     Some(human::shorten(&failure.to_string(), ERROR_CHARS))
 }
 
-/// All about one job, a line per fact.
+/// Formats the detail page of a job, with one field per line.
 pub(crate) fn page(job: &JobInfo, now: SystemTime) -> String {
     page_with(job, None, now)
 }
@@ -214,7 +214,7 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
     let mut page = String::new();
     for (name, value) in lines.into_iter().filter_map(|(name, value)| Some((name, value?))) {
         let _ = match name {
-            // These come last, and stay as they were sent so that they can be copied.
+            // These fields come last and are printed verbatim, so that they can be copied.
             "payload" | "result" => writeln!(page, "{name:<14}{value}"),
             _ => writeln!(page, "{}", fact(name, value)),
         };
@@ -227,7 +227,7 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
     page
 }
 
-/// `refund in queue mail: {"order":17}`.
+/// Formats an on-cancel job, such as `refund in queue mail: {"order":17}`.
 fn next_job(next: &NextJob) -> String {
     let mut text = format!("{} in queue {}", next.kind, next.queue);
     if let Some(delay) = next.delay {
@@ -241,7 +241,7 @@ fn next_job(next: &NextJob) -> String {
     text
 }
 
-/// `300 of 1,000 rows (30 %): reading`.
+/// Formats the job's progress, such as `300 of 1,000 rows (30%): reading`.
 fn progress(job: &JobInfo) -> Option<String> {
     let progress = job.progress.as_ref()?;
     let mut text = human::count(progress.done);
@@ -263,7 +263,8 @@ fn progress(job: &JobInfo) -> Option<String> {
     Some(text)
 }
 
-/// What is not told by the job's own error: why it came back, or what went wrong before it succeeded.
+/// Describes an attempt failure that the job's own error does not show: why the job was requeued, or what failed before
+/// it succeeded.
 pub(crate) fn last_attempt(job: &JobInfo) -> Option<String> {
     let failure = job.attempt_failure.as_ref()?;
     match job.returns {
@@ -274,7 +275,7 @@ pub(crate) fn last_attempt(job: &JobInfo) -> Option<String> {
     }
 }
 
-/// Which schedule made it, and for which instant.
+/// Describes the schedule and the tick that created the job.
 fn scheduled(job: &JobInfo) -> Option<String> {
     let instant = job.scheduled_for.and_then(rfc3339).unwrap_or_default();
     job.schedule
@@ -304,7 +305,8 @@ fn encrypted(key: &str) -> String {
     format!("encrypted with key {key}; use --keyring FILE to decrypt it")
 }
 
-/// Text as it was sent, on lines of its own if it has several. What would confuse a terminal is shown in another form.
+/// Formats a payload or result verbatim, starting on a new line if it has several lines. Text with control characters
+/// is escaped, and binary data is shown in hexadecimal.
 fn blob(data: &[u8], option: &str) -> String {
     let is_control = |letter: char| letter.is_control() && !matches!(letter, '\n' | '\t');
     let harmless = |text: &&str| !text.split("\r\n").any(|part| part.contains(is_control));
@@ -327,7 +329,7 @@ fn blob(data: &[u8], option: &str) -> String {
     format!("{before}{begin}…\n(muster job get {option} writes all of it)")
 }
 
-/// A change of a job, for `job watch`.
+/// Formats a change to a job as one line for `job watch`.
 pub(crate) fn change(job: &JobInfo, now: SystemTime) -> String {
     let mut line = format!("{}  {:<9}", rfc3339(now).unwrap_or_default(), job.state.as_str());
     let _ = write!(line, "  attempts {}/{}", job.attempts, job.max_attempts);
@@ -346,7 +348,7 @@ pub(crate) fn change(job: &JobInfo, now: SystemTime) -> String {
     line
 }
 
-/// The same among changes of other jobs.
+/// Formats a change together with the job's id, queue and kind, for watching several jobs.
 pub(crate) fn change_of(job: &JobInfo, now: SystemTime) -> String {
     let line = change(job, now);
     let (time, rest) = line.split_once("  ").unwrap_or(("", &line));

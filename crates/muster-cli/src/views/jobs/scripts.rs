@@ -12,7 +12,8 @@ pub(crate) fn enqueued(enqueued: &Enqueued) -> Value {
     json!({ "id": enqueued.id.to_string(), "state": enqueued.state.as_str(), "existed": enqueued.existed })
 }
 
-/// A job; payload and result as [`bytes`] has them, unless they are encrypted. Lists leave the payload out.
+/// Formats a job as JSON. The payload and result are formatted by [`bytes`] unless they are encrypted. Lists omit the
+/// payload.
 pub(crate) fn json(job: &JobInfo, with_payload: bool) -> Json {
     let failure = |failure: &JobFailure| json!({ "class": failure.class, "message": failure.message });
     let told = json!({
@@ -102,7 +103,7 @@ pub(crate) fn details_json(details: &JobDetails) -> Json {
     value.with("backoff", json!({ "policy": "list", "delays_ms": delays }))
 }
 
-/// The job that comes if this one is cancelled.
+/// Formats the job that is enqueued if its owner is cancelled.
 fn next_job(next: &NextJob) -> Json {
     let told = json!({
         "queue": next.queue,
@@ -120,7 +121,7 @@ fn next_job(next: &NextJob) -> Json {
     )
 }
 
-/// How a job is to run, as its caller said.
+/// Formats the options with which the job was enqueued.
 fn options(job: &JobInfo) -> Value {
     json!({
         "wait_for": job.wait_for.as_deref().map(events::wait_json),
@@ -146,7 +147,7 @@ fn options(job: &JobInfo) -> Value {
     })
 }
 
-/// An object with the fields of both.
+/// Merges the fields of two JSON objects.
 fn joined(one: Value, other: Value) -> Value {
     match (one, other) {
         (Value::Object(mut one), Value::Object(other)) => {

@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 use crate::output::human;
 use crate::output::json::{instant, rfc3339};
 
-/// Longest text of an error in a line.
+/// The maximum length of an error message in a line, in characters.
 const ERROR_CHARS: usize = 200;
-/// Lines of an attempt's log that a job's page has. `muster job logs` shows all of them.
+/// The number of log lines per attempt on a job's detail page. `muster job logs` shows all of them.
 const LOG_LINES: usize = 5;
 
-/// A line for each thing that happened, each with its instant.
+/// Returns one timestamped line for each event in the job's lifetime.
 pub(crate) fn lines(job: &JobInfo) -> Vec<String> {
     let mut story = Vec::new();
     let mut tell = |at: Option<SystemTime>, text: String| {
@@ -64,7 +64,8 @@ pub(crate) fn lines(job: &JobInfo) -> Vec<String> {
     story
 }
 
-/// `attempt 2, after 5s, at mailer-1 on node 2: failed after 3s: Timeout: no answer`.
+/// Formats an attempt, such as `attempt 2, after 5s, by worker mailer-1 on node 2: failed after 3s: Timeout: no
+/// answer`.
 fn line(attempt: &AttemptInfo, since: Option<SystemTime>) -> String {
     let mut line = format!("attempt {}", attempt.number);
     let waited = since.and_then(|since| attempt.started_at?.duration_since(since).ok());
@@ -122,13 +123,13 @@ fn end(job: &JobInfo) -> String {
     end
 }
 
-/// Lines that are not shown.
+/// Formats the number of omitted log lines.
 pub(crate) fn left_out(lines: u64) -> String {
     let plural = if lines == 1 { "" } else { "s" };
     format!("({} line{plural} omitted)", human::count(lines))
 }
 
-/// A line that a handler logged. What would move the cursor is escaped.
+/// Formats a line that a handler logged, with control characters escaped.
 pub(crate) fn log_text(line: &LogLine) -> String {
     if let Some(key) = line.key() {
         return format!("encrypted with key {key}");
@@ -136,7 +137,7 @@ pub(crate) fn log_text(line: &LogLine) -> String {
     muster_print::escape_line(&line.text).into_owned()
 }
 
-/// The same for scripts.
+/// Formats a log line as JSON.
 pub(crate) fn log_line(line: &LogLine) -> Value {
     match line.key() {
         Some(key) => json!({ "at": instant(line.at), "encrypted_with": key }),
@@ -144,7 +145,7 @@ pub(crate) fn log_line(line: &LogLine) -> Value {
     }
 }
 
-/// The attempts for scripts.
+/// Formats the job's attempts as JSON.
 pub(crate) fn attempts(job: &JobInfo) -> Value {
     let attempt = |attempt: &AttemptInfo| {
         json!({

@@ -14,19 +14,19 @@ use crate::error::{Attempt, Reason, is_mistrust, is_of_cluster, local, with_caus
 
 use super::{ASK, Members, runtime};
 
-/// Connections to a node that are kept, each for another runtime of the program.
+/// Maximum number of cached channels per node. Each Tokio runtime has its own channel.
 const CHANNELS_MAX: usize = 16;
 
 impl Members {
-    /// A connection to the node: the one there is, or a new one over which the node has shown that it is one. On an error
-    /// nothing was sent but that question.
+    /// Returns the cached channel to the node, or opens a channel and verifies that the peer is a Muster node. If this
+    /// fails, at most a status request has been sent.
     pub(crate) async fn channel(&self, address: &str) -> Result<Channel, Reason> {
         if let Some(known) = self.known_channel(address) {
             return Ok(known);
         }
         let (channel, refusal) = self.dial(address).await?;
         match self.ask(address, channel.clone()).await {
-            // One that refuses to tell is a node as well.
+            // An error that the cluster generated also proves that the peer is a node.
             Err(status) if !is_of_cluster(&status) => return Err(self.no_word(address, &status, Some(&refusal))),
             Ok(_) | Err(_) => self.keep_channel(address, channel.clone()),
         }
@@ -53,7 +53,7 @@ impl Members {
         }
     }
 
-    /// Sets up a connection to whatever listens there.
+    /// Opens a connection to the address without verifying that the peer is a Muster node.
     pub(super) async fn dial(&self, address: &str) -> Result<(Channel, Refusal), Reason> {
         self.dial_with(address, ASK, self.link(address)).await
     }
@@ -90,12 +90,12 @@ impl Members {
     fn link(&self, address: &str) -> Arc<Link> {
         let state = self.state.lock();
         let node = state.nodes.iter().find(|node| node.address == address);
-        // One that was forgotten meanwhile is as good as new.
+        // If the node has since been removed from the list, start with new link measurements.
         node.map_or_else(|| Arc::new(Link::new(SILENCE)), |node| Arc::clone(&node.link))
     }
 
-    /// Why a node did not say who the members are. `refusal`: nothing else was ever asked over that connection, which may have been
-    /// refused.
+    /// Converts a failed status request into a reason. `rejection` is given if this was the first request on the
+    /// connection, in which case the node may have rejected the connection itself.
     pub(super) fn no_word(&self, address: &str, status: &Status, refusal: Option<&Refusal>) -> Reason {
         if let Some(why) = refusal.and_then(Refusal::text) {
             let message = format!("{address} refused the connection: {why}");

@@ -15,12 +15,12 @@ use crate::error::{Reason, is_of_cluster};
 
 use super::{DOUBT, Members, NODES_MAX, Node, Reach};
 
-/// A client in use asks this often who the members are: those it began with may be gone one day.
+/// How often an active client refreshes the membership, because its seed nodes may eventually be removed.
 const LEARN_EVERY: Duration = Duration::from_secs(15);
 
 impl Members {
-    /// Takes over the list of members that a node gave, unless a newer one is known: a node that left, or lags, may tell
-    /// old ones.
+    /// Adopts the membership that a node reported, unless a newer one is known. A removed or lagging node may report a
+    /// stale membership.
     pub(crate) fn learn(&self, from: &str, status: &v1::GetStatusResponse) {
         {
             let mut state = self.state.lock();
@@ -61,9 +61,9 @@ impl Members {
         }
     }
 
-    /// Asks a node who the members are and who leads.
+    /// Fetches the membership and the leader from a node.
     pub(crate) async fn refresh(&self, address: &str) -> Result<v1::GetStatusResponse, Reason> {
-        // On the heap: rare, and large in every call that may come to it.
+        // Boxed, because this future is large and rarely needed, and would otherwise enlarge the future of every call.
         Box::pin(async {
             if let Some(known) = self.known_channel(address) {
                 let answer = self.ask(address, known).await;
@@ -78,11 +78,11 @@ impl Members {
         .await
     }
 
-    /// The same over this connection.
+    /// Fetches the membership and the leader over `channel`.
     pub(crate) async fn ask(&self, address: &str, channel: Channel) -> Result<v1::GetStatusResponse, Status> {
         let status = match self.get_status(channel).await {
             Ok(status) => status,
-            // One that does not tell this caller is there all the same.
+            // A node that denies this caller access to its status is still reachable.
             Err(status) if status.code() == Code::PermissionDenied && is_of_cluster(&status) => {
                 v1::GetStatusResponse::default()
             }
@@ -134,7 +134,7 @@ impl Members {
         address::named_by(from, &leader.api_address).ok()
     }
 
-    /// Another node than this one is known to lead, and is not left alone.
+    /// Returns true if the known leader is a node other than `address` and is not being avoided.
     pub(super) fn leads_elsewhere(&self, address: &str) -> bool {
         let now = Instant::now();
         let state = self.state.lock();
@@ -145,7 +145,8 @@ impl Members {
         })
     }
 
-    /// A node to ask about one that stays silent. `None` if another caller has just asked, or there is no other.
+    /// Picks another member to query about the leader while `unresponsive` is not responding. Returns `None` if another
+    /// caller has just done so, or if there is no other member.
     pub(super) fn second_opinion(&self, silent: &str, now: Instant) -> Option<String> {
         let mut state = self.state.lock();
         if state.doubted_at.is_some_and(|at| now - at < DOUBT) {
@@ -162,15 +163,15 @@ impl Members {
         others.into_iter().nth(turn)
     }
 
-    /// Ends when it is known that another node leads than `silent`, which does not answer: a frozen machine keeps its
-    /// connections and says nothing. To be dropped when it does answer.
+    /// Waits until a node other than `unresponsive` is known to be the leader. This detects a frozen machine, which
+    /// keeps its connections open but never responds. Drop the future if the node responds.
     pub(crate) async fn until_led_elsewhere(&self, silent: &str) {
         loop {
             if self.leads_elsewhere(silent) {
                 return;
             }
             if let Some(other) = self.second_opinion(silent, Instant::now()) {
-                // Who is silent as well is asked again in its turn.
+                // If this node does not respond either, it is retried in a later round.
                 let _ = tokio::time::timeout(DOUBT, self.refresh(&other)).await;
             }
             if self.leads_elsewhere(silent) {
@@ -180,7 +181,7 @@ impl Members {
         }
     }
 
-    /// Does another node know a leader? For when the one at `address` knows none.
+    /// Returns true if a random other member knows of a leader. Used when the node at `address` knows of none.
     pub(crate) async fn is_led_without(&self, address: &str) -> bool {
         let other = {
             let state = self.state.lock();
@@ -205,7 +206,7 @@ impl Members {
             if state.learned_at.is_some_and(|at| now - at < LEARN_EVERY) {
                 return;
             }
-            // Nobody else need ask for the same.
+            // Set this now so that concurrent callers do not also start a refresh.
             state.learned_at = Some(now);
             let suspects = state.nodes.iter().filter(|node| node.reach == Reach::Suspect);
             suspects.map(|node| node.address.clone()).collect()

@@ -21,33 +21,36 @@ use crate::connection::metadata::Key;
 use crate::connection::outage::Outage;
 use crate::error::Reason;
 
-/// A quiet connection is asked whether it lives.
+/// Interval between keep-alive pings on an idle connection.
 const ASK: Duration = Duration::from_secs(5);
-/// Nodes remembered at most; seeds come first.
+/// Maximum number of nodes that the client tracks. Seeds take precedence.
 const NODES_MAX: usize = 64;
-/// First pause after a node failed, doubled with each further failure.
+/// Initial and maximum time for which a failed node is avoided. The time doubles with each consecutive failure.
 const PENALTY: Duration = Duration::from_millis(50);
 const PENALTY_MAX: Duration = Duration::from_secs(5);
-/// Longest sleep before some node is tried again, whatever its penalty.
+/// Maximum wait before trying a node when all nodes are being avoided, regardless of their penalties.
 const WAIT_MAX: Duration = Duration::from_millis(500);
-/// After so long without an answer, other nodes are asked whether the silent one still leads; and again after as long.
+/// How long to wait for a response before checking with other nodes whether the leader has changed. This is also the
+/// interval between such checks.
 pub(crate) const DOUBT: Duration = Duration::from_millis(500);
 /// An address that looks unreachable is tried only after all others have failed this many times in a row.
 const FAILURES_BEFORE_LAST_RESORT: u32 = 3;
-/// Limits on the time of single steps.
+/// Timeouts for the individual steps of a call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {
-    /// Setting up a connection.
+    /// Timeout for establishing a connection.
     pub connect: Duration,
-    /// One attempt of a call: after it, another node is tried.
+    /// Timeout for one attempt of a call, after which another node is tried.
     pub attempt: Duration,
 }
 
-/// Bytes in a second that a large call makes at least. They go to a node, from there to the leader, and from there to the others.
+/// The lowest throughput that is assumed for a large call, in bytes per second. The data travels to a node, then to the
+/// leader, and then to the followers.
 const SLOWEST: usize = 400_000;
 
 impl Timing {
-    /// One attempt of a call of so many bytes. Sent anew too early, they fill the links that they wait for.
+    /// Returns the attempt timeout for a request of `bytes` bytes. Resending a large request too early would add to the
+    /// congestion that is delaying it.
     pub fn attempt_with(&self, bytes: usize) -> Duration {
         self.attempt + Duration::from_secs((bytes / SLOWEST) as u64)
     }
@@ -66,10 +69,10 @@ struct State {
     nodes: Vec<Node>,
     leader: Option<String>,
     turn: usize,
-    /// Log index of the newest membership that a node told.
+    /// Log index of the newest membership that any node has reported.
     membership: u64,
     learned_at: Option<Instant>,
-    /// When a node was last asked about another that stays silent, and how often that was.
+    /// When a node was last queried because another node was unresponsive, and the number of such queries.
     doubted_at: Option<Instant>,
     doubts: usize,
     outage: Outage,
@@ -78,14 +81,14 @@ struct State {
 struct Node {
     address: String,
     seed: bool,
-    /// The newest membership does not have it: it is asked when all others fail.
+    /// The address is not in the newest membership, so it is tried only when all members fail.
     retired: bool,
     reach: Reach,
-    /// Something listens there that is no node.
+    /// The address is served by something that is not a Muster node, or its TLS handshake fails.
     stranger: bool,
-    /// A connection lives in the runtime that made it, and ends with it.
+    /// One channel per runtime, because a connection stops working when the runtime that created it shuts down.
     channels: Vec<(Option<RuntimeId>, Channel)>,
-    /// What connections to it have shown of the way.
+    /// Measurements of the network link to the node, shared by all connections to it.
     link: Arc<Link>,
     failures: u32,
     avoid_until: Option<Instant>,
@@ -147,11 +150,11 @@ impl State {
             node.reach = Reach::Suspect;
             self.leader.take_if(|leader| *leader == node.address);
         }
-        // Probe them with the next call.
+        // Make the next call trigger a probe of the suspect addresses.
         self.learned_at = None;
     }
 
-    /// The node is not to be asked for a while, and is not taken for the leader.
+    /// Avoids the node for its penalty or for `at_least`, whichever is longer, and stops treating it as the leader.
     fn leave(&mut self, address: &str, at_least: Duration) {
         if self.leader.as_deref() == Some(address) {
             self.leader = None;
@@ -167,7 +170,7 @@ impl State {
     }
 }
 
-/// The node to try next, not before `wait` is over.
+/// The node to try next, and how long to wait before trying it.
 pub(crate) struct Pick {
     pub address: String,
     pub wait: Duration,
@@ -194,7 +197,7 @@ impl Members {
         }
     }
 
-    /// With `false`, the client connects only to its seeds.
+    /// Enables or disables discovery. Without discovery, the client connects only to its seeds.
     pub(crate) fn with_discovery(self, discovery: bool) -> Self {
         Self { discovery, ..self }
     }
@@ -208,7 +211,7 @@ impl Members {
         self.timing
     }
 
-    /// The leader when it is known and not failing, else the others in turn.
+    /// Picks the leader if it is known and is not being avoided, and otherwise the next node in rotation.
     pub(crate) fn pick(&self) -> Pick {
         self.pick_as(Prefer::Leader)
     }
@@ -259,7 +262,7 @@ impl Members {
                     .map_or(Duration::ZERO, |until| until - now)
                     .min(WAIT_MAX),
             },
-            // `ClientBuilder` refuses an empty list.
+            // Unreachable, because `ClientBuilder` rejects an empty address list.
             None => Pick {
                 address: String::new(),
                 wait: WAIT_MAX,
@@ -274,12 +277,12 @@ impl Members {
         }
     }
 
-    /// Something answers at every address, and nothing of it is a node: trying again would not help.
+    /// Returns true if every known address responds but none is a usable Muster node, so retrying would not help.
     pub(crate) fn knows_strangers_only(&self) -> bool {
         self.state.lock().nodes.iter().all(|node| node.stranger)
     }
 
-    /// The node did what was asked.
+    /// Records that the node responded, which clears its failures and ends any outage.
     pub(crate) fn answered(&self, address: &str) {
         let outage = {
             let mut state = self.state.lock();
@@ -296,8 +299,10 @@ impl Members {
         }
     }
 
-    /// The node could not be reached, broke off, stayed silent or said that it cannot serve now: try others first.
-    /// `broken`: its connection is not to be used again. `at_least`: leave it alone for so long.
+    /// Records that the node was unreachable, dropped the connection, timed out or reported that it is unavailable, so
+    /// that other nodes are tried first.
+    ///
+    /// The node is avoided for at least `at_least`. If `broken` is true, its cached channel is discarded.
     pub(crate) fn failed(&self, address: &str, broken: bool, at_least: Duration, reason: &Reason) {
         let outage = {
             let mut state = self.state.lock();
@@ -323,7 +328,7 @@ impl Members {
         }
     }
 
-    /// What the node held open is gone: others are to be asked first, and it over another connection.
+    /// Handles the loss of a stream to the node: discards the cached channel, and makes calls try other nodes first.
     pub(crate) fn disconnect(&self, address: &str) {
         let here = runtime();
         let mut state = self.state.lock();
@@ -333,13 +338,16 @@ impl Members {
         }
     }
 
-    /// The node is well, but others are to be asked for so long.
+    /// Makes calls prefer other nodes for at least `time`, without recording a failure.
     pub(crate) fn avoid(&self, address: &str, time: Duration) {
         self.state.lock().leave(address, time);
     }
 
-    /// The leader, by a node's word. Believed unless that very node is being left alone: others may still take an
-    /// isolated leader for theirs. True when the client should now talk to another node than `from`.
+    /// Records that the node at `from` reported `leader` as the leader. Returns true if the client should now switch to
+    /// a node other than `from`.
+    ///
+    /// The hint is ignored while `leader` is being avoided, because other nodes may still report a partitioned leader
+    /// as theirs.
     pub(crate) fn hint(&self, from: &str, leader: &str) -> bool {
         let Ok(leader) = address::named_by(from, leader) else {
             return false;
@@ -360,7 +368,7 @@ impl Members {
         moved
     }
 
-    /// Addresses in the order known.
+    /// Returns the known addresses in the order in which they were added.
     pub(crate) fn addresses(&self) -> Vec<String> {
         self.state
             .lock()
@@ -371,12 +379,13 @@ impl Members {
     }
 }
 
-/// The runtime that the caller runs in.
+/// Returns the ID of the current Tokio runtime.
 pub(crate) fn runtime() -> Option<RuntimeId> {
     Handle::try_current().ok().map(|handle| handle.id())
 }
 
-/// Between half of `base` and `base`, so that clients that failed together do not come back together.
+/// Returns a random duration between half of `base` and `base`, so that clients that failed together do not retry
+/// together.
 pub(crate) fn jittered(base: Duration) -> Duration {
     base.mul_f64(rand::rng().random_range(0.5..=1.0))
 }

@@ -62,7 +62,7 @@ impl Pool {
             self.report(&context, error.into_outcome(&[]));
             return;
         };
-        // Counted first, because the handler may start on another thread immediately.
+        // Increment the counter first, because the handler may start on another thread immediately.
         self.counters.running.fetch_add(1, Ordering::Relaxed);
         let running = Running {
             blocking: handler.blocking,

@@ -25,12 +25,13 @@ use crate::client::Client;
 use crate::encryption::codec::Codec;
 use crate::jobs::id::JobId;
 
-/// Reports in one frame at most.
+/// Maximum number of reports in one frame.
 const REPORTS_MAX: usize = 10_000;
-/// Their bytes. A node reads frames of up to 20 MiB; a larger one would end the session, and be sent again on the next.
+/// Maximum total size of the reports in one frame. A node accepts frames of up to 20 MiB. A larger frame would close
+/// the session, and would be resent on the next one.
 const REPORT_BYTES_MAX: usize = 8 << 20;
 
-/// A job that came before there was a free slot for it, or while an earlier attempt of it has yet to end.
+/// A leased job that is waiting for a free slot, or for an earlier attempt of the same job to stop.
 struct Waiting {
     context: Context,
     payload: v1::Payload,
@@ -43,9 +44,9 @@ struct Running {
     task: AbortHandle,
     /// The handler runs on its own thread, and cannot be interrupted.
     blocking: bool,
-    /// Which of the worker's sessions got it.
+    /// The number of the session that leased the job.
     session: u64,
-    /// Slots that it takes.
+    /// Number of slots that the attempt occupies.
     slots: u32,
     /// The time since which the handler's result is ignored, because the lease is lost or was already reported.
     abandoned_at: Option<Instant>,
@@ -66,7 +67,7 @@ impl Running {
     }
 }
 
-/// A lease whose end the cluster has yet to hear of.
+/// A lease whose outcome the cluster has not acknowledged yet.
 struct Lease {
     session: u64,
     context: Context,
@@ -78,39 +79,39 @@ pub(super) struct Pool {
     codec: Codec,
     client: Client,
     counters: Arc<Counters>,
-    /// By fence.
+    /// Running attempts, by fence.
     running: BTreeMap<u64, Running>,
-    /// By job: the fence of its attempt among the running ones. There is one at most.
+    /// The fence of each job's running attempt. A job has at most one.
     jobs: HashMap<JobId, u64>,
-    /// Slots that running attempts take, of how many.
+    /// Number of slots that running attempts occupy, and the total number of slots.
     busy: u32,
     slots: u32,
-    /// Oldest first.
+    /// Jobs that have not started, oldest first.
     waiting: VecDeque<Waiting>,
     /// The fences of suspects that must run alone, from their arrival until their reports are acknowledged.
     isolated: Vec<u64>,
-    /// The handlers' runtime does not respond.
+    /// True while the handlers' runtime is unresponsive.
     blocked: bool,
     launcher: Arc<Launcher>,
-    /// To be sent.
+    /// Reports and credits that have not been sent yet.
     reports: Vec<v1::AttemptReport>,
     credits: u32,
-    /// Sent, not answered, by fence.
+    /// Reports that were sent but not yet acknowledged, by fence.
     unacknowledged: BTreeMap<u64, v1::AttemptReport>,
-    /// By fence.
+    /// The worker's leases, by fence.
     leases: HashMap<u64, Lease>,
     session: u64,
-    /// Sessions that are over, and until when the leases that each of them got stand at most.
+    /// Closed sessions, each with the latest time until which its leases remain valid.
     over: BTreeMap<u64, Instant>,
-    /// Slots of jobs that may be here, running or waiting.
+    /// Maximum number of slots that running and waiting jobs may hold: the concurrency plus the prefetch.
     room: u32,
-    /// What handlers say while they run.
+    /// Unsent notes from running handlers.
     notes: Arc<Notes>,
 }
 
-/// What a report takes in a frame at most.
+/// Returns an upper bound on the encoded size of a report.
 fn report_bytes(report: &v1::AttemptReport) -> usize {
-    /// Ids, and the class and message of an error.
+    /// Allowance for IDs, and for the class and message of an error.
     const OTHERS: usize = 5 << 10;
     match &report.outcome {
         Some(Outcome::Succeeded(succeeded)) => {
@@ -153,17 +154,17 @@ impl Pool {
         }
     }
 
-    /// Nothing is here whose end matters.
+    /// Returns true if no job is waiting and every running attempt has been abandoned.
     pub(super) fn is_idle(&self) -> bool {
         self.waiting.is_empty() && self.running.values().all(Running::is_abandoned)
     }
 
-    /// Is there a lease whose end the cluster has yet to hear of?
+    /// Returns true if the cluster has not yet acknowledged the outcome of some lease.
     pub(super) fn has_leases(&self) -> bool {
         !self.leases.is_empty()
     }
 
-    /// Nothing to say and nothing waited for.
+    /// Returns true if all reports have been sent and acknowledged.
     pub(super) fn is_settled(&self) -> bool {
         self.reports.is_empty() && self.unacknowledged.is_empty()
     }
@@ -174,12 +175,12 @@ impl Pool {
             || self.notes.due_at().is_some_and(|at| at <= Instant::now())
     }
 
-    /// When something that handlers said is to be sent.
+    /// Returns the time at which pending notes must be sent.
     pub(super) fn notes_due_at(&self) -> Option<Instant> {
         self.notes.due_at()
     }
 
-    /// What handlers say while they run.
+    /// Returns the buffer for the notes of running handlers.
     pub(super) fn notes(&self) -> Arc<Notes> {
         Arc::clone(&self.notes)
     }
@@ -188,22 +189,23 @@ impl Pool {
         self.running.len()
     }
 
-    /// When leases are over at the latest, without a word of the cluster.
+    /// Returns the earliest time at which the leases of a closed session expire.
     pub(super) fn leases_end(&self) -> Option<Instant> {
         self.over.values().min().copied()
     }
 
-    /// The session that began last.
+    /// Returns the number of the most recently opened session.
     pub(super) fn session(&self) -> u64 {
         self.session
     }
 
-    /// Has the cluster yet to hear how a lease of this session, or of an earlier one, ended?
+    /// Returns true if a lease from this session or an earlier one still awaits an acknowledged outcome.
     pub(super) fn owes(&self, session: u64) -> bool {
         self.leases.values().any(|lease| lease.session <= session)
     }
 
-    /// A session begins: all free slots are room, unanswered reports go again.
+    /// Starts a new session: offers all free capacity as credits, and queues unacknowledged reports and notes for
+    /// resending.
     pub(super) fn session_opened(&mut self) {
         self.session += 1;
         let waiting: u32 = self.waiting.iter().map(|waiting| waiting.slots).sum();
@@ -215,18 +217,18 @@ impl Pool {
         }
     }
 
-    /// A session is over: nothing renews its leases, which stand until then at the latest.
+    /// Records that a session has closed. Its leases are no longer renewed and expire at `leases_until`.
     pub(super) fn session_over(&mut self, session: u64, leases_until: Instant) {
         if !self.is_idle() {
             self.over.insert(session, leases_until);
         }
     }
 
-    /// What is to be sent now.
+    /// Builds the next frame from the pending reports, notes and credits.
     pub(super) fn take_frame(&mut self) -> v1::WorkerFrame {
         let mut bytes = 0;
         let fits = self.reports.iter().take(REPORTS_MAX).take_while(|report| {
-            // One with many children may be larger by itself.
+            // Always include the first report, because a report with many children may exceed the limit by itself.
             let is_first = bytes == 0;
             bytes += report_bytes(report) + self.notes.bytes_of(report.fence);
             is_first || bytes <= REPORT_BYTES_MAX
@@ -236,7 +238,7 @@ impl Pool {
         for report in &reports {
             self.unacknowledged.insert(report.fence, report.clone());
         }
-        // The last words of those that ended, then others.
+        // The final notes of the reported attempts come first, followed by other notes.
         let lease = |fence| self.leases.get(&fence).map(|lease| &lease.context);
         let notes = self
             .notes
@@ -255,7 +257,7 @@ impl Pool {
         }
     }
 
-    /// Begins the attempts of a frame and takes its answers and stops.
+    /// Processes a frame from the node: its acknowledgements, stop requests and new jobs.
     pub(super) fn on_frame(&mut self, frame: v1::NodeFrame) {
         for ack in frame.acks {
             self.on_ack(&ack);
@@ -282,7 +284,7 @@ impl Pool {
     fn arrive(&mut self, mut job: v1::LeasedJob) {
         let (fence, slots) = (job.fence, job.slots.max(1));
         let Ok(id) = job.id.parse::<JobId>() else {
-            // No server that keeps to the protocol sends one, and none would understand a report of it.
+            // Only a server that violates the protocol sends such an ID, and no server could process a report for it.
             tracing::error!(id = job.id, "received a job whose ID is not a UUID");
             self.credits += slots;
             return;
@@ -309,12 +311,13 @@ impl Pool {
         });
     }
 
-    /// A job has one lease at a time, so a new one says that those before it are over.
+    /// Stops the earlier attempts of a job. A job has only one lease at a time, so a new lease implies that earlier
+    /// leases are lost.
     fn end_earlier(&mut self, job: JobId, fence: u64) {
         if let Some(earlier) = self.jobs.get(&job).copied().filter(|earlier| *earlier < fence) {
             self.lease_lost(earlier);
         }
-        // The cluster takes leases back without a word only when their session is over.
+        // The cluster revokes a lease without notice only if its session has closed.
         if !self.over.is_empty() {
             let of_job = |waiting: &&Waiting| waiting.context.job_id() == job && waiting.context.fence() < fence;
             let earlier: Vec<_> = self
@@ -430,7 +433,7 @@ impl Pool {
         });
     }
 
-    /// The attempt must have no further effect and wants no report.
+    /// Withdraws or abandons an attempt whose lease is lost. No report is sent for it.
     fn lease_lost(&mut self, fence: u64) {
         if self.withdraw(fence).is_some() {
             self.leases.remove(&fence);
@@ -446,7 +449,7 @@ impl Pool {
         }
     }
 
-    /// Ends the attempts of sessions whose leases are gone by now.
+    /// Stops the attempts of closed sessions whose leases have expired.
     pub(super) fn expire_leases(&mut self, now: Instant) {
         if self.leases_end().is_none_or(|end| end > now) {
             return;
@@ -467,14 +470,14 @@ impl Pool {
         self.start_waiting();
     }
 
-    /// Asks all attempts to stop because the worker does.
+    /// Asks all attempts to stop because the worker is shutting down.
     pub(super) fn ask_to_stop(&self) {
         for running in self.running.values() {
             running.context.stop(StopReason::Shutdown);
         }
     }
 
-    /// Hands back all attempts that still run.
+    /// Hands back all waiting and running jobs.
     pub(super) fn preempt_all(&mut self) {
         self.return_waiting();
         for context in self.abandon_all(StopReason::Shutdown) {

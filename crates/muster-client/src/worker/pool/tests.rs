@@ -18,7 +18,7 @@ impl Job for Block {
     type Output = ();
 }
 
-/// With a handler that never ends, for `stuck`, and one that blocks its thread until it is told, for `block`.
+/// Creates a pool with two handlers: `stuck` never completes, and `block` blocks its thread until the test releases it.
 fn pool() -> (Pool, Receiver<u64>, Sender<()>) {
     let (begun, begins) = channel();
     let (go, gate) = channel::<()>();
@@ -103,7 +103,7 @@ async fn a_job_that_comes_again_waits_until_its_thread_is_free() {
     get(&mut pool, "block", job, 2);
     let context = pool.running[&1].context.clone();
     assert_eq!(context.stop_reason(), Some(StopReason::LeaseLost));
-    // Another job need not wait for it.
+    // A different job does not wait for the blocked handler.
     get(&mut pool, "block", JobId::new(), 3);
     assert_eq!(begins.recv(), Ok(3));
     go.send(()).unwrap();
@@ -116,7 +116,7 @@ async fn a_job_that_comes_again_waits_until_its_thread_is_free() {
     while pool.running() > 0 {
         end(&mut pool).await;
     }
-    // Either of the two may get its word to go on first.
+    // The two handlers can be released in either order.
     let mut reported: Vec<_> = pool.reports.iter().map(|report| report.fence).collect();
     reported.sort_unstable();
     assert_eq!(reported, [2, 3], "the result of the first is of no effect");
