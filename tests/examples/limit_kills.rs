@@ -21,11 +21,11 @@ use muster_tests::{Cluster, RECORD_APPLIED, Working, eventually};
 
 const NODES: [u64; 3] = [1, 2, 3];
 const LONG: Duration = Duration::from_mins(1);
-/// Jobs of one sort that are queued at least, so that its limits are always wanted.
+/// The minimum number of queued jobs of each type, which keeps its limits saturated.
 const BACKLOG: u64 = 80;
-/// Starts under a leader before it may be killed.
+/// The number of jobs that must start under a leader before it is killed.
 const UNDER_EACH: u64 = 10;
-/// The kill comes at a time of its own between two starts, at most so late.
+/// The maximum random delay before a kill, which keeps kills from being aligned with job starts.
 const LATER_MS: u64 = 400;
 
 #[derive(Parser)]
@@ -35,12 +35,12 @@ struct Args {
     kills: u32,
 }
 
-/// A rule, and what it is judged by.
+/// A limit to configure and then verify.
 struct Rule {
     level: LimitLevel,
     tenants: &'static str,
     names: &'static str,
-    /// Tokens, milliseconds in which they come, tokens at once.
+    /// The rate limit as (tokens per period, period in milliseconds, burst).
     rate: Option<(u32, u64, u32)>,
     concurrency: u32,
 }
@@ -83,7 +83,7 @@ const RULES: [Rule; 8] = [
     at_once(LimitLevel::Key, "limited", "account:*", 2),
 ];
 
-/// A sort of job: its tenant, kind and queue, and the options of each.
+/// A type of job: its tenant, kind and queue, and a function that sets the options of the nth job.
 struct Sort {
     tenant: &'static str,
     kind: &'static str,
@@ -139,12 +139,12 @@ const SORTS: [Sort; 7] = [
     },
 ];
 
-/// Shared by producers, workers and the hand that kills.
+/// State shared by the producers, the workers and the task that kills leaders.
 #[derive(Default)]
 struct Shared {
     over: AtomicBool,
     starts: AtomicU64,
-    /// By sort, in the order of [`SORTS`].
+    /// The number of waiting jobs of each type, in the order of [`SORTS`].
     waiting: [AtomicU64; SORTS.len()],
 }
 
@@ -164,7 +164,7 @@ async fn set_up(client: &Client) {
     }
 }
 
-/// Keeps jobs of one sort queued.
+/// Maintains a backlog of jobs of one type until the run is over.
 async fn produce(client: Client, sort: usize, shared: Arc<Shared>) -> u64 {
     let Sort {
         tenant,
@@ -210,10 +210,11 @@ fn work(client: &Client, number: usize, shared: &Arc<Shared>) -> Working {
                     .ok()
                     .and_then(|text| text.parse().ok());
                 if let Some(waiting) = sort.and_then(|sort: usize| shared.waiting.get(sort)) {
-                    // A job that starts again after its worker lost the cluster counts twice; the producer adds one more then.
+                    // A job that restarts after its worker was disconnected is subtracted twice, so the producer
+                    // enqueues one extra job.
                     let _ = waiting.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |count| count.checked_sub(1));
                 }
-                // From 5 to 85 ms, by the fence.
+                // Run for 5 to 85 ms, derived from the fencing token.
                 let time = 5 + (context.fence() >> 24).wrapping_mul(37) % 80;
                 tokio::time::sleep(Duration::from_millis(time)).await;
                 Ok::<_, JobError>(Bytes::new())
@@ -223,16 +224,16 @@ fn work(client: &Client, number: usize, shared: &Arc<Shared>) -> Working {
     Working::run(builder.build().expect("good settings"))
 }
 
-/// A leadership: its term and its node. A later one is greater; a term can have more than one, one after the other.
+/// A term and the id of its leader. Later leaderships compare greater; one term can have several leaders in succession.
 type Lead = (u64, u64);
 
-/// The leadership of a node by its own word.
+/// Returns the leadership of node `id`, if that node reports itself as the leader.
 async fn lead_of(cluster: &Cluster, id: u64) -> Option<Lead> {
     let status = cluster.status(id).await?;
     (status.leader_id == Some(id)).then_some((status.term, id))
 }
 
-/// Waits for a later leadership than this; nodes may go on naming one that is gone.
+/// Waits for a leadership later than `after`. Nodes may continue to report a leader that has been killed.
 async fn next_lead(cluster: &Cluster, after: Lead) -> Lead {
     eventually("a new leader", LONG, || async {
         for id in NODES {
@@ -245,7 +246,7 @@ async fn next_lead(cluster: &Cluster, after: Lead) -> Lead {
     .await
 }
 
-/// Kills leaders, each under load.
+/// Kills and restarts the leader `kills` times, each time while it is starting jobs.
 async fn kill(cluster: &mut Cluster, kills: u32, shared: &Shared) {
     let begin = Instant::now();
     let mut lead = (0, 0);
@@ -258,7 +259,7 @@ async fn kill(cluster: &mut Cluster, kills: u32, shared: &Shared) {
         })
         .await;
         tokio::time::sleep(Duration::from_millis(rand::random_range(0..LATER_MS))).await;
-        // Another one may have taken over meanwhile.
+        // Another node may have become the leader in the meantime.
         if lead_of(cluster, next.1).await != Some(next) {
             continue;
         }
@@ -275,11 +276,11 @@ async fn kill(cluster: &mut Cluster, kills: u32, shared: &Shared) {
     }
 }
 
-/// Prints the table and returns the sum of all excess.
+/// Checks the log against every rule, prints the results, and returns the total excess.
 fn judge(log: &[Applied], kills: u32) -> u64 {
     let starts = Starts::of(log);
     let everything: Limiter = (Level::Cluster, "".into(), "".into());
-    // The first entries of a log have no time.
+    // The first entries of a log have no timestamp.
     let (Some(first), Some(last)) = (log.iter().find(|entry| entry.now > 0), log.last()) else {
         return 0;
     };
@@ -323,7 +324,8 @@ fn judge(log: &[Applied], kills: u32) -> u64 {
     all
 }
 
-/// Cluster and tenants have no names.
+/// Returns whether a limiter's name matches the rule, given that their prefixes match. Cluster and tenant limiters have
+/// empty names.
 fn is_named(rule: &Rule, name: &str) -> bool {
     match rule.names {
         "*" => name.is_empty(),
@@ -339,8 +341,8 @@ struct Row {
     tokens: u64,
     most: u64,
     excess: u64,
-    /// Excess that the same starts would have if the burst, or the concurrency, were one less: the limit was used to
-    /// the end, and the judge sees it.
+    /// The excess that the same starts would have if the burst or concurrency were lower by one. A positive value shows
+    /// that the limit was saturated and that the check can detect a violation.
     tighter: u64,
 }
 

@@ -10,9 +10,9 @@ use muster_client::{Client, Enqueue, NewNode, RawJob};
 use muster_tests::{Call, Cluster, PacedLoad, eventually};
 
 const LONG: Duration = Duration::from_mins(3);
-/// Of undisturbed load before and after.
+/// How long the load runs undisturbed before and after each membership change.
 const QUIET: Duration = Duration::from_secs(4);
-/// Between two calls of a caller.
+/// The delay between two calls of one caller.
 const PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Parser)]
@@ -31,7 +31,7 @@ fn job() -> RawJob {
     RawJob::new("measured", vec![7; 256])
 }
 
-/// Calls that were under way between two points in time.
+/// Prints the rate and latency of the calls that were in flight between `from` and `to`.
 fn show(name: &str, calls: &[Call], from: Instant, to: Instant) {
     let within = calls.iter().filter(|call| call.begin < to && call.end() > from);
     let mut times: Vec<_> = within.map(|call| call.took.as_secs_f64() * 1_000.0).collect();
@@ -53,7 +53,7 @@ fn show(name: &str, calls: &[Call], from: Instant, to: Instant) {
     );
 }
 
-/// Starts the prepared node and waits until its change is over.
+/// Starts the prepared node and waits until its membership change completes. Returns the start and end times.
 async fn join(cluster: &mut Cluster, client: &Client, new: NewNode) -> (Instant, Instant) {
     let node = new.node_id;
     let token = client.create_join_token(&new).await.expect("a token");

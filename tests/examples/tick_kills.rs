@@ -17,7 +17,8 @@ use muster_tests::{Cluster, Ledger, Working, eventually};
 const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_mins(2);
 const SCHEDULES: [&str; 2] = ["interval", "cron"];
-/// A kill comes up to so long after its tick: before the leader proposes it, while it is replicated, or once it is applied.
+/// The maximum delay between a tick and the kill. It covers the time before the leader proposes the tick, during
+/// replication, and after the tick is applied.
 const LATER_US: u64 = 8_000;
 
 #[derive(Parser)]
@@ -27,7 +28,7 @@ struct Args {
     kills: u32,
 }
 
-/// When a leader was killed, by the second of the tick.
+/// The time of each kill, keyed by its tick in seconds since the Unix epoch.
 type Kills = BTreeMap<u64, SystemTime>;
 
 fn second(at: SystemTime) -> u64 {
@@ -43,14 +44,14 @@ async fn set_up(client: &Client) -> muster_client::Result<()> {
     let interval = Schedule::every(SCHEDULES[0], SECOND, job(), options())?;
     let cron = Schedule::cron(SCHEDULES[1], "* * * * * *", job(), options())?.zone("Europe/Berlin");
     for schedule in [interval, cron] {
-        // No policy excuses a tick.
+        // Choose policies that never skip a tick.
         let schedule = schedule.overlap(Overlap::Allow).catch_up(CatchUp::All(1_000))?;
         client.create_schedule(schedule).await?;
     }
     Ok(())
 }
 
-/// Waits until the tick of this second is decided.
+/// Waits until every schedule has processed the tick at the given second.
 async fn ticked(client: &Client, tick: u64) {
     for name in SCHEDULES {
         eventually("the schedule ticks", LONG, || async {
@@ -66,7 +67,7 @@ async fn kill(cluster: &mut Cluster, client: &Client, count: usize) -> Kills {
         let leader = cluster.leader().await;
         let tick = second(SystemTime::now()) + 1;
         let at = instant(tick) + Duration::from_micros(rand::random_range(0..LATER_US));
-        // Tokio's timers count whole milliseconds.
+        // Sleep on the thread, because Tokio's timers only have millisecond resolution.
         std::thread::sleep(at.duration_since(SystemTime::now()).unwrap_or_default());
         kills.insert(tick, SystemTime::now());
         cluster.kill(leader);
@@ -101,7 +102,7 @@ async fn all_jobs(client: &Client) -> Vec<JobInfo> {
     }
 }
 
-/// Prints the line of a schedule and returns how much is wrong.
+/// Prints the results of one schedule, and returns the number of missing, duplicate and failed ticks.
 fn judge(name: &str, jobs: &[JobInfo], kills: &Kills) -> usize {
     let (first, last) = kills.keys().min().zip(kills.keys().max()).expect("one kill at least");
     let mut ticks: BTreeMap<u64, Vec<&JobInfo>> = (*first..=*last).map(|tick| (tick, Vec::new())).collect();
@@ -116,7 +117,7 @@ fn judge(name: &str, jobs: &[JobInfo], kills: &Kills) -> usize {
         .flatten()
         .filter(|job| job.state != JobState::Succeeded)
         .count();
-    // Both must be many, or the kills were not on the tick.
+    // Many ticks should fire before the kill and many after it. Otherwise the kills did not coincide with the ticks.
     let before = |(tick, at): &(&u64, &SystemTime)| ticks[tick].iter().any(|job| job.enqueued_at <= Some(**at));
     let by_killed = kills.iter().filter(before).count();
     println!(

@@ -1,11 +1,11 @@
-// Included by the tests of every crate that has targets for the fuzzer: what it found worth keeping, tried again.
+// Included by the tests of every crate that has fuzz targets. Replays the inputs that the fuzzer added to the corpora.
 
 use std::fmt::Write as _;
 use std::path::Path;
 
-/// Every input of the corpora once; each line of a corpus is one input, hexadecimal.
+/// Runs each fuzz target on every input in its corpus. A corpus file has one hex-encoded input per line.
 ///
-/// `MUSTER_WRITE_SEEDS=1` adds the seeds of this crate to the corpora first.
+/// With `MUSTER_WRITE_SEEDS=1`, this crate's seeds are first added to the corpora.
 #[test]
 fn the_corpora_do_no_harm() {
     let write = std::env::var_os("MUSTER_WRITE_SEEDS").is_some_and(|set| set == "1");

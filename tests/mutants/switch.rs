@@ -5,16 +5,17 @@ use std::io::Write;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 
-/// The environment was not read yet.
+/// The value of `ACTIVE` before the environment has been read.
 const UNREAD: u32 = u32::MAX;
-/// None is on, and each that is asked for is written down.
+/// Values of `ACTIVE` from here up take the slow path, which reads the environment or records the mutants that are
+/// reached.
 const RECORDING: u32 = u32::MAX - 1;
 
 static ACTIVE: AtomicU32 = AtomicU32::new(UNREAD);
 static REACHED: [AtomicBool; 1 << 16] = [const { AtomicBool::new(false) }; 1 << 16];
 static RECORD: OnceLock<Option<File>> = OnceLock::new();
 
-/// Whether this mutant is on.
+/// Returns whether the mutant `id` is active.
 #[inline]
 pub(crate) fn on(id: u32) -> bool {
     let active = ACTIVE.load(Relaxed);
@@ -32,7 +33,7 @@ fn look(id: u32) -> bool {
         ACTIVE.store(chosen.unwrap_or(0), Relaxed);
         return chosen == Some(id);
     };
-    // At once, since a test's process may end in any way.
+    // Write immediately, because the test process may exit abnormally.
     if !REACHED[id as usize].swap(true, Relaxed) {
         let _ = file.write_all(format!("{id}\n").as_bytes());
     }

@@ -11,15 +11,15 @@ use tokio::process::{Child, Command};
 
 use crate::cluster::{Cluster, binary};
 
-/// Longest run of a command, waits included.
+/// The maximum run time of a command, including any waiting.
 const LIMIT: Duration = Duration::from_mins(3);
 
-/// What a command wrote and how it ended.
+/// The output and exit code of a command.
 #[derive(Debug)]
 pub struct Ran {
-    /// The command.
+    /// The command line.
     pub line: String,
-    /// Exit code; `None`: by a signal.
+    /// The exit code, or `None` if the process was terminated by a signal.
     pub code: Option<i32>,
     /// Standard output.
     pub stdout: String,
@@ -28,7 +28,7 @@ pub struct Ran {
 }
 
 impl Ran {
-    /// Ends the test unless the command succeeded.
+    /// Asserts that the command succeeded.
     #[track_caller]
     #[expect(clippy::return_self_not_must_use, reason = "often the success is all that matters")]
     pub fn good(self) -> Self {
@@ -36,7 +36,7 @@ impl Ran {
         self
     }
 
-    /// Ends the test unless the command failed, with these words in what it says.
+    /// Asserts that the command failed, and that its standard error contains each of `words`.
     #[track_caller]
     #[expect(clippy::return_self_not_must_use, reason = "often the failure is all that matters")]
     pub fn bad(self, words: &[&str]) -> Self {
@@ -47,7 +47,7 @@ impl Ran {
         self
     }
 
-    /// Standard output of a command with `-o json` that was to succeed.
+    /// Asserts that a command run with `-o json` succeeded, and parses its standard output.
     #[track_caller]
     pub fn json(&self) -> Value {
         assert_eq!(self.code, Some(0), "{self:?}");
@@ -56,21 +56,21 @@ impl Ran {
     }
 }
 
-/// A command that was started.
+/// A command that is running in the background.
 pub struct Running {
     line: String,
     child: Child,
-    /// Its standard error, as far as it has come.
+    /// The file that receives the command's standard error.
     stderr: PathBuf,
 }
 
 impl Running {
-    /// What it has written to standard error so far.
+    /// Returns the command's standard error so far.
     pub fn said(&self) -> String {
         std::fs::read_to_string(&self.stderr).unwrap_or_default()
     }
 
-    /// SIGINT, as by Ctrl-C.
+    /// Sends SIGINT, as Ctrl-C does.
     pub fn interrupt(&self) {
         let pid = self.child.id().expect("the command runs");
         let sent = std::process::Command::new("sh")
@@ -79,7 +79,7 @@ impl Running {
         assert!(sent.is_ok_and(|status| status.success()), "no signal to {}", self.line);
     }
 
-    /// Waits until it has ended.
+    /// Waits for the command to exit.
     pub async fn end(self) -> Ran {
         let Self { line, child, stderr } = self;
         let output = tokio::time::timeout(LIMIT, child.wait_with_output()).await;
@@ -96,7 +96,7 @@ impl Running {
     }
 }
 
-/// Runs a `muster` command to its end, with this environment besides that of this process.
+/// Runs a `muster` command to completion, with additional environment variables.
 pub async fn muster(arguments: &[&str], environment: &[(&str, &str)]) -> Ran {
     let mut command = bare();
     command.envs(environment.iter().copied());
@@ -117,7 +117,7 @@ async fn run(mut command: Command, arguments: &[&str]) -> Ran {
     }
 }
 
-/// The binary, without what the environment of this process may say to it.
+/// Creates a `muster` command that does not inherit Muster's settings from this process's environment.
 fn bare() -> Command {
     let mut command = Command::new(binary());
     for name in [
@@ -133,33 +133,34 @@ fn bare() -> Command {
     ] {
         command.env_remove(format!("MUSTER_{name}"));
     }
-    // Nor what its user keeps.
+    // Ignore the user's configuration files as well.
     command.env("XDG_CONFIG_HOME", "/nonexistent");
     command.kill_on_drop(true);
     command
 }
 
 impl Cluster {
-    /// Runs `muster …` to its end; it knows the addresses of all nodes that run.
+    /// Runs a `muster` command to completion, with the addresses of all running nodes.
     pub async fn muster(&self, line: &str) -> Ran {
         self.begin(line).end().await
     }
 
-    /// Runs a `muster` command in the cluster's directory, where its configuration and data lie; it knows no addresses.
+    /// Runs a `muster` command in the directory that contains the cluster's configuration and data, without any
+    /// addresses.
     pub async fn muster_beside(&self, arguments: &[&str]) -> Ran {
         let mut command = bare();
         command.current_dir(self.path());
         run(command, arguments).await
     }
 
-    /// Starts `muster …`.
+    /// Starts a `muster` command, with the addresses of all running nodes.
     pub fn begin(&self, line: &str) -> Running {
         let running = self.ids().into_iter().filter(|id| self.pid(*id).is_some());
         let addresses: Vec<_> = running.map(|id| self.address(id)).collect();
         self.begin_at(&addresses.join(","), line)
     }
 
-    /// The same with an address of one's choice.
+    /// Starts a `muster` command that connects to `address`.
     pub fn begin_at(&self, address: &str, line: &str) -> Running {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -180,7 +181,7 @@ impl Cluster {
     }
 }
 
-/// Words between spaces; quoted ones may have spaces.
+/// Splits a command line at spaces, except inside double quotes.
 fn words(line: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     let mut quoted = false;

@@ -7,12 +7,12 @@ use std::process::Command;
 
 use crate::Cluster;
 
-/// Compiled by the compiler that the build needs as well. Libraries that do the same allocate memory, and jemalloc asks for the time
-/// before it can give any.
+/// The library's source. It is compiled with the C compiler, which the build requires anyway. Existing libraries cannot
+/// be used, because they allocate memory, and jemalloc reads the clock before it is able to allocate.
 const SOURCE: &str = include_str!("clock.c");
 const LIBRARY: &str = "muster-clock.so";
 
-/// The library, to be preloaded: compiled into a directory, if it is not there.
+/// Returns the path of the library to preload, and compiles it into `dir` if necessary.
 pub(crate) fn library(dir: &Path) -> io::Result<PathBuf> {
     let library = dir.join(LIBRARY);
     if library.is_file() {
@@ -33,25 +33,25 @@ pub(crate) fn library(dir: &Path) -> io::Result<PathBuf> {
     Ok(library)
 }
 
-/// A node's clock.
+/// Controls the wall clock of one node.
 #[derive(Clone, Debug)]
 pub struct Clock {
-    /// Read by the library whenever the node asks for the time.
+    /// The file that contains the offset. The library reads it whenever the node reads the clock.
     offset: PathBuf,
 }
 
 impl Clock {
-    /// That of a node which is yet to start, and preloads nothing else.
+    /// Sets up the clock of a node that has not started yet and preloads no other library.
     ///
     /// # Errors
-    /// The library does not compile, or a file cannot be written.
+    /// Fails if the library does not compile or a file cannot be written.
     pub fn of(cluster: &mut Cluster, id: u64) -> io::Result<Self> {
         let library = library(cluster.path())?.display().to_string();
         cluster.set_environment(id, "LD_PRELOAD", &library);
         Self::make(cluster, id)
     }
 
-    /// That of a node which gets [`library`] preloaded.
+    /// Sets up the clock of a node. The caller must preload [`library`] into it.
     pub(crate) fn make(cluster: &mut Cluster, id: u64) -> io::Result<Self> {
         let clock = Self {
             offset: cluster.path().join(format!("clock-{id}")),
@@ -62,18 +62,18 @@ impl Clock {
         Ok(clock)
     }
 
-    /// Moves it so many seconds away from the right time.
+    /// Sets the clock's offset from the real time, in seconds.
     ///
     /// # Errors
-    /// Its file cannot be written.
+    /// Fails if the offset file cannot be written.
     pub fn set(&self, seconds: i64) -> io::Result<()> {
-        // In one step: the node may be reading.
+        // Replace the file atomically, because the node may be reading it.
         let new = self.offset.with_extension("new");
         fs::write(&new, format!("{seconds:+}"))?;
         fs::rename(new, &self.offset)
     }
 
-    /// Whether the node has looked at its clock since that was moved last.
+    /// Returns whether the node has read its clock since the offset was last set.
     pub(crate) fn was_read(&self) -> bool {
         fs::read(&self.offset).is_ok_and(|text| text.ends_with(b"\n"))
     }

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// Files in a directory with one of these extensions, longest first.
+/// Returns the files in `dir` that have one of the extensions, largest first.
 pub fn files(dir: &Path, extensions: &[&str]) -> Vec<PathBuf> {
     let pass = |path: &Path| {
         path.extension()
@@ -20,7 +20,7 @@ pub fn files(dir: &Path, extensions: &[&str]) -> Vec<PathBuf> {
     found
 }
 
-/// The directory of the state in force.
+/// Returns the directory of the node's current state store.
 pub fn state(data: &Path) -> PathBuf {
     let found = fs::read_dir(data)
         .expect("a directory")
@@ -29,7 +29,7 @@ pub fn state(data: &Path) -> PathBuf {
     states.next().expect("a state")
 }
 
-/// Flips one bit in each 4 KiB of a file, in place.
+/// Flips one bit in every 4 KiB of a file, in place.
 pub fn flip(path: &Path) {
     let file = fs::OpenOptions::new()
         .read(true)
@@ -46,7 +46,7 @@ pub fn flip(path: &Path) {
     }
 }
 
-/// Damages the newest entries of a stopped node's log: its write-ahead file.
+/// Corrupts the log of a stopped node: its tables, and the write-ahead file that holds the newest entries.
 pub fn break_log(data: &Path) {
     for file in files(&data.join("log"), &["log", "sst"]) {
         if file.metadata().is_ok_and(|found| found.len() > 0) {
@@ -55,15 +55,15 @@ pub fn break_log(data: &Path) {
     }
 }
 
-/// Damages all tables of the state, if it was flushed.
+/// Corrupts all tables of the state store.
 pub fn break_state(data: &Path) {
-    // One that was never flushed has none.
+    // A state store that has never been flushed has no tables.
     for file in files(&state(data), &["sst"]) {
         flip(&file);
     }
 }
 
-/// Damages both copies of the high-water mark.
+/// Corrupts both copies of the high-water mark.
 pub fn break_marks(data: &Path) {
     for name in ["mark-a", "mark-b"] {
         let mut file = fs::OpenOptions::new()
@@ -74,7 +74,7 @@ pub fn break_marks(data: &Path) {
     }
 }
 
-/// A copy of a directory.
+/// Copies a directory recursively.
 pub fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a directory");
     for entry in fs::read_dir(from).expect("a directory") {

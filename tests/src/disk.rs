@@ -7,18 +7,18 @@ use std::process::{Command, Stdio};
 
 use crate::machine::is_root;
 
-/// A file system in memory, mounted in a directory; gone when dropped.
+/// An in-memory file system, which is unmounted when dropped.
 pub struct SmallDisk {
     place: PathBuf,
 }
 
 impl SmallDisk {
-    /// What is missing for it on this machine.
+    /// Returns the requirement for mounting that this machine does not meet, if any.
     pub fn lacking() -> Option<&'static str> {
         (!is_root()).then_some("root, to mount file systems")
     }
 
-    /// Mounts one of so many bytes.
+    /// Mounts a file system with a capacity of `bytes`.
     pub fn mount(place: &Path, bytes: u64) -> Self {
         fs::create_dir_all(place).expect("a directory");
         let options = format!("size={bytes}");
@@ -37,7 +37,7 @@ impl SmallDisk {
         }
     }
 
-    /// Takes all room that is left.
+    /// Uses up all free space.
     pub fn fill(&self) {
         let mut file = fs::File::create(self.place.join("fill")).expect("a file");
         let mut part = 1 << 20;
@@ -48,7 +48,7 @@ impl SmallDisk {
         }
     }
 
-    /// Makes room again.
+    /// Frees the space that `fill` used.
     pub fn free(&self) {
         fs::remove_file(self.place.join("fill")).expect("it was filled");
     }
@@ -56,7 +56,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Lazily: a process that has just been killed may still hold files.
+        // Unmount lazily, because a process that was just killed may still have files open.
         let unmounted = Command::new("umount").arg("-l").arg(&self.place).status();
         if !unmounted.is_ok_and(|status| status.success()) {
             eprintln!("{} stays mounted", self.place.display());

@@ -5,11 +5,12 @@ use std::path::Path;
 
 use muster_sim::history::{AcceptedJob, Applied, AppliedReader, Effect, Id, JobState, LimitLevel, Name, RateLimit};
 
-/// One limiter: level, tenant (none for the cluster) and name (none for cluster and tenant).
+/// Identifies a limiter by level, tenant and name. The tenant is empty at the cluster level, and the name is empty at
+/// the cluster and tenant levels.
 pub type Limiter = (LimitLevel, Name, Name);
 
-/// The log, as the nodes recorded it in `dir`: each entry once, in order. An error if an entry is missing, or if two
-/// nodes saw it differently.
+/// Merges the logs that the nodes recorded in `dir`, and returns each entry once, in order. Fails if an entry is
+/// missing or differs between two nodes.
 pub fn recorded_log(dir: &Path, nodes: &[u64]) -> Result<Vec<Applied>, String> {
     let mut log: BTreeMap<u64, Applied> = BTreeMap::new();
     for node in nodes {
@@ -38,7 +39,7 @@ pub fn recorded_log(dir: &Path, nodes: &[u64]) -> Result<Vec<Applied>, String> {
     }
 }
 
-/// What happened behind each limiter.
+/// The job starts and the peak concurrency of each limiter.
 #[derive(Default)]
 pub struct Starts {
     rated: HashMap<Limiter, Vec<(u64, u64)>>,
@@ -46,7 +47,7 @@ pub struct Starts {
 }
 
 impl Starts {
-    /// Reads it from a log: starts are its grants, at the replicated time of their entries.
+    /// Extracts the starts from a log. Each lease grant is a start at the replicated time of its entry.
     pub fn of(log: &[Applied]) -> Self {
         let mut starts = Self::default();
         let mut live: HashMap<Id, (Vec<(Limiter, u32)>, bool)> = HashMap::new();
@@ -83,7 +84,7 @@ impl Starts {
         starts
     }
 
-    /// Limiters of a level behind which something started and whose names begin so, in order.
+    /// Returns the sorted limiters at `level` that had at least one start and whose names have the prefix `names`.
     pub fn limiters(&self, level: LimitLevel, names: &str) -> Vec<Limiter> {
         let all = self
             .rated
@@ -94,12 +95,12 @@ impl Starts {
         all
     }
 
-    /// When the starts behind a limiter were, and what each took.
+    /// Returns the time and the token cost of each start under a limiter.
     pub fn rated(&self, limiter: &Limiter) -> &[(u64, u64)] {
         self.rated.get(limiter).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Most jobs that ran at once behind a limiter.
+    /// Returns the highest number of jobs that ran concurrently under a limiter.
     pub fn most_at_once(&self, limiter: &Limiter) -> u32 {
         self.most_at_once.get(limiter).copied().unwrap_or_default()
     }
@@ -120,12 +121,13 @@ fn limiters(job: &AcceptedJob) -> Vec<(Limiter, u32)> {
     all
 }
 
-/// Tokens by which the fullest of all windows is over `burst + count × length / period`, rounded up; 0: none is. Starts
-/// are times in milliseconds, in order, each with its tokens. A window holds both its ends.
+/// Returns the largest number of tokens by which any window exceeds `burst + count × length / period`, rounded up, or 0
+/// if none does. `starts` contains (time in milliseconds, tokens) pairs in chronological order. Windows include both
+/// endpoints.
 pub fn excess(rate: RateLimit, starts: &[(u64, u64)]) -> u64 {
     let (count, period, burst) = (i128::from(rate.count), i128::from(rate.period), i128::from(rate.burst));
-    // What a window is over depends on its first and last start alone, and is the difference of one term of each: so
-    // the least term of all first starts up to a last one decides, and one pass looks at every window.
+    // A window's excess is the difference of two terms, one that depends only on its last start and one only on its
+    // first. Tracking the minimum of the second term therefore covers all windows in a single pass.
     let (mut before, mut least, mut most) = (0_i128, i128::MAX, 0_i128);
     for (at, tokens) in starts {
         let filled = count * i128::from(*at);
@@ -136,7 +138,7 @@ pub fn excess(rate: RateLimit, starts: &[(u64, u64)]) -> u64 {
     u64::try_from((most + period - 1) / period).unwrap_or(u64::MAX)
 }
 
-/// Most tokens taken in any window as long as one period.
+/// Returns the highest number of tokens taken in any window of one period.
 pub fn most_in_a_period(rate: RateLimit, starts: &[(u64, u64)]) -> u64 {
     let (mut first, mut sum, mut most) = (0, 0, 0);
     for (at, tokens) in starts {
@@ -168,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_bucket_that_is_used_up_is_not_exceeded() {
-        // Three at once, then one every 100 ms, a rest, and three at once again.
+        // A burst of three, then one start every 100 ms, a pause, and another burst of three.
         let starts = single(&[0, 0, 0, 100, 200, 300, 400, 900, 900, 900, 1_000]);
         assert_eq!(excess(RATE, &starts), 0);
         assert_eq!(most_in_a_period(RATE, &starts), 11);
@@ -179,7 +181,7 @@ mod tests {
     #[test]
     fn one_start_too_early_by_a_millisecond_is_seen() {
         assert_eq!(excess(RATE, &single(&[0, 0, 0, 99])), 1);
-        // Also when only a long window shows it.
+        // An excess is detected even if only a long window contains it.
         let mut times = vec![0, 0];
         times.extend((1..500).map(|number| number * 100));
         assert_eq!(excess(RATE, &single(&times)), 0);
@@ -189,7 +191,7 @@ mod tests {
 
     #[test]
     fn every_window_is_looked_at() {
-        // Against the definition, over all pairs of starts.
+        // Compare with the definition, evaluated for all pairs of starts.
         let mut number = 7_u64;
         for _ in 0..2_000 {
             let mut at = 0;

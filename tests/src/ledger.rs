@@ -7,24 +7,24 @@ use std::time::Instant;
 /// One execution of a job.
 #[derive(Clone, Copy, Debug)]
 pub struct Run {
-    /// Fencing token.
+    /// The attempt's fencing token.
     pub fence: u64,
-    /// Attempt number as the worker was told.
+    /// The attempt number that the worker received.
     pub attempt: u32,
-    /// When the handler began, by this process's clock.
+    /// When the handler started, according to this process's clock.
     pub began: Instant,
-    /// When it returned; `None`: it was dropped or still runs.
+    /// When the handler returned, or `None` if it was dropped or is still running.
     pub ended: Option<Instant>,
 }
 
-/// All executions by job id. Clones share one book.
+/// The executions of all jobs, keyed by job id. Clones share the same records.
 #[derive(Clone, Default)]
 pub struct Ledger {
     runs: Arc<Mutex<BTreeMap<String, Vec<Run>>>>,
 }
 
 impl Ledger {
-    /// Notes that an execution begins.
+    /// Records the start of an execution.
     pub fn begin(&self, job: &str, fence: u64, attempt: u32) {
         let run = Run {
             fence,
@@ -36,7 +36,7 @@ impl Ledger {
         runs.entry(job.to_owned()).or_default().push(run);
     }
 
-    /// Notes that it ended.
+    /// Records the end of an execution.
     pub fn end(&self, job: &str, fence: u64) {
         let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
         let run = runs
@@ -47,12 +47,12 @@ impl Ledger {
         }
     }
 
-    /// Executions of one job in the order in which they began.
+    /// Returns the executions of one job, in the order in which they started.
     pub fn of(&self, job: &str) -> Vec<Run> {
         self.all().remove(job).unwrap_or_default()
     }
 
-    /// All of them.
+    /// Returns the executions of all jobs.
     pub fn all(&self) -> BTreeMap<String, Vec<Run>> {
         self.runs.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

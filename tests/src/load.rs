@@ -11,29 +11,31 @@ use tokio::task::JoinHandle;
 /// One acknowledged enqueue.
 #[derive(Debug)]
 pub struct Call {
-    /// When it was made.
+    /// When the call started.
     pub begin: Instant,
-    /// Until its answer, repeats by the client library included.
+    /// The call's latency, including retries by the client library.
     pub took: Duration,
-    /// The job.
+    /// The job's id.
     pub id: String,
 }
 
 impl Call {
-    /// When it was answered.
+    /// Returns the time at which the call was acknowledged.
     pub fn end(&self) -> Instant {
         self.begin + self.took
     }
 }
 
-/// Callers that enqueue one job after the other, with a pause between two. They end with the program.
+/// Concurrent callers that enqueue one job at a time, with a pause between calls. Unless they are stopped, they run
+/// until the process exits.
 pub struct PacedLoad {
     over: Arc<AtomicBool>,
     callers: Vec<JoinHandle<Vec<Call>>>,
 }
 
 impl PacedLoad {
-    /// So many callers. A call that is not acknowledged within the client's deadline ends the program: nothing here lasts longer.
+    /// Starts the callers. A caller panics if a call is not acknowledged within the client's deadline, because no
+    /// measured outage should last that long.
     pub fn start(client: &Client, callers: u32, pause: Duration, job: &RawJob) -> Self {
         let over = Arc::new(AtomicBool::new(false));
         let call = |_| {
@@ -57,7 +59,7 @@ impl PacedLoad {
         Self { over, callers }
     }
 
-    /// All calls, those of one caller after those of another.
+    /// Stops the callers and returns all their calls, grouped by caller.
     pub async fn stop(self) -> Vec<Call> {
         self.over.store(true, Ordering::Relaxed);
         let mut all = Vec::new();
@@ -68,7 +70,7 @@ impl PacedLoad {
     }
 }
 
-/// States of all jobs of a tenant, live and ended.
+/// Returns the id and state of every live or finished job of the client's tenant.
 pub async fn states(client: &Client) -> Vec<(String, JobState)> {
     let mut found = Vec::new();
     let mut filter = ListJobs {
@@ -85,7 +87,7 @@ pub async fn states(client: &Client) -> Vec<(String, JobState)> {
     }
 }
 
-/// Asserts that exactly these jobs are there, each once.
+/// Asserts that `found` contains exactly the jobs in `ids`, without duplicates.
 pub fn assert_same(found: &[(String, JobState)], ids: &BTreeSet<String>) {
     let seen: BTreeSet<_> = found.iter().map(|(id, _)| id.clone()).collect();
     let lost: Vec<_> = ids.difference(&seen).take(3).collect();

@@ -12,21 +12,21 @@ use tokio::task::JoinSet;
 use crate::chaos::net::{Mode, Net};
 use crate::{Cluster, NodePorts, eventually, free_ports};
 
-/// What goes from the first node to the second.
+/// A one-way link from the first node to the second.
 pub type Link = (u64, u64);
 
-/// All links of three nodes.
+/// All links in a three-node cluster.
 const LINKS: [Link; 6] = [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)];
-/// Clients that begin at each node.
+/// The number of clients that initially connect to each node.
 const CLIENTS: usize = 2;
-/// Longest time between two acknowledgements in a cluster that goes on.
+/// The maximum time between two acknowledgements for the cluster to count as making progress.
 const GAP: Duration = Duration::from_secs(1);
-/// So long it must go on.
+/// How long the cluster must make progress to count as recovered.
 const STEADY: Duration = Duration::from_secs(4);
-/// After this it will not.
+/// How long to wait for the cluster to recover.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// All sets of links, cut at once, with which two nodes still have links both ways.
+/// Returns every set of links whose failure leaves at least two nodes connected in both directions.
 pub fn survivable() -> Vec<Vec<Link>> {
     let sets = (0..1_u32 << LINKS.len()).map(|set| {
         let cut = LINKS.iter().enumerate().filter(|(at, _)| set >> at & 1 == 1);
@@ -36,11 +36,11 @@ pub fn survivable() -> Vec<Vec<Link>> {
     sets.filter(|cut| LINKS.iter().any(|link| whole(cut, *link))).collect()
 }
 
-/// Three nodes, the links between them, and clients that enqueue all the time.
+/// A three-node cluster with proxied links, and clients that enqueue continuously.
 pub struct Links {
     cluster: Cluster,
     net: Net,
-    /// Milliseconds since `began` of the last acknowledgement.
+    /// The time of the last acknowledgement, in milliseconds since `began`.
     last: Arc<AtomicU64>,
     began: Instant,
     _clients: JoinSet<()>,
@@ -48,7 +48,7 @@ pub struct Links {
 }
 
 impl Links {
-    /// Starts the nodes.
+    /// Starts the nodes and the clients.
     pub async fn start() -> Self {
         let dir = tempfile::Builder::new()
             .prefix("muster-test-")
@@ -75,16 +75,17 @@ impl Links {
         }
     }
 
-    /// Who leads.
+    /// Returns the id of the leader.
     pub async fn leader(&self) -> u64 {
         self.cluster.leader().await
     }
 
-    /// Cuts links until the cluster goes on without them, and heals them. Returns how long after the cut that was; `None`: it did not.
+    /// Cuts the links, waits until the cluster makes progress without them, and heals them. Returns the time from the
+    /// cut until progress resumed, or `None` if it did not.
     pub async fn without(&self, cut: &[Link]) -> Option<Duration> {
         self.net.set(cut, Mode::held());
         let since = Instant::now();
-        // Since when there is no gap.
+        // The start of the current period without a gap.
         let mut steady = since;
         while steady.elapsed() < STEADY && since.elapsed() < LIMIT {
             tokio::time::sleep(Duration::from_millis(20)).await;

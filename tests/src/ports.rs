@@ -5,16 +5,16 @@ use std::net::TcpListener;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// Below the range from which the system picks ports for outgoing connections: one of those could take the place of a
-/// node that is being restarted.
+/// The first port. All ranges are below the ephemeral port range, because an outgoing connection could otherwise take
+/// the port of a restarting node.
 const FIRST: u16 = 10_000;
-/// Ports of one test process.
+/// The number of ports of each test process.
 const COUNT: u16 = 1_000;
-/// Test processes that may run at the same time on this machine.
+/// The number of test processes that can run concurrently on one machine.
 const RANGES: u16 = 20;
 
-/// This process's range. Tests run side by side, and a port that is free now may be that of another test's node which is
-/// about to start. So each process keeps a range of its own; the lock ends with it.
+/// The first port of this process's range, and the lock that reserves the range until the process exits. Tests run
+/// concurrently, so without separate ranges a free port could belong to another test's node that is about to start.
 static RANGE: LazyLock<(u16, File)> = LazyLock::new(|| {
     let mut ranges = (0..RANGES).filter_map(|range| {
         let lock = std::env::temp_dir().join(format!("muster-ports-{range}"));
@@ -26,7 +26,7 @@ static RANGE: LazyLock<(u16, File)> = LazyLock::new(|| {
 
 static NEXT: AtomicU16 = AtomicU16::new(0);
 
-/// So many ports on which nobody listens now.
+/// Returns `count` ports that are currently not in use.
 pub fn free_ports(count: usize) -> Vec<u16> {
     let first = RANGE.0;
     let mut held = Vec::new();

@@ -14,9 +14,9 @@ use std::sync::{Mutex, PoisonError};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-/// A provider. It ends with the test.
+/// A fake identity provider, which runs until the test finishes.
 pub struct IdentityProvider {
-    /// Its address.
+    /// The provider's URL.
     pub issuer: String,
     state: Arc<Mutex<State>>,
 }
@@ -25,9 +25,9 @@ pub struct IdentityProvider {
 struct State {
     keys: Vec<Ed25519KeyPair>,
     is_down: bool,
-    /// Calls, by path.
+    /// The number of requests for each path.
     calls: HashMap<String, usize>,
-    /// What the next login, or the next token of one, says.
+    /// The claims of the token that the next login or refresh returns.
     person: Option<Value>,
     /// The PKCE challenge of the login in progress.
     challenge: String,
@@ -124,7 +124,7 @@ impl State {
 }
 
 impl IdentityProvider {
-    /// Starts one with a key.
+    /// Starts a provider with one signing key.
     pub async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let issuer = format!("http://{}", listener.local_addr().expect("an address"));
@@ -146,7 +146,7 @@ impl IdentityProvider {
         change(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Signs with a new key from now on.
+    /// Generates a new key and signs all further tokens with it.
     pub fn rotate(&self) {
         let mut seed = [0; 32];
         SystemRandom::new().fill(&mut seed).expect("randomness");
@@ -154,22 +154,23 @@ impl IdentityProvider {
         self.with(|state| state.keys.push(key));
     }
 
-    /// A token that says this; `iss`, `aud` and `exp` are right unless given, and a null claim is omitted.
+    /// Signs a token with the given claims. `iss`, `aud` and `exp` default to valid values, and null claims are
+    /// omitted.
     pub fn sign(&self, claims: Value) -> String {
         self.with(|state| state.sign(&self.issuer, claims))
     }
 
-    /// Whether it answers nothing but errors.
+    /// Sets whether the provider responds to every request with an error.
     pub fn set_down(&self, is_down: bool) {
         self.with(|state| state.is_down = is_down);
     }
 
-    /// How often this path was called.
+    /// Returns the number of requests for `path`.
     pub fn calls(&self, path: &str) -> usize {
         self.with(|state| state.calls.get(path).copied().unwrap_or_default())
     }
 
-    /// Somebody types the code, or is still known when a token is to be replaced.
+    /// Approves the next login or token refresh, which returns a token with these claims.
     pub fn let_in(&self, claims: Value) {
         self.with(|state| state.person = Some(claims));
     }

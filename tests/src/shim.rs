@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The compiled library; `None` without a C compiler.
+/// Compiles the library into `dir` and returns its path, or `None` if there is no C compiler.
 pub fn sync_shim(dir: &Path) -> Option<PathBuf> {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("shims/sync.c");
     let library = dir.join("sync-shim.so");
@@ -19,17 +19,17 @@ pub fn sync_shim(dir: &Path) -> Option<PathBuf> {
     compiled.ok()?.success().then_some(library)
 }
 
-/// What the shim wrote down.
+/// The syncs that the library recorded.
 #[derive(Clone, Debug, Default)]
 pub struct Syncs {
-    /// Kinds of files, in order.
+    /// The kind of file of each sync, in order.
     pub kinds: Vec<String>,
-    /// When one failed, in milliseconds since the Unix epoch, and of what kind.
+    /// The kind of file and the time of the failed sync, in milliseconds since the Unix epoch.
     pub failed: Option<(String, u64)>,
 }
 
 impl Syncs {
-    /// Reads the file so far.
+    /// Reads the syncs that have been recorded in `log` so far.
     pub fn read(log: &Path) -> Self {
         let mut syncs = Self::default();
         for line in std::fs::read_to_string(log).unwrap_or_default().lines() {

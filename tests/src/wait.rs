@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use muster_client::Client;
 
-/// Asks again every 20 ms until there is an answer; panics with `what` when `limit` has passed.
+/// Polls every 20 ms until the closure returns `Some`. Panics with the description `what` after `limit`.
 pub async fn eventually<T, F, Fut>(what: &str, limit: Duration, mut ask: F) -> T
 where
     F: FnMut() -> Fut,
@@ -21,7 +21,7 @@ where
     }
 }
 
-/// Waits until so many jobs of the client's tenant have ended.
+/// Waits until `count` jobs of the client's tenant have finished.
 pub async fn wait_for_ends(client: &Client, count: usize) {
     eventually("all jobs end", Duration::from_secs(40), || async {
         let tenants = client.tenants().await.ok()?;

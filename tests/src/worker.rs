@@ -12,11 +12,11 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::metadata::MetadataValue;
 
-/// A session on a node of one's choice.
+/// A worker session on a specific node.
 pub struct RawWorker {
-    /// Session id as the node told it.
+    /// The session id that the node assigned.
     pub session: String,
-    /// The node.
+    /// The id of the node that holds the session.
     pub node: u64,
     outgoing: mpsc::Sender<v1::WorkRequest>,
     incoming: Streaming<v1::WorkResponse>,
@@ -26,13 +26,14 @@ pub struct RawWorker {
 }
 
 impl RawWorker {
-    /// Opens a session for one kind of job of a tenant, `*` is all, and keeps it alive until told otherwise.
+    /// Opens a session for one kind of job of `tenant`, or of all tenants if it is `*`. Sends heartbeats until
+    /// `fall_silent` is called.
     pub async fn open(address: &str, tenant: &str, kind: &str, ttl: Duration) -> Self {
         let opened = Self::try_open(address, tenant, kind, ttl).await;
         opened.expect("the session opens")
     }
 
-    /// The same; an error if the node is not there or cannot serve.
+    /// Like `open`, but returns an error if the node is unreachable or cannot serve the session.
     pub async fn try_open(address: &str, tenant: &str, kind: &str, ttl: Duration) -> Result<Self, String> {
         let service = WorkerServiceClient::connect(address.to_owned()).await;
         let mut service = service.map_err(|error| error.to_string())?;
@@ -80,12 +81,12 @@ impl RawWorker {
         })
     }
 
-    /// Makes room for more jobs.
+    /// Announces `credits` additional free slots.
     pub async fn credit(&self, credits: u32) {
         self.try_credit(credits).await.expect("the session is open");
     }
 
-    /// The same; an error when the session is over.
+    /// Like `credit`, but returns an error if the session is closed.
     pub async fn try_credit(&self, credits: u32) -> Result<(), String> {
         self.try_send(v1::WorkerFrame {
             credits,
@@ -99,13 +100,13 @@ impl RawWorker {
         sent.map_err(|_| "the session is closed".to_owned())
     }
 
-    /// The next job, within `limit`.
+    /// Returns the next job. Panics if none arrives within `limit`.
     pub async fn job(&mut self, limit: Duration) -> v1::LeasedJob {
         let next = tokio::time::timeout(limit, self.next_job()).await;
         next.expect("a job in time").expect("the session is open")
     }
 
-    /// The next job, however long it takes; an error when the session is over.
+    /// Waits for the next job without a timeout. Returns an error if the session closes.
     pub async fn next_job(&mut self) -> Result<v1::LeasedJob, String> {
         while self.jobs.is_empty() {
             self.read().await?;
@@ -113,7 +114,7 @@ impl RawWorker {
         Ok(self.jobs.remove(0))
     }
 
-    /// Whether no job comes within `time`.
+    /// Returns `true` if no job arrives within `time`.
     pub async fn stays_idle(&mut self, time: Duration) -> bool {
         let end = tokio::time::Instant::now() + time;
         while self.jobs.is_empty() {
@@ -125,7 +126,8 @@ impl RawWorker {
         false
     }
 
-    /// Reports a success and returns what became of the report, within `limit`.
+    /// Reports a successful attempt and returns the node's result for the report. Panics if there is none within
+    /// `limit`.
     pub async fn succeed(&mut self, job: &str, fence: u64, limit: Duration) -> v1::report_ack::Result {
         let answer = tokio::time::timeout(limit, self.try_succeed(job, fence)).await;
         answer
@@ -133,7 +135,7 @@ impl RawWorker {
             .expect("the session is open")
     }
 
-    /// The same, however long it takes; an error when the session is over.
+    /// Like `succeed`, but has no timeout and returns an error if the session closes.
     pub async fn try_succeed(&mut self, job: &str, fence: u64) -> Result<v1::report_ack::Result, String> {
         let report = v1::AttemptReport {
             job_id: job.into(),
@@ -153,7 +155,7 @@ impl RawWorker {
         }
     }
 
-    /// Stops saying that it lives, with the connection open, as a process does that hangs.
+    /// Stops sending heartbeats but leaves the connection open, like a process that hangs.
     pub fn fall_silent(&self) {
         self.beats.abort();
     }

@@ -9,14 +9,14 @@ use tokio::task::JoinHandle;
 
 use crate::ledger::Ledger;
 
-/// It runs until it is stopped.
+/// A worker that runs in a background task until it is stopped.
 pub struct Working {
     stop: oneshot::Sender<()>,
     task: JoinHandle<WorkerStats>,
 }
 
 impl Working {
-    /// Every job takes this long and succeeds. What is run is written down.
+    /// Starts a worker whose jobs each take `length` and then succeed. Every execution is recorded in `ledger`.
     pub fn start(client: &Client, kind: &str, concurrency: u32, length: Duration, ledger: &Ledger) -> Self {
         let ledger = ledger.clone();
         let handler = move |_: RawPayload, context: Context| {
@@ -38,7 +38,7 @@ impl Working {
         Self::run(worker.expect("a good worker"))
     }
 
-    /// Any worker.
+    /// Runs the given worker in the background.
     pub fn run(worker: Worker) -> Self {
         let (stop, stopped) = oneshot::channel::<()>();
         let task = tokio::spawn(async move {
@@ -53,7 +53,7 @@ impl Working {
         Self { stop, task }
     }
 
-    /// Drains it and tells what it did.
+    /// Drains the worker and returns its statistics.
     pub async fn stop(self) -> WorkerStats {
         let _ = self.stop.send(());
         self.task.await.expect("the worker did not panic")

@@ -2,7 +2,7 @@
 
 use muster_tests::chaos::failpoints::points;
 
-/// Fewer would mean that something is not found any more.
+/// The minimum expected number of failpoints. A lower count means that the source scan is missing some.
 const LEAST: usize = 150;
 
 #[test]

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
-/// Crate, and what it may use of ours.
+/// Each crate, and the workspace crates that it may depend on.
 const LAYERS: &[(&str, &[&str])] = &[
     ("muster-encoding", &[]),
     ("muster-core", &["muster-encoding"]),
@@ -159,10 +159,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Stands above all; nothing uses it, and it may use anything.
+/// The top-level test crate. It may depend on any crate, and no crate may depend on it.
 const TESTS: &str = "muster-tests";
 
-/// Crates of others, and the only one of ours that knows each.
+/// Third-party crates, each with the only workspace crate that may depend on it.
 const FENCES: &[(&str, &str)] = &[
     ("bincode", "muster-encoding"),
     ("rocksdb", "muster-store"),
@@ -180,7 +180,7 @@ const FENCES: &[(&str, &str)] = &[
 struct Edge {
     from: String,
     to: String,
-    /// Used by tests and examples of `from` alone.
+    /// Whether this is a dev-dependency, which only the tests and examples of `from` use.
     dev: bool,
 }
 
@@ -192,7 +192,7 @@ fn edge(from: &str, to: &str) -> Edge {
     }
 }
 
-/// What is wrong with a graph of crates; empty when all is well.
+/// Returns a message for each violation of the dependency rules.
 fn faults(packages: &BTreeSet<String>, edges: &[Edge]) -> Vec<String> {
     let table: BTreeMap<&str, &[&str]> = LAYERS.iter().copied().collect();
     let mut faults = Vec::new();
@@ -211,7 +211,7 @@ fn faults(packages: &BTreeSet<String>, edges: &[Edge]) -> Vec<String> {
         if !packages.contains(to) || from == TESTS {
             continue;
         }
-        // Tests of a crate may use it with more of its features.
+        // A crate's tests may depend on the crate itself, to enable more of its features.
         let allowed = if *dev {
             from == to || below(&table, from).contains(to.as_str())
         } else {
@@ -224,7 +224,7 @@ fn faults(packages: &BTreeSet<String>, edges: &[Edge]) -> Vec<String> {
     faults
 }
 
-/// All crates under one: what its tests may use.
+/// Returns the transitive dependencies that the table permits for a crate. Its tests may use all of them.
 fn below<'a>(table: &BTreeMap<&'a str, &'a [&'a str]>, from: &str) -> BTreeSet<&'a str> {
     let mut found = BTreeSet::new();
     let mut open: Vec<&str> = table.get(from).map(|uses| uses.to_vec()).unwrap_or_default();
@@ -236,7 +236,7 @@ fn below<'a>(table: &BTreeMap<&'a str, &'a [&'a str]>, from: &str) -> BTreeSet<&
     found
 }
 
-/// Packages of the workspace and all their direct dependencies, as cargo sees them.
+/// Returns the workspace's packages and their direct dependencies, according to `cargo metadata`.
 fn workspace() -> (BTreeSet<String>, Vec<Edge>) {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
     let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.toml");

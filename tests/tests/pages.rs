@@ -5,14 +5,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
-/// Folders whose text may name a page.
+/// The directories whose files may refer to pages of the manual.
 const SOURCES: &[&str] = &[".ci", "crates", "packaging", "proto", "scripts", "tests"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// All files under a folder of the repository, by their paths from its root. Not what was built or installed there.
+/// Collects all files under a directory, as paths relative to the repository's root. Skips build output and installed
+/// packages.
 fn files(folder: &str, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(root().join(folder)).unwrap() {
         let entry = entry.unwrap();
@@ -25,7 +26,7 @@ fn files(folder: &str, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// Path of each page with its text.
+/// Returns the text of every Markdown page, keyed by path.
 fn pages() -> BTreeMap<PathBuf, String> {
     let mut found = Vec::new();
     files("docs", &mut found);
@@ -42,7 +43,7 @@ fn pages() -> BTreeMap<PathBuf, String> {
         .collect()
 }
 
-/// Lines outside of blocks of code.
+/// Returns the lines that are outside code blocks.
 fn prose(page: &str) -> impl Iterator<Item = &str> {
     let mut code = false;
     page.lines().filter(move |line| {
@@ -52,7 +53,7 @@ fn prose(page: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// What a heading is called in links, as GitHub makes it.
+/// Returns the anchors that GitHub generates for a page's headings.
 fn anchors(page: &str) -> BTreeSet<String> {
     prose(page)
         .filter(|line| line.starts_with('#'))
@@ -67,7 +68,7 @@ fn anchors(page: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// Targets of the links of a page that lead into the repository.
+/// Returns the targets of a page's links within the repository.
 fn links(page: &str) -> Vec<&str> {
     prose(page)
         .flat_map(|line| line.split("](").skip(1))
@@ -77,7 +78,7 @@ fn links(page: &str) -> Vec<&str> {
         .collect()
 }
 
-/// The path from the root of the repository to what a page calls `target`.
+/// Resolves a link's `target` relative to `page`, and returns its path from the repository's root.
 fn resolve(page: &Path, target: &str) -> PathBuf {
     let mut path = page.parent().unwrap().to_owned();
     for part in Path::new(target).components() {
@@ -123,7 +124,7 @@ fn every_page_that_the_source_names_is_there() {
     let mut named = 0;
     let mut missing = Vec::new();
     for file in sources {
-        // Binary files name no page.
+        // Skip binary files.
         let Ok(text) = std::fs::read_to_string(root().join(&file)) else {
             continue;
         };
@@ -132,7 +133,7 @@ fn every_page_that_the_source_names_is_there() {
                 .find(|letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '/' | '-' | '.' | '_'))
                 .unwrap_or(rest.len());
             let page = rest[..end].trim_end_matches('.');
-            // A decision may be named by its number.
+            // A decision record may be referenced by its number alone.
             let there = root().join("docs").join(page).exists()
                 || page.strip_prefix("internals/adr/").is_some_and(|number| {
                     let mut decisions = std::fs::read_dir(root().join("docs/internals/adr")).unwrap();
@@ -149,7 +150,8 @@ fn every_page_that_the_source_names_is_there() {
     assert!(missing.is_empty(), "pages that are not there:\n{}", missing.join("\n"));
 }
 
-/// A block of code below a comment with a path is that file, so that what readers copy compiles.
+/// A code block that follows an HTML comment with a path must equal that file, so that the code that readers copy is
+/// known to compile.
 #[test]
 fn programs_in_the_manual_are_files_that_are_compiled() {
     let mut found = 0;

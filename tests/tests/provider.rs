@@ -44,7 +44,7 @@ async fn a_token_counts_for_its_time_its_audience_and_its_issuer() {
         Refusal::OtherIssuer("https://b".into())
     );
 
-    // Forged: the claims of one token with the signature of another, and each letter changed.
+    // Reject forgeries: one token's claims with another's signature, and a change to any single character.
     let admin = company.sign(json!({ "sub": "eve" }));
     let (claims, signature) = (
         admin.rsplit_once('.').expect("parts").0,

@@ -4,11 +4,11 @@ use std::io::{self, Write};
 
 use crate::history::*;
 
-/// Calls of one client in a row before the next one's turn.
+/// One job in this many has an idempotency key.
 const KEYS_EVERY: u64 = 10;
 
-/// Writes a history of about this many calls: each job is enqueued, run, and read back; some fail once.
-/// Returns the number of calls.
+/// Writes a history with approximately `calls` calls, and returns the actual number. Each job is enqueued, run and read
+/// back, and some jobs fail once.
 pub fn write(mut output: impl Write, calls: u64) -> io::Result<u64> {
     let mut line = |record: &Record| -> io::Result<()> {
         serde_json::to_writer(&mut output, record)?;
@@ -37,7 +37,7 @@ pub fn write(mut output: impl Write, calls: u64) -> io::Result<u64> {
     Ok(jobs * 2)
 }
 
-/// The header to go with it.
+/// Returns the header of a generated history.
 pub fn header() -> Header {
     Header {
         slack_us: 0,
@@ -45,7 +45,7 @@ pub fn header() -> Header {
     }
 }
 
-/// All records of the `number`-th job.
+/// Returns all records of the job with the given number.
 fn life(number: u64) -> Vec<Record> {
     let job = Id(u128::from(number) << 64 | u128::from(number.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
     let (process, call) = ((number % 64) as u32, (number / 64 * 2 + 1) as u32);

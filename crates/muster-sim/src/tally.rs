@@ -12,23 +12,23 @@ use crate::facts::Facts;
 use crate::history::{Header, Malformed, Reader};
 use crate::workload::{Coverage, coverage};
 
-/// All verdicts on one history.
+/// The verdicts of all checkers on one history.
 #[derive(Debug, Serialize)]
 pub struct Tally {
-    /// Program that wrote it.
+    /// The tool that wrote the history.
     pub source: String,
-    /// Records read.
+    /// The number of records read.
     pub records: u64,
-    /// Calls of clients.
+    /// The number of client calls.
     pub calls: u64,
-    /// One per checker.
+    /// The verdict of each checker.
     pub verdicts: Vec<Verdict>,
     /// How often each feature of the workload took effect.
     pub coverage: Coverage,
 }
 
 impl Tally {
-    /// Judges a history.
+    /// Runs all checkers on a history.
     pub fn of(facts: &Facts) -> Self {
         Self {
             source: facts.header.source.clone(),
@@ -39,12 +39,12 @@ impl Tally {
         }
     }
 
-    /// Things that checkers looked at.
+    /// Returns the total number of items that the checkers examined.
     pub fn judged(&self) -> u64 {
         self.verdicts.iter().map(|verdict| verdict.judged).sum()
     }
 
-    /// Violations in total.
+    /// Returns the total number of violations.
     pub fn violations(&self) -> u64 {
         self.verdicts.iter().map(|verdict| verdict.total).sum()
     }
@@ -75,7 +75,7 @@ impl fmt::Display for Tally {
     }
 }
 
-/// Reads and judges a file. `change` may alter what the header demands.
+/// Reads a history file and runs all checkers on it. `change` can adjust the requirements in the header.
 pub fn judge_file(path: &Path, change: impl FnOnce(&mut Header)) -> Result<Tally, Malformed> {
     let unreadable = |fault: std::io::Error| Malformed {
         line: 0,

@@ -45,17 +45,17 @@ pub struct Args {
     pub only: Vec<Kind>,
 }
 
-/// Bytes of a payload.
+/// The size of each payload.
 pub const PAYLOAD_BYTES: usize = 256;
-/// Jobs of a batch, and callers that each await one after the other.
+/// The number of jobs in a batch.
 pub const BATCH: usize = 100;
-/// See [`BATCH`].
+/// The number of concurrent callers that enqueue batches. Each has one batch in flight at a time.
 pub const LANES: usize = 8;
-/// Workers, each with a connection of its own.
+/// The number of workers. Each has its own connection.
 pub const WORKERS: usize = 4;
-/// Jobs that a worker holds at once.
+/// The number of jobs that each worker holds at a time.
 pub const PREFETCH: usize = 16;
-/// Producers beside the workers.
+/// The number of concurrent producers in the end-to-end load.
 pub const PRODUCERS: usize = 64;
 
 impl Args {
@@ -66,7 +66,8 @@ impl Args {
         }
     }
 
-    /// Draining comes first: its queue is filled while nothing else has been left behind.
+    /// Returns the loads in the order in which they run. The drain load is first, so that its queue is filled before
+    /// other loads have left data behind.
     pub fn loads(&self) -> Vec<Load> {
         vec![
             Load::Drain,

@@ -8,20 +8,20 @@ use anyhow::{Result, bail};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-/// No system does nothing for so long.
+/// The load fails if no job completes for this long.
 const STALL: Duration = Duration::from_secs(20);
 
-/// Called with the payload of each job that a worker starts.
+/// A callback that receives the payload of each job that a worker starts.
 pub type Seen = Arc<dyn Fn(&[u8]) + Send + Sync>;
 
-/// Tasks that fetch, run and acknowledge jobs until this is dropped.
+/// The worker tasks, which fetch, run and acknowledge jobs until this value is dropped.
 pub struct Crew {
     done: Box<dyn Fn() -> u64 + Send + Sync>,
     tasks: JoinSet<Result<()>>,
 }
 
 impl Crew {
-    /// Of tasks that count what they have done.
+    /// Wraps tasks that increment `done` for each job that they complete.
     pub fn counting(done: Arc<AtomicU64>, tasks: JoinSet<Result<()>>) -> Self {
         Self::new(move || done.load(Ordering::Relaxed), tasks)
     }
@@ -33,7 +33,7 @@ impl Crew {
         }
     }
 
-    /// Waits until so many jobs are done.
+    /// Waits until `jobs` jobs have completed. Fails if a worker exits or progress stalls.
     pub async fn until_done(&mut self, jobs: u64) -> Result<()> {
         let (mut last, mut moved_at) = (0, Instant::now());
         loop {

@@ -15,21 +15,21 @@ use crate::crew::Seen;
 use crate::servers::disk_bytes;
 use crate::system::{Queue, System};
 
-/// For a replica that is behind the majority.
+/// How long a lagging replica may take to catch up with the majority.
 const CATCH_UP: Duration = Duration::from_secs(20);
 
-/// One kind of work.
+/// A benchmark scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Load {
-    /// Workers empty a queue that was filled before.
+    /// Workers drain a queue that was filled beforehand.
     Drain,
-    /// Producers and workers at once.
+    /// Producers and workers run concurrently, as fast as they can.
     Life,
-    /// The same at a fixed number of jobs per second.
+    /// Producers and workers run concurrently, at the given number of jobs per second.
     Paced(u32),
-    /// So many callers that each await the acknowledgement of one job after the other.
+    /// The given number of callers enqueue single jobs. Each waits for the acknowledgement before its next call.
     Enqueue(usize),
-    /// Callers that each await the acknowledgement of one batch after the other.
+    /// Callers enqueue batches. Each waits for the acknowledgement before its next call.
     Batch,
 }
 
@@ -46,7 +46,7 @@ impl Load {
     }
 }
 
-/// What one load gave.
+/// The measurements of one load.
 #[derive(Clone, Debug, Serialize)]
 pub struct Measured {
     pub load: String,
@@ -54,9 +54,9 @@ pub struct Measured {
     pub seconds: f64,
     /// Jobs per second.
     pub rate: f64,
-    /// From call to acknowledgement; of a paced load: from the time at which the call was due.
+    /// The enqueue latency. In a paced load, it is measured from the time at which the call was due.
     pub acknowledged_ms: Option<Quantiles>,
-    /// Likewise to the start of the job.
+    /// The start latency, measured from the same point as `acknowledged_ms`.
     pub started_ms: Option<Quantiles>,
     /// CPU time of all servers per 100,000 jobs, in seconds.
     pub server_cpu_seconds_per_100k: Option<f64>,
@@ -64,21 +64,21 @@ pub struct Measured {
     pub client_cpu_seconds_per_100k: Option<f64>,
     /// Bytes that the servers wrote to the disk, per job.
     pub written_bytes_per_job: Option<f64>,
-    /// With a queue filled to be drained.
+    /// The resource use with a full queue. Set only for the drain load.
     pub filled: Option<Filled>,
 }
 
-/// What a filled queue takes.
+/// The memory and disk space that the servers use with a full queue.
 #[derive(Clone, Debug, Serialize)]
 pub struct Filled {
     pub jobs: u64,
     /// Resident memory of all servers, in MiB.
     pub memory_mib: Option<f64>,
-    /// Of all servers, the log of the replication included.
+    /// Disk usage of all servers, including their replication logs.
     pub disk_bytes: u64,
 }
 
-/// Runs one load on a queue of its own.
+/// Runs one load on a new queue and returns its measurements.
 pub async fn measure(system: &dyn System, load: Load, args: &Args) -> Result<Measured> {
     let name: String = load.name().chars().filter(char::is_ascii_alphanumeric).collect();
     let queue = system.queue(&name).await.context("making a queue")?;
@@ -110,7 +110,7 @@ struct Run<'a> {
 
 impl Run<'_> {
     async fn enqueue(&self, callers: usize, batch: usize) -> Result<Measured> {
-        // Opens what is opened at the first call.
+        // Warm up, so that lazily opened connections and streams are not measured.
         self.queue.enqueue(payload(self.epoch, self.epoch)).await?;
         let meter = self.meter();
         let (jobs, times) = self.call(callers, batch, self.budget()).await?;
@@ -121,7 +121,7 @@ impl Run<'_> {
         let before = self.written_by_each();
         let budget = Budget {
             left: AtomicU64::new(self.args.queued),
-            // Ended by the time of the whole turn.
+            // The timeout of the whole turn limits the time for filling the queue.
             until: None,
         };
         let (jobs, _) = self.call(LANES, BATCH, budget).await.context("filling the queue")?;
@@ -158,7 +158,7 @@ impl Run<'_> {
         let mut clock = Clock::start(rate)?;
         let mut calls = JoinSet::new();
         for _ in 0..u64::from(rate) * self.args.seconds {
-            // Late calls count from when they were due, else a slow moment would hide itself.
+            // Measure latency from the time at which the call was due, to avoid coordinated omission.
             let due = clock.tick().await;
             let (queue, job) = (Arc::clone(&self.queue), payload(self.epoch, due));
             calls.spawn(async move { queue.enqueue(job).await.map(|()| due.elapsed()) });
@@ -173,7 +173,8 @@ impl Run<'_> {
         Ok(meter.end(jobs, times.quantiles(), started()))
     }
 
-    /// Calls until the budget is used up, and how long each took.
+    /// Enqueues from `callers` concurrent tasks until the budget is exhausted. Returns the number of jobs and the
+    /// latencies of the calls.
     async fn call(&self, callers: usize, batch: usize, budget: Budget) -> Result<(u64, Times)> {
         let budget = Arc::new(budget);
         let mut tasks: JoinSet<Result<Vec<Duration>>> = JoinSet::new();
@@ -204,7 +205,8 @@ impl Run<'_> {
         Ok((calls * batch as u64, all))
     }
 
-    /// To be called with payloads that workers start, and how old they were.
+    /// Returns a callback that records the start latency of each job, and a function that returns the quantiles of
+    /// those latencies.
     fn seen(&self) -> Result<(Seen, impl Fn() -> Option<Quantiles>)> {
         let started = Arc::new(Mutex::new(Times::new()?));
         let (times, epoch) = (Arc::clone(&started), self.epoch);
@@ -245,8 +247,8 @@ impl Run<'_> {
         nodes.iter().map(|pids| process::written_bytes(pids)).collect()
     }
 
-    /// A server that wrote less than the payloads holds no replica of them: the figures would compare unequal things. One that is only behind
-    /// the majority gets time to catch up.
+    /// Checks that every server wrote at least as many bytes as the payloads contain. A server that wrote less is not a
+    /// replica, which would make the comparison unfair. A lagging server is given time to catch up.
     async fn check_replicas(&self, jobs: u64, before: &[Option<u64>]) -> Result<()> {
         let payloads = jobs * PAYLOAD_BYTES as u64;
         let deadline = Instant::now() + CATCH_UP;
@@ -273,14 +275,14 @@ impl Run<'_> {
     }
 }
 
-/// How much one load may do.
+/// Limits the number of jobs and the duration of one load.
 struct Budget {
     left: AtomicU64,
     until: Option<Instant>,
 }
 
 impl Budget {
-    /// False when jobs or time are used up.
+    /// Takes `count` jobs from the budget. Returns `false` if too few jobs are left or the deadline has passed.
     fn take(&self, count: u64) -> bool {
         let take = |left: u64| left.checked_sub(count);
         self.until.is_none_or(|until| Instant::now() < until)
@@ -323,7 +325,8 @@ impl Meter {
     }
 }
 
-/// Bytes that cannot be compressed, behind the time at which the job was due in microseconds since `epoch`.
+/// Builds a payload: the time at which the job was due, in microseconds since `epoch`, followed by incompressible
+/// bytes.
 fn payload(epoch: Instant, due: Instant) -> Vec<u8> {
     static SEED: AtomicU64 = AtomicU64::new(0x9e37_79b9_7f4a_7c15);
     let mut state = SEED.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed) | 1;
@@ -339,14 +342,14 @@ fn payload(epoch: Instant, due: Instant) -> Vec<u8> {
     data
 }
 
-/// How long ago the payload was due.
+/// Returns the time elapsed since the payload's job was due.
 fn age(payload: &[u8], epoch: Instant) -> Option<Duration> {
     let stamp: [u8; 8] = payload.get(..8)?.try_into().ok()?;
     let due = Duration::from_micros(u64::from_le_bytes(stamp));
     Some(epoch.elapsed().saturating_sub(due))
 }
 
-/// What the workers hold at once, all together.
+/// The number of jobs that all workers together hold at a time.
 pub const IN_HAND: usize = WORKERS * PREFETCH;
 
 #[cfg(test)]

@@ -27,7 +27,8 @@ use crate::args::Args;
 use crate::load::Load;
 use crate::report::{Failure, Report, Turn};
 
-/// Beyond the time of the load itself: filling queues, emptying them, what a busy machine adds.
+/// The time that a turn may take in addition to its loads, for filling and draining queues and for delays on a busy
+/// machine.
 const SLACK: Duration = Duration::from_secs(90);
 
 #[tokio::main(flavor = "current_thread")]
@@ -35,7 +36,7 @@ async fn main() -> ExitCode {
     let args = Args::parse();
     let result = tokio::select! {
         result = run(&args) => result,
-        // What was started is ended as it is dropped.
+        // Dropping the future stops the servers that it started.
         () = muster_client::shutdown_signal() => Err(anyhow::anyhow!("interrupted")),
     };
     match result {
@@ -48,7 +49,7 @@ async fn main() -> ExitCode {
     }
 }
 
-/// False when a system did not do its work.
+/// Runs all rounds and writes the report. Returns `false` if any system failed.
 async fn run(args: &Args) -> Result<bool> {
     let kinds = args.systems();
     let loads = args.loads();
@@ -56,7 +57,7 @@ async fn run(args: &Args) -> Result<bool> {
     bar.set_style(ProgressStyle::with_template("{wide_bar} {pos}/{len} {elapsed} {msg}")?);
     let mut report = Report::new(args);
     for round in 0..args.rounds {
-        // Whoever goes first on a machine that changes its speed goes last in the next round.
+        // Rotate the order in each round, so that drift in the machine's speed does not always favour the same system.
         for place in 0..kinds.len() {
             let kind = kinds[(place + round as usize) % kinds.len()];
             let mut turn = Turn::new(kind, round + 1);
@@ -84,9 +85,9 @@ async fn run(args: &Args) -> Result<bool> {
     Ok(report.failures.is_empty())
 }
 
-/// Starts a system, gives it all loads, ends it.
+/// Starts a system, runs every load against it, and stops it.
 async fn take_turn(args: &Args, loads: &[Load], turn: &mut Turn, bar: &ProgressBar) -> Result<()> {
-    // What others wrote is on the disk before this one is measured.
+    // Flush the writes of earlier turns, so that they do not affect this measurement.
     let flushed = tokio::task::spawn_blocking(|| Command::new("sync").status());
     if !flushed.await?.context("running sync")?.success() {
         bail!("sync failed");

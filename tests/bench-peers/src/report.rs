@@ -11,13 +11,13 @@ use crate::load::{IN_HAND, Load, Measured};
 use crate::system::Kind;
 use crate::table::{Row, Spread, markdown, median, number, spread};
 
-/// One system's turn of one round.
+/// The results of one system in one round.
 #[derive(Clone, Debug, Serialize)]
 pub struct Turn {
     pub kind: Kind,
     pub round: u32,
     pub version: String,
-    /// Appends of 4 KiB with fdatasync per second, before the system was started.
+    /// The disk's rate of 4 KiB appends with `fdatasync`, measured before the system was started.
     pub disk_syncs_per_second: f64,
     /// Resident memory of all servers before the first job, in MiB.
     pub idle_memory_mib: Option<f64>,
@@ -37,7 +37,7 @@ impl Turn {
     }
 }
 
-/// What a system did not do.
+/// An error that prevented a system from completing a round.
 #[derive(Clone, Debug, Serialize)]
 pub struct Failure {
     pub kind: Kind,
@@ -55,14 +55,15 @@ impl Failure {
     }
 }
 
-/// All of it.
+/// The results of all rounds.
 #[derive(Debug, Serialize)]
 pub struct Report {
     pub payload_bytes: usize,
     pub rounds: u32,
     pub seconds: u64,
     pub processors: usize,
-    /// Of the machine at the beginning and at the end, all that is measured included at the end.
+    /// The machine's load average at the start and at the end of the run. The second value includes the benchmark's own
+    /// load.
     pub load_average: [f64; 2],
     pub turns: Vec<Turn>,
     pub failures: Vec<Failure>,
@@ -144,7 +145,7 @@ impl Report {
         chart::svg(&subtitle, &unpaced.map(panel).collect::<Vec<_>>())
     }
 
-    /// What the systems are, and what they take.
+    /// Formats a table of each system's version, replicas and resource use, followed by its durability guarantee.
     fn systems(&self) -> String {
         let rows: Vec<Row> = (self.kinds.iter())
             .map(|kind| {

@@ -12,21 +12,22 @@ use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
-/// From the start of a process to its first answer; an Erlang node on a busy machine takes half of it.
+/// How long a process may take to respond after it starts. An Erlang node on a busy machine needs half of this time.
 pub const START_TIME: Duration = Duration::from_secs(60);
 const LOG_LINES: usize = 20;
 
-/// Running processes. Dropping it ends them, by their ids, and removes their data.
+/// The processes of a system under test. Dropping this value stops them by process id and removes their data.
 pub struct Servers {
     children: Vec<(String, Child)>,
     stop_signal: Signal,
-    // Dropped after the processes are ended.
+    // Dropped after the processes have been stopped.
     dir: TempDir,
 }
 
 impl Drop for Servers {
     fn drop(&mut self) {
-        // The last ones first: what they stand on is ended after them. Their data goes away, so there is nothing to save.
+        // Stop in reverse order, so that each process exits before its dependencies. The data is deleted afterwards, so
+        // no clean shutdown is needed.
         for (_, child) in self.children.iter_mut().rev() {
             if matches!(child.try_wait(), Ok(None)) && kill_process(Pid::from_child(child), self.stop_signal).is_ok() {
                 let _ = child.wait();
@@ -58,7 +59,7 @@ impl Servers {
         self.dir.path()
     }
 
-    /// A new directory below.
+    /// Creates a subdirectory of the system's directory.
     pub fn make_dir(&self, name: &str) -> Result<PathBuf> {
         let path = self.path().join(name);
         fs::create_dir_all(&path).with_context(|| format!("creating {}", path.display()))?;
@@ -78,13 +79,13 @@ impl Servers {
         Ok(())
     }
 
-    /// Process ids of those whose names begin so.
+    /// Returns the ids of the processes whose names start with `prefix`.
     pub fn pids(&self, prefix: &str) -> Vec<u32> {
         let with_prefix = self.children.iter().filter(|(name, _)| name.starts_with(prefix));
         with_prefix.map(|(_, child)| child.id()).collect()
     }
 
-    /// Waits until a port of ours accepts connections.
+    /// Waits until one of the processes accepts connections on `port`.
     pub async fn until_listening(&mut self, port: u16) -> Result<()> {
         let deadline = Instant::now() + START_TIME;
         while TcpStream::connect(("127.0.0.1", port)).await.is_err() {
@@ -97,7 +98,7 @@ impl Servers {
         Ok(())
     }
 
-    /// Fails when a process has ended, with the end of its log.
+    /// Fails if any process has exited. The error includes the last lines of its log.
     pub fn check(&mut self) -> Result<()> {
         for (name, child) in &mut self.children {
             if let Some(status) = child.try_wait().context("looking at a process")? {
@@ -115,7 +116,7 @@ impl Servers {
     }
 }
 
-/// Bytes of disk that the files below hold.
+/// Returns the disk space allocated to all files under `dir`.
 pub fn disk_bytes(dir: &Path) -> u64 {
     let Ok(entries) = fs::read_dir(dir) else { return 0 };
     entries
@@ -123,13 +124,13 @@ pub fn disk_bytes(dir: &Path) -> u64 {
         .map(|entry| match entry.metadata() {
             Ok(data) if data.is_dir() => disk_bytes(&entry.path()),
             Ok(data) => data.blocks() * 512,
-            // Gone between the two calls.
+            // The file was deleted after the directory was listed.
             Err(_) => 0,
         })
         .sum()
 }
 
-/// A command with nothing of our environment but what is given here.
+/// Creates a command that uses the unpacked packages and does not inherit this process's environment.
 pub fn command(program: &Path, packages: &Path, home: &Path) -> Command {
     let mut command = Command::new(program);
     let bin = packages.join("usr/bin");

@@ -1,9 +1,9 @@
 //! Formats tables that are readable both in a terminal and as Markdown.
 
-/// Cells of one row.
+/// The cells of one row.
 pub type Row = Vec<String>;
 
-/// A table of Markdown with columns of equal width; all but the first one to the right.
+/// Formats a Markdown table with padded columns. All columns except the first are right-aligned.
 pub fn markdown(head: &[&str], rows: &[Row]) -> String {
     let head: Row = head.iter().map(|cell| (*cell).to_owned()).collect();
     let all = || std::iter::once(&head).chain(rows);
@@ -38,7 +38,7 @@ pub fn markdown(head: &[&str], rows: &[Row]) -> String {
     text
 }
 
-/// The middle one, with the least and the greatest.
+/// The minimum, median and maximum of a set of values.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Spread {
     pub least: f64,
@@ -47,7 +47,7 @@ pub struct Spread {
 }
 
 impl Spread {
-    /// `None` of nothing.
+    /// Summarizes `values`. Returns `None` if there are none.
     pub fn of(values: impl IntoIterator<Item = f64>) -> Option<Self> {
         let mut sorted: Vec<_> = values.into_iter().collect();
         sorted.sort_by(f64::total_cmp);
@@ -59,7 +59,7 @@ impl Spread {
     }
 }
 
-/// `1.24 (1.10 to 1.31)`.
+/// Formats the median and the range, such as `1.24 (1.10 to 1.31)`.
 pub fn spread(values: Option<Spread>, digits: usize) -> String {
     match values {
         Some(values) => format!(
@@ -72,12 +72,12 @@ pub fn spread(values: Option<Spread>, digits: usize) -> String {
     }
 }
 
-/// The median alone.
+/// Formats only the median.
 pub fn median(values: Option<Spread>, digits: usize) -> String {
     values.map_or_else(|| "–".into(), |values| number(values.median, digits))
 }
 
-/// With thousands apart.
+/// Formats a number with thousands separators and `digits` decimal places.
 pub fn number(value: f64, digits: usize) -> String {
     let text = format!("{value:.digits$}");
     let (whole, rest) = text.split_at(text.find('.').unwrap_or(text.len()));

@@ -7,7 +7,7 @@ use muster_client::{Client, NewNode};
 use muster_tests::{Cluster, SmallDisk, damage, eventually};
 
 const LONG: Duration = Duration::from_mins(1);
-/// Longer than any lease of the leader's.
+/// How long the leader stays frozen. This is longer than any leader lease.
 const FROZEN: Duration = Duration::from_secs(3);
 const DISK: u64 = 640 << 20;
 const SMALL: &str = "\n[store]\ndisk_reserve = \"64MiB\"\nflush_interval = \"2s\"\n";
@@ -37,19 +37,19 @@ pub enum Fault {
     DiskFull,
 }
 
-/// One try.
+/// The timestamps of one injection of a fault.
 pub struct Tried {
-    /// When it happened.
+    /// When the fault was injected.
     pub begun: Instant,
-    /// When what was broken began to come back: by a start, or by itself.
+    /// When recovery could start, because the node was restarted or the fault ended.
     pub repaired: Instant,
-    /// When every member had what had been committed by then.
+    /// When every member had applied all entries that were committed before the repair.
     pub whole: Instant,
 }
 
-/// A cluster to which it happens.
+/// The cluster under test and its disks.
 pub struct Site {
-    // First: the nodes must end before their disks go.
+    // Declared first, so that the nodes stop before their disks are unmounted.
     pub cluster: Cluster,
     disks: Vec<SmallDisk>,
     newest: u64,
@@ -75,7 +75,7 @@ impl Site {
         }
     }
 
-    /// Until each node has applied what was committed when this was called.
+    /// Waits until every node has applied all entries that were committed at the time of the call.
     async fn whole(&self, client: &Client) -> Instant {
         let target = eventually("the cluster answers", LONG, || async {
             Some(client.cluster_status().await.ok()?.applied_index)
@@ -113,7 +113,7 @@ impl Fault {
         value.get_help().map_or_else(String::new, ToString::to_string)
     }
 
-    /// What is missing for it on this machine.
+    /// Returns the requirement of this fault that the machine does not meet, if any.
     pub fn lacking(self) -> Option<&'static str> {
         if self == Self::DiskFull {
             SmallDisk::lacking()
@@ -122,7 +122,7 @@ impl Fault {
         }
     }
 
-    /// Lets it happen once, and waits until all is well again.
+    /// Injects the fault once and waits until the cluster has recovered.
     pub async fn inject(self, site: &mut Site, client: &Client) -> Tried {
         let leader = site.cluster.leader().await;
         let follower = site.cluster.follower().await;
@@ -173,7 +173,7 @@ impl Fault {
     }
 }
 
-/// A node that lost its disk is replaced by a new one.
+/// Wipes a node's disk and replaces the node with a new one.
 async fn replace(site: &mut Site, client: &Client, lost: u64) -> (Instant, Instant) {
     let begun = site.kill(&[lost]);
     let cluster = &mut site.cluster;
@@ -199,7 +199,7 @@ async fn replace(site: &mut Site, client: &Client, lost: u64) -> (Instant, Insta
     (begun, repaired)
 }
 
-/// A leader without room hands over; later there is room again.
+/// Fills the leader's disk, waits until it transfers leadership, and frees the space again.
 async fn fill(site: &mut Site, leader: u64) -> (Instant, Instant) {
     let begun = Instant::now();
     let disk = &site.disks[leader as usize - 1];

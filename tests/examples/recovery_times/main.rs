@@ -14,10 +14,10 @@ use muster_tests::{Call, PacedLoad, states};
 
 use fault::{Fault, Site, Tried};
 
-/// Callers at once, and the pause of each between two calls.
+/// The number of concurrent callers. Each waits for `PAUSE` between calls.
 const CALLERS: u32 = 8;
 const PAUSE: Duration = Duration::from_millis(10);
-/// Of undisturbed load between two tries.
+/// How long the load runs undisturbed between two injections.
 const QUIET: Duration = Duration::from_millis(500);
 
 #[derive(Parser)]
@@ -30,7 +30,7 @@ struct Args {
     faults: Vec<Fault>,
 }
 
-/// What came of all tries of a fault.
+/// The results of all injections of one fault.
 struct Row {
     fault: Fault,
     tried: usize,
@@ -40,7 +40,7 @@ struct Row {
     whole: Vec<f64>,
 }
 
-/// The longest time without an acknowledgement that touches a span, in seconds.
+/// Returns the longest gap between acknowledgements that overlaps the period from `from` to `to`, in seconds.
 fn gap(calls: &[Call], from: Instant, to: Instant) -> f64 {
     let mut ends: Vec<_> = calls.iter().map(Call::end).collect();
     ends.sort_unstable();
@@ -78,7 +78,7 @@ async fn measure(fault: Fault, times: u32) -> Row {
     }
 }
 
-/// Median, least and most.
+/// Formats the median, minimum and maximum.
 fn spread(values: &[f64]) -> String {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);

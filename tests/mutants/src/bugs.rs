@@ -5,23 +5,23 @@ use std::path::Path;
 
 use serde::Deserialize;
 
-/// A bug as the table has it.
+/// An entry of `bugs.toml`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Bug {
-    /// What it does.
+    /// A description of the faulty behaviour.
     pub what: String,
-    /// A history does not show it: it is one of fair shares.
+    /// Whether the bug affects only fair shares, which the history checkers cannot detect.
     #[serde(default)]
     pub shares: bool,
-    /// File, the text that is there once, and the text that takes its place.
+    /// The edits as (file, original text, replacement). The original text must occur exactly once in the file.
     changes: Vec<(String, String, String)>,
 }
 
-/// By name. A bug's number is its place, from 1.
+/// All bugs, keyed by name. A bug's number is its position in the map, starting at 1.
 pub type Bugs = BTreeMap<String, Bug>;
 
-/// A change of one file.
+/// One text replacement in a source file.
 struct Change<'a> {
     bug: &'a str,
     at: usize,
@@ -29,13 +29,14 @@ struct Change<'a> {
     becomes: String,
 }
 
-/// Reads the table.
+/// Reads `tests/mutants/bugs.toml`.
 pub fn read(repository: &Path) -> Result<Bugs, String> {
     let text = read_file(&repository.join("tests/mutants/bugs.toml"))?;
     toml::from_str(&text).map_err(|fault| format!("tests/mutants/bugs.toml: {fault}"))
 }
 
-/// The files of the core that bugs change, with all bugs in them. An error if a text is not there exactly once.
+/// Returns the contents of the core's affected files with all bugs inserted, keyed by path. Fails if a bug's original
+/// text does not occur exactly once, or if two edits overlap.
 pub fn sources(bugs: &Bugs, repository: &Path) -> Result<BTreeMap<String, String>, String> {
     let mut files: BTreeMap<String, (String, Vec<Change<'_>>)> = BTreeMap::new();
     for (number, (bug, Bug { changes, .. })) in (1..).zip(bugs) {

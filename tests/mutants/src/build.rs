@@ -8,15 +8,15 @@ use serde::Deserialize;
 
 use crate::tree::{CRATE, Tree};
 
-/// What was built.
+/// The executables that a build produced.
 pub struct Built {
-    /// Programs of tests by name: `lib` has the unit tests.
+    /// The test binaries and their names. `lib` contains the unit tests.
     pub tests: Vec<(String, PathBuf)>,
-    /// The simulator, if it is wanted.
+    /// The simulator, if it was requested.
     pub simulator: Option<PathBuf>,
 }
 
-/// A line of cargo's.
+/// One line of cargo's JSON output.
 #[derive(Deserialize)]
 struct Line {
     reason: String,
@@ -47,7 +47,7 @@ struct Span {
     is_primary: bool,
 }
 
-/// Builds everything.
+/// Drops mutants until the crate compiles, then builds all its tests and optionally the simulator.
 pub fn build(tree: &mut Tree, with_simulator: bool) -> anyhow::Result<Built> {
     loop {
         tree.write()?;
@@ -69,7 +69,7 @@ pub fn build(tree: &mut Tree, with_simulator: bool) -> anyhow::Result<Built> {
     programs(tree, &["--lib", "--tests"], with_simulator)
 }
 
-/// Builds tests of the core, and the simulator if it is wanted.
+/// Builds the selected test targets of the core, and optionally the simulator.
 pub fn programs(tree: &Tree, tests: &[&str], with_simulator: bool) -> anyhow::Result<Built> {
     let lines = cargo(tree, &[&["test", "--no-run", "--package", CRATE], tests].concat())?;
     let tests = lines.into_iter().filter_map(|line| {
@@ -90,7 +90,8 @@ pub fn programs(tree: &Tree, tests: &[&str], with_simulator: bool) -> anyhow::Re
     Ok(Built { tests, simulator })
 }
 
-/// Runs cargo in the tree; what it says, or an error if anything but a mutant is wrong.
+/// Runs cargo in the workspace and returns its messages. Any failure is an error, except for compiler errors from
+/// `cargo check`, which mutants may cause.
 fn cargo(tree: &Tree, arguments: &[&str]) -> anyhow::Result<Vec<Line>> {
     let output = Command::new("cargo")
         .args(arguments)
@@ -116,7 +117,8 @@ fn cargo(tree: &Tree, arguments: &[&str]) -> anyhow::Result<Vec<Line>> {
     Ok(lines)
 }
 
-/// The mutants at the places that a message points to; at other places that it names, if there are none at the first.
+/// Returns the mutants at a compiler message's primary spans, or at its secondary spans if the primary ones contain
+/// none.
 fn blame(tree: &Tree, message: &Message) -> Vec<u32> {
     let at = |primary: bool| {
         let spans = message

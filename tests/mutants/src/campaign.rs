@@ -13,48 +13,48 @@ use crate::mutate::Mutant;
 use crate::suite::{End, Ring, Test};
 use crate::{Args, each, lock};
 
-/// What became of a mutant.
+/// The result of testing a mutant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum MutantOutcome {
     /// A test failed.
     Killed(Ring),
-    /// A test did not end.
+    /// A test exceeded its CPU time limit.
     OutOfTime(Ring),
-    /// All tests that reach it passed.
+    /// All tests that reach the mutant passed.
     Survived,
-    /// No test reaches it.
+    /// No test reaches the mutant.
     NotReached,
-    /// It was one of these two, and tests were added since.
+    /// The mutant survived or was not reached, and must be tested again because the tests have changed.
     Again,
 }
 
 impl MutantOutcome {
-    /// Found by a test.
+    /// Returns whether a test detected the mutant.
     pub fn is_found(self) -> bool {
         matches!(self, Self::Killed(_) | Self::OutOfTime(_))
     }
 }
 
-/// A line of the file.
+/// One line of the results file.
 #[derive(Serialize, Deserialize)]
 struct Line {
     mutant: String,
     fate: MutantOutcome,
 }
 
-/// By the mutants' names.
+/// The outcome of each mutant, keyed by its name.
 pub type Fates = BTreeMap<String, MutantOutcome>;
 
-/// What is known from before.
+/// Reads the outcomes that earlier runs recorded.
 pub fn read(file: &Path) -> Fates {
     let text = std::fs::read_to_string(file).unwrap_or_default();
-    // The last line may have been cut short.
+    // The last line is truncated if the run was interrupted.
     let lines = text.lines().filter_map(|line| serde_json::from_str::<Line>(line).ok());
     lines.map(|line| (line.mutant, line.fate)).collect()
 }
 
-/// Writes what is known anew.
+/// Overwrites the results file with the given outcomes.
 pub fn write(file: &Path, fates: &Fates) -> anyhow::Result<()> {
     let lines = fates.iter().map(|(mutant, fate)| {
         let (mutant, fate) = (mutant.clone(), *fate);
@@ -64,12 +64,12 @@ pub fn write(file: &Path, fates: &Fates) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Tries the mutants that are not in `fates`, and appends what becomes of them to the file.
+/// Tests the mutants that have no final outcome yet, and appends their outcomes to the results file.
 pub fn run(args: &Args, tests: &[Test], mutants: &[&Mutant], file: &Path, fates: &mut Fates) -> anyhow::Result<()> {
     let again = |mutant: &Mutant| fates.get(&mutant.name()).map(|fate| *fate == MutantOutcome::Again);
     let left = mutants.iter().filter(|mutant| again(mutant) != Some(false));
     let mut left: Vec<_> = left.collect();
-    // Of all files in turn, so that the first ones say how it will go.
+    // Interleave the mutants of all files, so that early results are representative.
     left.sort_by_key(|mutant| (again(mutant), mutant.id.wrapping_mul(0x9e37_79b9)));
     let file = OpenOptions::new().create(true).append(true).open(file)?;
     let progress = Mutex::new(Progress {
@@ -91,7 +91,7 @@ pub fn run(args: &Args, tests: &[Test], mutants: &[&Mutant], file: &Path, fates:
     Ok(())
 }
 
-/// Runs the tests that reach a mutant until one finds it.
+/// Runs the tests that reach a mutant, until one of them detects it.
 fn try_one(args: &Args, tests: &[Test], mutant: &Mutant) -> anyhow::Result<MutantOutcome> {
     let mut fate = MutantOutcome::NotReached;
     for test in tests.iter().filter(|test| test.reached.contains(&mutant.id)) {
@@ -123,7 +123,7 @@ impl Progress<'_> {
         Ok(())
     }
 
-    /// Often and in one place on a terminal, seldom and line by line in a file.
+    /// Prints the progress. A terminal gets frequent updates of a single line, and a file gets an occasional new line.
     fn say(&mut self, last: bool) {
         let mut out = std::io::stderr();
         let pause = if out.is_terminal() {

@@ -52,7 +52,7 @@ pub struct Args {
     /// Tests run at once; default: as many as there are processors.
     #[arg(long, default_value_t = processors())]
     jobs: usize,
-    /// Where tests run.
+    /// The working directory of the tests.
     #[arg(skip)]
     scratch: PathBuf,
 }
@@ -72,7 +72,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns the number of survivors beyond the budget, or of bugs that were not found.
+/// Returns the number of surviving mutants in excess of the budget, or the number of undetected bugs.
 fn run(mut args: Args) -> anyhow::Result<usize> {
     std::fs::create_dir_all(&args.work)?;
     let work = std::fs::canonicalize(&args.work)?;
@@ -114,7 +114,8 @@ fn run(mut args: Args) -> anyhow::Result<usize> {
     Ok(report.survivors.saturating_sub(chosen.len() * args.budget / 100))
 }
 
-/// What was found on the same sources by the same tests counts, so a run that was cut short goes on.
+/// Loads the earlier outcomes that are still valid, so that an interrupted run can resume. Outcomes are valid if the
+/// sources and tests are unchanged.
 fn known(args: &Args, tree: &Tree, work: &Path, file: &Path) -> anyhow::Result<campaign::Fates> {
     let now = format!("{:x} {} {}", tree.fingerprint, args.cases, args.seeds);
     let mark = work.join("tried-with");
@@ -131,7 +132,7 @@ fn known(args: &Args, tree: &Tree, work: &Path, file: &Path) -> anyhow::Result<c
     Ok(fates)
 }
 
-/// Does something for each number below `count`, several at once; stops at the first error.
+/// Calls `work` for each number below `count`, on `jobs` threads. Stops at the first error.
 fn each(jobs: usize, count: usize, work: impl Fn(usize) -> anyhow::Result<()> + Sync) -> anyhow::Result<()> {
     let next = AtomicUsize::new(0);
     let fault = Mutex::new(Ok(()));

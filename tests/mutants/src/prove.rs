@@ -9,12 +9,12 @@ use crate::build::Built;
 use crate::suite::LIMITED;
 use crate::{Args, each};
 
-/// Most seconds of processor time for one bug.
+/// The CPU time limit for one bug, in seconds.
 const SECONDS_MAX: &str = "900";
-/// Most seeds tried for one bug.
+/// The range of simulator seeds to try for one bug.
 const SEEDS: &str = "0..300";
 
-/// Looks for the bugs of these names, or for all. Returns how many were not found.
+/// Tries to detect the named bugs, or all bugs if `names` is empty. Returns the number of undetected bugs.
 pub fn prove(args: &Args, bugs: &Bugs, names: &[String], built: &Built) -> anyhow::Result<usize> {
     if let Some(unknown) = names.iter().find(|name| !bugs.contains_key(*name)) {
         bail!("there is no bug {unknown:?} in tests/mutants/bugs.toml");
@@ -38,7 +38,7 @@ pub fn prove(args: &Args, bugs: &Bugs, names: &[String], built: &Built) -> anyho
     Ok(missed)
 }
 
-/// Who finds a bug, if anybody does.
+/// Runs the check for one bug, and describes how the bug was detected. Returns `None` if it was not.
 fn found_by(args: &Args, built: &Built, number: u32, bug: &Bug) -> anyhow::Result<Option<String>> {
     let (program, arguments, found): (_, &[&str], _) = if bug.shares {
         let properties = built.tests.iter().find(|(name, _)| name == "properties");

@@ -7,14 +7,14 @@ use crate::campaign::{Fates, MutantOutcome};
 use crate::mutate::Mutant;
 use crate::suite::Ring;
 
-/// Counts of mutants.
+/// The number of mutants with each outcome.
 #[derive(Clone, Copy, Default)]
 struct Counts {
     mutants: u64,
     unit: u64,
     properties: u64,
     simulator: u64,
-    /// Of those, found because a test did not end.
+    /// The number of detected mutants that were detected by a timeout.
     out_of_time: u64,
     survived: u64,
     not_reached: u64,
@@ -53,15 +53,15 @@ impl Counts {
     }
 }
 
-/// The report.
+/// The report of a mutation testing run.
 pub struct Report {
-    /// For people.
+    /// The human-readable report.
     pub text: String,
-    /// Mutants that no test found.
+    /// The number of mutants that no test detected.
     pub survivors: usize,
 }
 
-/// Sums up.
+/// Summarizes the outcomes by file and by kind of mutation, and lists the survivors.
 pub fn report(mutants: &[&Mutant], fates: &Fates) -> anyhow::Result<Report> {
     let mut all = Counts::default();
     let mut files: BTreeMap<&str, Counts> = BTreeMap::new();

@@ -13,59 +13,63 @@ use crate::build::Built;
 use crate::tree::Tree;
 use crate::{Args, each, lock};
 
-/// Processor time is limited, not the clock's: a busy machine kills no mutant. Memory is, for loops that fill it.
+/// A shell script that runs a test with resource limits. It limits CPU time instead of wall-clock time, so that a busy
+/// machine does not kill mutants. The memory limit stops loops that allocate endlessly.
 pub const LIMITED: &str = "ulimit -t \"$1\" && ulimit -v 4000000 && shift && exec \"$@\"";
 
-/// The same memory. The last line tells the processor time that it took: in user mode, then in the kernel.
+/// A shell script that runs a test with the same memory limit, and then prints its user and system CPU time on the last
+/// line.
 const MEASURED: &str = "ulimit -v 4000000 && \"$@\" >/dev/null && times";
 
-/// How tests end that found something: of the test harness, and of the simulator.
+/// The exit codes with which the test harness and the simulator report a failure.
 const FOUND: [i32; 2] = [101, 1];
-/// SIGILL, SIGABRT, SIGBUS, SIGSEGV: what a process does to itself.
+/// SIGILL, SIGABRT, SIGBUS and SIGSEGV: the signals that indicate a crash.
 const DIED: [i32; 4] = [4, 6, 7, 11];
 
-/// The test that judges the random histories themselves. It takes longest of all and finds nothing that others do not.
+/// The test that checks the quality of the random histories. It is skipped, because it is the slowest test and detects
+/// no additional mutants.
 const OF_HISTORIES: &str = "effort::random_histories_are_not_idle";
 
-/// Who looks.
+/// A group of tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Ring {
-    /// Tests beside the code.
+    /// The unit tests in `src`.
     Unit,
-    /// Tests in `tests`.
+    /// The property tests in `tests`.
     Properties,
-    /// The simulator, on some seeds.
+    /// The simulator, run with a range of seeds.
     Simulator,
 }
 
-/// One test.
+/// A test that can be run against mutants.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Test {
-    /// Its name.
+    /// The names of the binary and the test.
     pub name: String,
-    /// Where it belongs.
+    /// The group that the test belongs to.
     pub ring: Ring,
-    /// Mutants that it reaches.
+    /// The ids of the mutants that the test reaches.
     pub reached: BTreeSet<u32>,
     program: PathBuf,
     arguments: Vec<String>,
-    /// Without a mutant.
+    /// The test's CPU time without a mutant.
     seconds: f64,
 }
 
-/// How a test ended.
+/// The result of running a test against a mutant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// It found nothing.
+    /// The test passed.
     Passed,
-    /// It failed, or the process died.
+    /// The test failed or crashed.
     Failed,
-    /// It used more processor time than it may.
+    /// The test exceeded its CPU time limit.
     OutOfTime,
 }
 
-/// All tests, those of each ring together and the quickest first. They are kept for a run that goes on with the same ones.
+/// Returns all tests, sorted by group and then by CPU time. The list is cached, so that a resumed run does not profile
+/// the tests again.
 pub fn all(args: &Args, built: &Built, tree: &Tree, work: &Path) -> anyhow::Result<Vec<Test>> {
     let file = work.join(format!(
         "tests-{:x}-{}-{}.json",
@@ -116,7 +120,7 @@ pub fn all(args: &Args, built: &Built, tree: &Tree, work: &Path) -> anyhow::Resu
 }
 
 impl Test {
-    /// Runs it without a mutant, to see what it reaches and how long it takes.
+    /// Runs the test without a mutant, to record the mutants that it reaches and its CPU time.
     fn look(&mut self, args: &Args, file: &Path) -> anyhow::Result<()> {
         std::fs::write(file, "")?;
         let mut command = self.command(args, &[MEASURED, "sh"]);
@@ -132,7 +136,7 @@ impl Test {
         Ok(())
     }
 
-    /// Runs it with a mutant.
+    /// Runs the test with the given mutant active.
     pub fn run(&self, args: &Args, mutant: u32) -> anyhow::Result<End> {
         let seconds = 1 + (3.0 * self.seconds) as u64;
         let mut command = self.command(args, &[LIMITED, "sh", &seconds.to_string()]);
@@ -144,13 +148,13 @@ impl Test {
             (Some(0), _) => Ok(End::Passed),
             (Some(code), _) if FOUND.contains(&code) => Ok(End::Failed),
             (_, Some(signal)) if DIED.contains(&signal) => Ok(End::Failed),
-            // SIGKILL and SIGXCPU: what the system sends.
+            // The kernel enforces the CPU time limit with SIGKILL and SIGXCPU.
             (_, Some(9 | 24)) => Ok(End::OutOfTime),
             _ => bail!("{} cannot be run: {status}", self.name),
         }
     }
 
-    /// The test as the arguments of a shell's script.
+    /// Builds a command that runs a shell script with the test's command line as its arguments.
     fn command(&self, args: &Args, script: &[&str]) -> Command {
         let mut command = Command::new("sh");
         command
@@ -159,7 +163,7 @@ impl Test {
             .arg(&self.program)
             .args(&self.arguments)
             .env("MUSTER_CASES", args.cases.to_string())
-            // The same histories each time, none made smaller once it has failed, and none kept in the repository.
+            // Generate the same histories in every run, and neither shrink failures nor save them in the repository.
             .env("PROPTEST_RNG_SEED", "1")
             .env("PROPTEST_MAX_SHRINK_ITERS", "0")
             .env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1")
@@ -171,7 +175,7 @@ impl Test {
     }
 }
 
-/// The sum of both times in the last line of `times`, e.g. `1m2.5s 0m0.1s`.
+/// Returns the sum of the user and system time on the last line of the output of `times`, such as `1m2.5s 0m0.1s`.
 fn seconds(times: &str) -> Option<f64> {
     let both = times.lines().last()?.split_whitespace().map(|time| {
         let (minutes, seconds) = time.split_once('m')?;

@@ -10,39 +10,40 @@ use crate::mutate::{self, Mutant, Segment, Site};
 
 /// The crate under test.
 pub const CRATE: &str = "muster-core";
-/// The others that are needed.
+/// The other crates that the workspace needs.
 const OTHERS: [&str; 4] = ["muster-cron", "muster-encoding", "muster-record", "muster-sim"];
-/// Files without mutants: tests, and the recount that tests compare the state with. A mutant that makes the judge blind is not
-/// seen as long as the state is good, and says nothing of the rules.
+/// Path fragments of files that are not mutated: tests, and the consistency checks that they run on the state. A mutant
+/// that disables a check has no effect while the state is correct, so it reveals nothing about the tests.
 const LEFT_OUT: &[&str] = &["src/testing.rs", "/check", "/tests/", "tests.rs"];
 
-/// Names of mutants that do not compile.
+/// The file that lists the names of mutants that do not compile.
 const DROPPED: &str = "dropped";
 
 /// A source file with mutants.
 struct File {
-    /// From the root of the crate.
+    /// The path relative to the crate's root.
     path: String,
     source: String,
     sites: Vec<Site>,
     segments: Vec<Segment>,
 }
 
-/// The workspace.
+/// A copy of the workspace that contains the mutated crate.
 pub struct Tree {
-    /// Where it is.
+    /// The workspace's directory.
     pub root: PathBuf,
-    /// All mutants, by number less 1.
+    /// All mutants. A mutant's index is its id minus 1.
     pub mutants: Vec<Mutant>,
-    /// Those that do not compile.
+    /// The ids of the mutants that do not compile.
     pub dropped: BTreeSet<u32>,
-    /// Changes when a source or a test of the crate does, or the mutants.
+    /// A hash of the crate's sources, tests and mutants.
     pub fingerprint: u64,
     files: Vec<File>,
 }
 
 impl Tree {
-    /// Copies what is needed of the repository and finds all mutants. `bugs`: no mutants, but these files as they are here.
+    /// Copies the required crates from the repository and finds all mutants. If `bugs` is given, no mutants are
+    /// generated, and its files replace the originals.
     pub fn make(repository: &Path, root: PathBuf, bugs: Option<&BTreeMap<String, String>>) -> anyhow::Result<Self> {
         let mut tree = Self {
             root,
@@ -111,7 +112,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Adds a file as it is.
+    /// Adds a file without mutating it.
     fn add_plain(&mut self, path: String, source: String) {
         self.files.push(File {
             path,
@@ -121,7 +122,7 @@ impl Tree {
         });
     }
 
-    /// Drops mutants that do not compile, and remembers them by name: the next build begins with what this one learnt.
+    /// Drops mutants that do not compile, and saves their names so that the next build can skip them.
     pub fn drop(&mut self, mutants: impl IntoIterator<Item = u32>) -> anyhow::Result<()> {
         self.dropped.extend(mutants);
         let names = self
@@ -131,7 +132,7 @@ impl Tree {
         self.put(DROPPED, &names.collect::<String>())
     }
 
-    /// Writes the files with all mutants that were not dropped.
+    /// Writes the source files with all mutants that have not been dropped.
     pub fn write(&mut self) -> anyhow::Result<()> {
         let mut files = std::mem::take(&mut self.files);
         for file in &mut files {
@@ -151,7 +152,7 @@ impl Tree {
         Ok(())
     }
 
-    /// The mutants written around a place where the compiler found something wrong; the smallest piece that holds it.
+    /// Returns the mutants of the smallest generated segment that contains the span of a compiler error.
     pub fn blame(&self, file: &str, start: usize, end: usize) -> Vec<u32> {
         let path = file.strip_prefix(&format!("crates/{CRATE}/")).unwrap_or(file);
         let segments = self
@@ -164,7 +165,7 @@ impl Tree {
         smallest.map_or_else(Vec::new, |segment| segment.mutants.clone())
     }
 
-    /// Writes a file if it is not so already, so that cargo builds what changed.
+    /// Writes a file only if its contents have changed, so that cargo does not rebuild unnecessarily.
     fn put(&self, path: &str, text: &str) -> anyhow::Result<()> {
         let path = self.root.join(path);
         if std::fs::read_to_string(&path).is_ok_and(|before| before == text) {
@@ -176,7 +177,7 @@ impl Tree {
         std::fs::write(&path, text).with_context(|| path.display().to_string())
     }
 
-    /// Removes files that the repository has no more.
+    /// Removes the files that no longer exist in the repository.
     fn tidy(&self, there: &BTreeSet<String>) -> anyhow::Result<()> {
         let mut paths = Vec::new();
         list(&self.root.join("crates"), &mut paths)?;
@@ -193,7 +194,7 @@ fn read(path: &Path) -> anyhow::Result<String> {
     std::fs::read_to_string(path).with_context(|| path.display().to_string())
 }
 
-/// All files in a folder.
+/// Appends the paths of all files under `folder` to `paths`.
 fn list(folder: &Path, paths: &mut Vec<PathBuf>) -> anyhow::Result<()> {
     for entry in std::fs::read_dir(folder).with_context(|| folder.display().to_string())? {
         let path = entry?.path();

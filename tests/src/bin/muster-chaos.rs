@@ -56,14 +56,14 @@ fn main() -> ExitCode {
         faults = Fault::ALL.into_iter().filter(|fault| !fault.is_special()).collect();
     }
     let loses = |fault: &Fault| fault.needs_own_network() && lacking(*fault).is_none();
-    // Before there are threads: they would stay in the old one.
+    // Enter the network namespace before starting any threads, which would remain in the old one.
     if faults.iter().any(loses)
         && let Err(fault) = enter_own_network()
     {
         eprintln!("muster-chaos: a network of its own: {fault}");
         return ExitCode::from(2);
     }
-    // Proxies, clients and idle connections are all in this process.
+    // This process holds the sockets of all proxies, clients and idle connections.
     raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = match runtime {
@@ -101,7 +101,7 @@ fn main() -> ExitCode {
         }
     });
     let Some(report) = report else {
-        // The nodes end with the tasks that hold them.
+        // Dropping the runtime drops the tasks that own the nodes, which kills them.
         drop(runtime);
         eprintln!("interrupted; seed {seed}");
         return ExitCode::from(2);

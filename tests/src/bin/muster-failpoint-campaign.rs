@@ -60,7 +60,7 @@ fn main() -> ExitCode {
         }
     });
     let Some(outcome) = outcome else {
-        // The nodes end with the tasks that hold them.
+        // Dropping the runtime drops the tasks that own the nodes, which kills them.
         drop(runtime);
         return done(Err(format!("interrupted; seed {}", settings.seed)));
     };

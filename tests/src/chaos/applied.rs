@@ -8,28 +8,31 @@ use muster_sim::history::{AppliedReader, Record, digest, machine_clock};
 use crate::chaos::world::World;
 use crate::{Cluster, RECORD_APPLIED};
 
-/// Where the nodes of a run record.
+/// The directory in which the nodes of a run record the entries that they apply.
 pub(crate) struct AppliedLogs(PathBuf);
 
 impl AppliedLogs {
-    /// Where the nodes of a cluster record: beside their disks, so that a power cut leaves it whole.
+    /// Returns the recording directory of a cluster. It is outside the nodes' disks, so that a simulated power failure
+    /// does not affect it.
     pub(crate) fn of(cluster: &Cluster) -> Self {
         Self(cluster.path().join("applied"))
     }
 
-    /// Tells a node to record from its next start on.
+    /// Enables recording on a node, starting with its next start.
     pub(crate) fn ask(cluster: &mut Cluster, id: u64) {
         let dir = Self::of(cluster).0.display().to_string();
         cluster.set_environment(id, RECORD_APPLIED, &dir);
     }
 
-    /// Writes everything into the history, and the effects of an entry once, unless nodes differ. The nodes must have
-    /// ended. `last`: the highest id that a node ever had; `ids`: the nodes that are there at the end, which must have
-    /// recorded something. Returns the number of records.
+    /// Copies all records into the history and returns their number. An entry's effects are written only once, unless
+    /// they differ between nodes. All nodes must have exited.
+    ///
+    /// `last` is the highest node id that was ever used. `ids` are the remaining nodes, each of which must have
+    /// recorded at least one entry.
     pub(crate) fn merge(&self, world: &World, last: u64, ids: &[u64]) -> u64 {
         let recorder = &world.recorder;
         let began = machine_clock().saturating_sub(recorder.now());
-        // By index: who wrote its effects, and their digest.
+        // For each log index, the first node that recorded it and the digest of its effects.
         let mut effects: HashMap<u64, (u64, u64)> = HashMap::new();
         let mut all = 0;
         for id in 1..=last {
@@ -74,7 +77,7 @@ impl AppliedLogs {
         all
     }
 
-    /// Removes what was merged.
+    /// Removes the recordings after they have been merged.
     pub(crate) fn remove(&self) {
         remove(&self.0);
     }

@@ -12,18 +12,19 @@ use crate::chaos::observer::Observer;
 use crate::chaos::scan::jobs_and_tenants;
 use crate::chaos::world::World;
 
-/// Longest time in which live jobs do not become fewer, machines being slow. The whole may take longer: the longer a run, the more jobs
-/// wait for its rate limits.
+/// How long the drain may continue without the number of live jobs decreasing, allowing for slow machines. The whole
+/// drain may take longer, because longer runs leave more jobs waiting for rate limits.
 pub(crate) const DRAIN: Duration = Duration::from_mins(4);
 
-/// Waits until no job is live. False: some still are.
+/// Waits until no job is live. Returns `false` if the drain stalls.
 pub(crate) async fn drain(world: &Arc<World>) -> bool {
     let client = world.client(0);
     let mut end = Instant::now() + DRAIN;
     let mut process = world.recorder.process();
     let mut live = None;
     while Instant::now() < end {
-        // Probes whose cancel was never answered would wait for an hour.
+        // Cancel the remaining probe jobs, whose earlier cancellation got no response. They would otherwise wait for an
+        // hour.
         for probe in probes(&client).await.unwrap_or_default() {
             let Ok(job) = probe.id.parse() else { continue };
             let call = process.invoke(Operation::Cancel {
@@ -62,7 +63,7 @@ pub(crate) async fn drain(world: &Arc<World>) -> bool {
     false
 }
 
-/// Nothing behind a strict job that died would ever be done.
+/// Releases all held ordering keys. With the strict policy, jobs behind a dead job would otherwise never run.
 async fn release_orders(world: &World, process: &mut Process) {
     for tenant in &TENANTS {
         let Ok(owner) = world.client(0).with_tenant(tenant.name) else {
@@ -106,7 +107,7 @@ async fn probes(client: &Client) -> Result<Vec<JobInfo>, Error> {
     Ok(found)
 }
 
-/// Writes down all jobs, tenants and nodes.
+/// Records the final state of all jobs, tenants and nodes.
 pub(crate) async fn scan(world: &World, observer: &Observer, ids: &[u64]) {
     let recorder = &world.recorder;
     let client = world.client(1);
@@ -138,7 +139,7 @@ pub(crate) async fn scan(world: &World, observer: &Observer, ids: &[u64]) {
     }));
 }
 
-/// All nodes at one index, if they come to one.
+/// Returns the state of all nodes once they have applied the same index, or their latest state after a timeout.
 async fn nodes(observer: &Observer, ids: &[u64]) -> Vec<FinalNode> {
     let end = Instant::now() + Duration::from_mins(1);
     loop {

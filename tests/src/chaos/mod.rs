@@ -21,7 +21,7 @@ pub use options::Options;
 pub use report::{FaultCount, Report};
 pub use run::run;
 
-/// What a fault needs that this machine lacks; `None`: it can be injected.
+/// Returns a requirement of the fault that this machine does not meet, or `None` if the fault can be injected.
 pub fn lacking(fault: Fault) -> Option<&'static str> {
     faults::lacking(fault)
 }

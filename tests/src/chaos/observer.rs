@@ -10,12 +10,12 @@ use tokio::task::JoinHandle;
 
 use crate::chaos::world::Complaints;
 
-/// Between two looks at a node.
+/// The interval between two status requests to a node.
 const EVERY: Duration = Duration::from_millis(150);
-/// Longest wait for a look's answer.
+/// The timeout of a status request.
 const ANSWER: Duration = Duration::from_secs(1);
 
-/// Looks at all nodes. Clones share what was seen.
+/// Polls the status of all nodes. Clones share their observations.
 #[derive(Clone)]
 pub(crate) struct Observer {
     watched: Arc<Mutex<BTreeMap<u64, Watched>>>,
@@ -31,10 +31,10 @@ struct Watched {
 
 #[derive(Default)]
 struct Seen {
-    /// Term and node of each leader, by its own word. Leaders are ordered so: in one term a second one may follow with a greater
-    /// id.
+    /// The term and id of each node that reported itself as the leader. The pairs sort chronologically, because a
+    /// second leader in the same term has a greater id.
     leaders: BTreeSet<(u64, u64)>,
-    /// Index to hash and the node that showed it first.
+    /// The state hash at each applied index, and the node that last reported it.
     hashes: HashMap<u64, (u64, u64)>,
     compared: u64,
 }
@@ -53,7 +53,7 @@ impl Observer {
         self.watched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks at a node until told otherwise.
+    /// Starts polling a node.
     pub(crate) fn watch(&self, id: u64, address: String) {
         let (observer, client, own) = (self.clone(), client(&address), address.clone());
         let looks = tokio::spawn(async move {
@@ -67,19 +67,19 @@ impl Observer {
         self.watched().insert(id, Watched { address, looks });
     }
 
-    /// A node is gone.
+    /// Stops polling a node that has left the cluster.
     pub(crate) fn unwatch(&self, id: u64) {
         if let Some(watched) = self.watched().remove(&id) {
             watched.looks.abort();
         }
     }
 
-    /// No node is looked at any more.
+    /// Stops polling all nodes.
     pub(crate) fn end(&self) {
         self.watched().values().for_each(|watched| watched.looks.abort());
     }
 
-    /// What a node says of itself now, on a new connection.
+    /// Requests a node's current status over a new connection.
     pub(crate) async fn ask(&self, id: u64) -> Option<ClusterStatus> {
         let address = self.watched().get(&id)?.address.clone();
         let status = client(&address).node_status(&address).await.ok()?;
@@ -98,7 +98,8 @@ impl Observer {
         }
         let (index, hash) = (status.applied_index, status.state_hash);
         if index == 0 {
-            // The first entry, or nothing at all yet: a node that joins or is refilled begins there.
+            // Index 0 is ambiguous: a node that is joining or being refilled also reports it before it has applied
+            // anything.
             return;
         }
         match seen.hashes.insert(index, (hash, id)) {
@@ -114,18 +115,18 @@ impl Observer {
         }
     }
 
-    /// The leader last seen.
+    /// Returns the most recent leader that was observed.
     pub(crate) fn leader(&self) -> Option<u64> {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         seen.leaders.last().map(|(_, id)| *id)
     }
 
-    /// Leaders seen.
+    /// Returns the number of leaders that were observed.
     pub(crate) fn leaders(&self) -> usize {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).leaders.len()
     }
 
-    /// Times that two nodes were seen at one index.
+    /// Returns how often the hashes of two nodes were compared at the same index.
     pub(crate) fn compared(&self) -> u64 {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).compared
     }

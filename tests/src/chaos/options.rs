@@ -5,30 +5,31 @@ use std::time::Duration;
 
 use crate::chaos::Fault;
 
-/// What a run is to do.
+/// The options of a chaos run.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// How long faults and load go on.
+    /// How long faults and load continue.
     pub time: Duration,
-    /// 3 or 5.
+    /// The number of nodes: 3 or 5.
     pub nodes: usize,
-    /// Decides faults, their order and targets, and the load.
+    /// The seed that determines the faults, their order and targets, and the load.
     pub seed: u64,
-    /// Faults to choose from.
+    /// The faults to choose from.
     pub faults: Vec<Fault>,
-    /// Calls per second of all clients together, when the cluster answers at once.
+    /// The total calls per second of all clients, if the cluster responds immediately.
     pub rate: u32,
-    /// Where configuration, data, logs and history are kept; `None`: in a temporary directory that stays only if
-    /// something is wrong.
+    /// The directory in which to keep the configuration, data, logs and history. With `None`, a temporary directory is
+    /// used, and is kept only if the run fails.
     pub keep: Option<PathBuf>,
-    /// Say how it goes on standard error.
+    /// Whether to print progress to standard error.
     pub progress: bool,
-    /// Nodes are the program with failpoints, and keep little of their log, so that all of its points are passed.
+    /// Whether nodes run the binary with failpoints. They then retain little of their log, so that all failpoints are
+    /// reached.
     pub failpoints: bool,
 }
 
 impl Options {
-    /// What repeats a run: the same faults and the same load.
+    /// Returns the command line that repeats the run with the same faults and load.
     pub fn command(&self) -> String {
         let minutes = (self.time.as_secs_f64() / 6.0).round() / 10.0;
         let mut command = format!(

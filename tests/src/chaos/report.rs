@@ -10,52 +10,52 @@ use muster_sim::history::OperationKind;
 
 use crate::chaos::Fault;
 
-/// What a fault came to.
+/// The statistics of one kind of fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FaultCount {
-    /// Times it was injected.
+    /// How often the fault was injected.
     pub injected: u64,
-    /// Times it was seen to do something.
+    /// How often the fault had an observable effect.
     pub took_effect: u64,
 }
 
-/// What came of a run.
+/// The results of a chaos run.
 pub struct Report {
-    /// Decides faults and load.
+    /// The seed that determined the faults and the load.
     pub seed: u64,
-    /// How long faults and load went on.
+    /// How long faults and load continued.
     pub time: Duration,
-    /// By fault.
+    /// The statistics of each fault.
     pub faults: BTreeMap<Fault, FaultCount>,
-    /// Calls: done, not done, unknown.
+    /// For each operation, the number of calls that were done, not done and unknown.
     pub calls: BTreeMap<OperationKind, [u64; 3]>,
-    /// Longest time without an acknowledged enqueue, and when in the run it began.
+    /// The longest time without an acknowledged enqueue, and its offset from the start of the run.
     pub gap: (Duration, Duration),
-    /// From the end of the last fault until all work was done.
+    /// The time from the end of the last fault until all jobs had finished.
     pub drained_after: Duration,
-    /// Leaders elected.
+    /// The number of leaders that were elected.
     pub leaders: usize,
-    /// Times that two nodes were seen at one index, and compared.
+    /// How often the hashes of two nodes were compared at the same index.
     pub compared: u64,
-    /// Entries that nodes recorded as applied.
+    /// The number of applied entries that the nodes recorded.
     pub recorded: u64,
     /// The highest resident memory of any node, in bytes.
     pub peak_memory: u64,
-    /// What the checkers say.
+    /// The results of the history checkers.
     pub tally: Tally,
-    /// What else is wrong.
+    /// Problems that the harness found, apart from the checkers' violations.
     pub complaints: Vec<String>,
-    /// Where logs, data and the history are, when they were kept.
+    /// The directory with the logs, data and history, if it was kept.
     pub kept: Option<PathBuf>,
 }
 
 impl Report {
-    /// Nothing is wrong.
+    /// Returns whether the run found no violations and no other problems.
     pub fn is_good(&self) -> bool {
         self.tally.violations() == 0 && self.complaints.is_empty()
     }
 
-    /// Faults that took effect.
+    /// Returns the number of injected faults that took effect.
     pub fn took_effect(&self) -> u64 {
         self.faults.values().map(|count| count.took_effect).sum()
     }

@@ -25,21 +25,21 @@ use crate::chaos::work::Workers;
 use crate::chaos::world::{Addresses, Calls, Complaints, Resource, World};
 use crate::{Cluster, NodePorts, eventually, free_ports};
 
-/// Clocks of nodes and deliveries to workers may be so far from the recording clock: a frozen node delivers what it
-/// had in its hands when it is thawed.
+/// How far the clocks of nodes and the deliveries to workers may deviate from the recorder's clock. A frozen node
+/// delivers its pending jobs only when it resumes.
 const SLACK: Duration = Duration::from_secs(25);
-/// From one line about the progress to the next.
+/// The interval between two progress lines.
 const PROGRESS: Duration = Duration::from_secs(5);
-/// A cluster of five on a busy machine.
+/// The startup timeout, which allows for a five-node cluster on a busy machine.
 const START: Duration = Duration::from_mins(1);
-/// Workers that do not go when a node is drained are made to soon.
+/// Additional configuration, which soon disconnects the workers that remain on a drained node.
 const TABLES: &str = "\n[server]\nsession_drain = \"4s\"\n";
 /// In a run of this length, every feature of the workload must take effect.
 const ALL_FEATURES: Duration = Duration::from_mins(5);
-/// A fault comes at least so often.
+/// The assumed maximum interval between two faults.
 const FAULT_EVERY: Duration = Duration::from_secs(4);
 
-/// Runs a cluster under load and faults, and judges what was seen.
+/// Runs a cluster under load and faults, and checks the recorded history.
 pub async fn run(options: &Options) -> Report {
     let running = Running::begin(options).await;
     running.injector.run(&options.faults, options.time).await;
@@ -47,7 +47,7 @@ pub async fn run(options: &Options) -> Report {
     running.end().await
 }
 
-/// A cluster under load, until it is ended and judged.
+/// A chaos run in progress: a cluster under load.
 pub(super) struct Running {
     options: Options,
     place: RunDirectory,
@@ -80,7 +80,7 @@ impl Running {
         }
     }
 
-    /// Heals everything, waits until all work is done, and has the history judged.
+    /// Heals all faults, waits for all jobs to finish, and checks the history.
     pub(super) async fn end(self) -> Report {
         let Self {
             options,
@@ -94,7 +94,8 @@ impl Running {
             began,
         } = self;
         let time = began.elapsed();
-        // A call may be under way until its deadline, and a stopped queue is resumed even now.
+        // Heal first: calls may be in flight until their deadline, and the operator still has to resume any paused
+        // queue.
         injector.heal().await;
         let healed = Instant::now();
         let resting = tokio::spawn({
@@ -171,7 +172,7 @@ impl Running {
     }
 }
 
-/// Where a run writes.
+/// The directory that contains a run's files.
 struct RunDirectory {
     path: PathBuf,
     temporary: Option<TempDir>,
@@ -196,7 +197,7 @@ impl RunDirectory {
         }
     }
 
-    /// The directory, if it stays.
+    /// Removes a temporary directory if the run passed. Returns the path if the directory is kept.
     fn end(self, good: bool) -> Option<PathBuf> {
         match self.temporary {
             Some(dir) if good => {
@@ -283,7 +284,8 @@ fn header(options: &Options) -> Header {
         faults.join(",")
     );
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    // In a run too short for all faults those that come must take effect; in a longer one all must come.
+    // In a run that is too short for all faults, only the injected faults must take effect. A longer run must include
+    // all of them.
     let cards: usize = options.faults.iter().map(|fault| fault.weight()).sum();
     let long = options.time >= FAULT_EVERY * 2 * cards as u32;
     let kinds = options.faults.iter().map(|fault| fault.kind());
@@ -309,7 +311,7 @@ fn header(options: &Options) -> Header {
             ]
             .into(),
             faults: kinds,
-            // What waits for rate limits grows with the run.
+            // The backlog behind rate limits grows with the length of the run.
             drained_within_us: Some((DRAIN + Duration::from_secs(120 + seconds)).as_micros() as u64),
         },
         limits_memory: options.faults.contains(&Fault::KillFull),
@@ -317,7 +319,7 @@ fn header(options: &Options) -> Header {
     }
 }
 
-/// Looks after the nodes, and says how it goes.
+/// Periodically checks for exited nodes and excessive memory use, and prints the progress.
 async fn progress(injector: Arc<Injector>, options: Options) {
     let began = Instant::now();
     let mut said = began;

@@ -7,7 +7,7 @@ use muster_sim::history::{Counts, FinalJob, FinalQueue, FinalTenant, Record, Rec
 
 use crate::chaos::load::state;
 
-/// Writes down these tenants and all their jobs.
+/// Records the final state of the given tenants, their queues and all their jobs.
 pub(crate) async fn jobs_and_tenants(client: &Client, tenants: &[&str], recorder: &Recorder) -> Result<(), Error> {
     for tenant in tenants {
         let owner = client.with_tenant(tenant)?;
@@ -37,7 +37,8 @@ pub(crate) async fn jobs_and_tenants(client: &Client, tenants: &[&str], recorder
     Ok(())
 }
 
-/// A job as it stands. How many attempts failed is not told: it is what remains of the attempts.
+/// Converts a job to its final record. The API does not report the number of failed attempts, so it is derived from the
+/// other counts.
 fn last_of_job(job: &JobInfo) -> Option<FinalJob> {
     let good = matches!(job.state, JobState::Succeeded | JobState::Running);
     let ended_at = job.ended_at.and_then(|at| at.duration_since(UNIX_EPOCH).ok());

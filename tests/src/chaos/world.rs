@@ -12,21 +12,21 @@ use rand::rngs::StdRng;
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
-/// What all parts of a run share.
+/// The state shared by the clients, workers and fault injector of a run.
 pub(crate) struct World {
     pub(crate) recorder: Recorder,
     pub(crate) seed: u64,
-    /// Public addresses of the nodes that are there now, by id.
+    /// The API addresses of the current nodes.
     pub(crate) addresses: Addresses,
     pub(crate) resource: Resource,
     pub(crate) calls: Calls,
     pub(crate) complaints: Complaints,
-    /// True: no new calls.
+    /// Set to `true` when clients must stop making new calls.
     pub(crate) over: watch::Sender<bool>,
 }
 
 impl World {
-    /// A source of randomness of one's own, the same in each run with this seed.
+    /// Returns an independent random number generator for one component. Its sequence is determined by the run's seed.
     pub(crate) fn rng(&self, part: &str, number: u64) -> StdRng {
         let mut seed = [0; 32];
         seed[..8].copy_from_slice(&self.seed.to_le_bytes());
@@ -37,12 +37,13 @@ impl World {
         StdRng::from_seed(seed)
     }
 
-    /// A client that begins at one of the nodes and gives up after a few seconds, so that unknown outcomes happen.
+    /// Returns a client whose first node is selected by `number`. Its deadline is short, so that some calls have an
+    /// unknown outcome.
     pub(crate) fn client(&self, number: usize) -> Client {
         self.client_within(number, Duration::from_secs(5), Duration::from_secs(2))
     }
 
-    /// One that gives up after so long, and after so long asks another node.
+    /// Returns a client that gives up after `deadline`, and tries another node after `attempt`.
     pub(crate) fn client_within(&self, number: usize, deadline: Duration, attempt: Duration) -> Client {
         let mut addresses = self.addresses.all();
         let count = addresses.len().max(1);
@@ -54,18 +55,18 @@ impl World {
         client.connect_lazy().expect("good addresses")
     }
 
-    /// Nobody is to make new calls.
+    /// Returns whether clients must stop making new calls.
     pub(crate) fn is_over(&self) -> bool {
         *self.over.borrow()
     }
 
-    /// Ends when nobody is to make new calls.
+    /// Waits until clients must stop making new calls.
     pub(crate) async fn over(&self) {
         let mut over = self.over.subscribe();
         let _ = over.wait_for(|over| *over).await;
     }
 
-    /// Writes down how a call ended. True: known, no need to repeat it.
+    /// Records the outcome of a call. Returns `true` if the outcome is known, so that the call need not be retried.
     pub(crate) fn settle(
         &self,
         kind: OperationKind,
@@ -117,7 +118,7 @@ impl World {
     }
 }
 
-/// Public addresses of nodes, by id.
+/// The API addresses of the nodes, keyed by node id.
 pub(crate) struct Addresses(RwLock<BTreeMap<u64, String>>);
 
 impl Addresses {
@@ -140,19 +141,21 @@ impl Addresses {
         self.0.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
     }
 
-    /// In the order of ids.
+    /// Returns all addresses, ordered by node id.
     pub(crate) fn all(&self) -> Vec<String> {
         let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
         known.values().cloned().collect()
     }
 }
 
-/// Something outside the cluster that jobs write to. It refuses a fence lower than the highest it has seen for the job.
+/// A simulated external resource that jobs write to. It rejects a fencing token that is lower than the highest one it
+/// has seen for the job.
 #[derive(Default)]
 pub(crate) struct Resource(Mutex<HashMap<Id, u64>>);
 
 impl Resource {
-    /// Uses it under a fence; `note` is told whether it was taken, before anybody else can use it.
+    /// Writes to the resource with a fencing token. Calls `note` with whether the write was accepted, while still
+    /// holding the lock.
     pub(crate) fn write(&self, job: Id, fence: u64, note: impl FnOnce(bool)) {
         let mut fences = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let highest = fences.entry(job).or_default();
@@ -161,7 +164,7 @@ impl Resource {
     }
 }
 
-/// Calls by kind: done, not done, unknown; and the longest time without an acknowledged enqueue.
+/// Counts the outcomes of calls by operation, and tracks the longest time without an acknowledged enqueue.
 pub(crate) struct Calls(Mutex<Counted>);
 
 struct Counted {
@@ -186,7 +189,7 @@ impl Default for Calls {
 }
 
 impl Calls {
-    /// The load begins: gaps count from now on.
+    /// Marks the start of the load, from which gaps are measured.
     pub(crate) fn begin(&self) {
         let mut counted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         counted.began = Instant::now();
@@ -207,26 +210,26 @@ impl Calls {
         }
     }
 
-    /// By kind: done, not done, unknown.
+    /// Returns the number of calls that were done, not done and unknown, for each operation.
     pub(crate) fn by_kind(&self) -> BTreeMap<OperationKind, [u64; 3]> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).by_kind.clone()
     }
 
-    /// Enqueues that were acknowledged.
+    /// Returns the number of acknowledged enqueues.
     pub(crate) fn acknowledged(&self) -> u64 {
         self.by_kind()
             .get(&OperationKind::Enqueue)
             .map_or(0, |[done, ..]| *done)
     }
 
-    /// The longest time without an acknowledged enqueue, and when in the run it began.
+    /// Returns the longest time without an acknowledged enqueue, and its offset from the start of the run.
     pub(crate) fn gap(&self) -> (Duration, Duration) {
         let counted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         (counted.gap, counted.gap_at)
     }
 }
 
-/// What is wrong besides what checkers find. Clones share it.
+/// Problems that the harness found, apart from the checkers' violations. Clones share the same list.
 #[derive(Clone, Default)]
 pub(crate) struct Complaints(Arc<Mutex<Vec<String>>>);
 

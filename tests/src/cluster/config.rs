@@ -8,18 +8,18 @@ use crate::ports::free_ports;
 /// A node's id and ports.
 #[derive(Clone, Copy, Debug)]
 pub struct NodePorts {
-    /// Id.
+    /// The node's id.
     pub id: u64,
-    /// Clients and workers.
+    /// The port for clients and workers.
     pub api: u16,
-    /// The other nodes.
+    /// The port for other nodes.
     pub peer: u16,
-    /// Prometheus.
+    /// The port for Prometheus metrics.
     pub metrics: u16,
 }
 
 impl NodePorts {
-    /// Nodes from 1 on, with ports that are free now.
+    /// Allocates free ports for `count` nodes, with ids starting at 1.
     pub fn choose(count: usize) -> Vec<Self> {
         let ports = free_ports(3 * count);
         let node = |at: usize| Self {
@@ -31,13 +31,13 @@ impl NodePorts {
         (0..count).map(node).collect()
     }
 
-    /// A node with ports that are free now.
+    /// Allocates free ports for the node `id`.
     pub fn of(id: u64) -> Self {
         let node = Self::choose(1)[0];
         Self { id, ..node }
     }
 
-    /// Its `[[node]]`.
+    /// Returns the node's `[[node]]` table for `cluster.toml`.
     pub fn table(&self) -> String {
         let Self { id, api, peer, metrics } = self;
         format!(
@@ -47,7 +47,8 @@ impl NodePorts {
     }
 }
 
-/// Writes the file of one node: it names these nodes, and where it reaches some of them in another way.
+/// Writes the configuration file of node `own` and returns its path. The file lists `nodes`, and `dial` overrides the
+/// addresses at which it reaches them.
 pub(super) fn write(path: &Path, own: u64, nodes: &[NodePorts], dial: &[(u64, String)], tables: &str) -> PathBuf {
     let mut config = "cluster = \"test\"\n".to_owned();
     for node in nodes {

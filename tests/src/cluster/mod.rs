@@ -17,40 +17,42 @@ pub use config::NodePorts;
 
 use crate::wait::eventually;
 
-/// Longest start of a node, restart from its log included, on a busy machine.
+/// The maximum time for a node to start on a busy machine, including the replay of its log.
 const START: Duration = Duration::from_secs(30);
 
-/// Environment variable of a node that names the directory in which it records what it applies; as in `muster-server`.
+/// The environment variable that names the directory in which a node records its applied entries. Must match the
+/// constant in `muster-server`.
 pub const RECORD_APPLIED: &str = "MUSTER_RECORD_APPLIED";
 
-/// The `muster` binary of the build that made this test.
+/// Returns the path of the `muster` binary from the same build as this test.
 ///
-/// Cargo tells the place of a binary only to tests of its own package, so it is looked for beside the test.
+/// Cargo provides a binary's path only to the tests of its own package, so the binary is located relative to the test
+/// executable.
 pub fn binary() -> PathBuf {
     beside("muster").unwrap_or_else(|missing| {
         panic!("{missing}; build it first: cargo build --release -p muster (scripts/test does)")
     })
 }
 
-/// The same with failpoints; the error says what is missing.
+/// Returns the path of the binary with failpoints, or an error that explains how to build it.
 pub(crate) fn binary_with_failpoints() -> Result<PathBuf, String> {
     beside("muster-failpoints").map_err(|missing| format!("{missing}; scripts/failpoints builds it"))
 }
 
 fn beside(name: &str) -> Result<PathBuf, String> {
-    // Another build, such as an earlier release: does a new test fail on it?
+    // Use another build, such as an earlier release, to check that a new test fails on it.
     if let Some(folder) = std::env::var_os("MUSTER_PROGRAMS") {
         return Ok(Path::new(&folder).join(name));
     }
     let test = std::env::current_exe().expect("a test knows its own path");
-    // Tests lie one directory below, programs of this package beside it.
+    // This package's binaries are in the same directory as `muster`, and test executables are one level below it.
     let mut beside = test.ancestors().skip(1).take(2).map(|dir| dir.join(name));
     beside
         .find(|path| path.is_file())
         .ok_or_else(|| format!("the {name} binary is not beside {}", test.display()))
 }
 
-/// A program that may have so many files open. The shell sets the bound and is then replaced by it.
+/// Creates a command that runs `program` with a limit on open files. A shell sets the limit and then calls `exec`.
 fn limited(program: &Path, files_max: Option<u32>) -> Command {
     let Some(max) = files_max else {
         return Command::new(program);
@@ -61,10 +63,10 @@ fn limited(program: &Path, files_max: Option<u32>) -> Command {
     command
 }
 
-/// How a process ended and what it wrote.
+/// The exit code and output of a node process.
 #[derive(Debug)]
 pub struct Exit {
-    /// Exit code; `None`: by a signal.
+    /// The exit code, or `None` if the process was terminated by a signal.
     pub code: Option<i32>,
     /// Standard error.
     pub stderr: String,
@@ -73,24 +75,25 @@ pub struct Exit {
 struct Process {
     ports: NodePorts,
     config: PathBuf,
-    /// Variables of its environment besides those of this process.
+    /// Environment variables in addition to those of this process.
     environment: Vec<(String, String)>,
-    /// More arguments of `muster server`.
+    /// Additional arguments for `muster server`.
     arguments: Vec<String>,
-    /// Files that it may have open; `None`: as many as this process.
+    /// The limit on open files. With `None`, the node inherits this process's limit.
     files_max: Option<u32>,
     log: PathBuf,
     child: Option<Child>,
 }
 
-/// A cluster in a directory of its own. Processes end when it is dropped; the directory stays if the test failed.
+/// A cluster of node processes in its own directory. Dropping it kills the processes. The directory is kept if the test
+/// failed.
 pub struct Cluster {
     dir: Option<TempDir>,
     path: PathBuf,
-    /// What `cluster.toml` has besides the nodes.
+    /// Additional contents of `cluster.toml`, after the node tables.
     tables: String,
     processes: Vec<Process>,
-    /// The program with failpoints, if nodes are that.
+    /// The path of the binary with failpoints, if the nodes use it.
     failpoints: Option<PathBuf>,
 }
 
@@ -100,7 +103,7 @@ impl Cluster {
         Self::start_with("").await
     }
 
-    /// The same with more in `cluster.toml`.
+    /// Like `start`, but appends `tables` to `cluster.toml`.
     pub async fn start_with(tables: &str) -> Self {
         let mut cluster = Self::prepare(tables);
         cluster.start_all();
@@ -108,7 +111,7 @@ impl Cluster {
         cluster
     }
 
-    /// Directory and configuration of three nodes, none of which is started.
+    /// Creates the directory and configuration of three nodes, without starting them.
     pub fn prepare(tables: &str) -> Self {
         let dir = tempfile::Builder::new()
             .prefix("muster-test-")
@@ -121,8 +124,8 @@ impl Cluster {
         cluster
     }
 
-    /// Directory and configuration of these nodes. Each has a file of its own, in which `dial` says where it reaches
-    /// others, if not at their addresses: in between there may be a proxy. The directory stays.
+    /// Creates the configuration of `nodes` in `path`, which is not removed on drop. Each node has its own file, for
+    /// which `dial` returns the addresses that override those of its peers, such as proxies.
     pub fn prepare_in(
         path: &Path,
         nodes: &[NodePorts],
@@ -154,7 +157,8 @@ impl Cluster {
         });
     }
 
-    /// Three nodes in a directory below that of this cluster, none of which is started. It lives as long as this one.
+    /// Prepares another three-node cluster in a subdirectory of this cluster's directory, without starting it. Its
+    /// files are removed together with this cluster's.
     #[must_use]
     pub fn prepare_beside(&self, name: &str, tables: &str) -> Self {
         let path = self.path.join(name);
@@ -162,94 +166,97 @@ impl Cluster {
         Self::prepare_in(&path, &NodePorts::choose(3), tables, |_| Vec::new())
     }
 
-    /// Configuration file of a node.
+    /// Returns the path of a node's configuration file.
     pub fn config_file(&self, id: u64) -> &Path {
         &self.process(id).config
     }
 
-    /// Data directory of a node.
+    /// Returns a node's data directory.
     pub fn data(&self, id: u64) -> PathBuf {
         self.path.join(format!("node-{id}"))
     }
 
-    /// Where configuration, data and logs lie.
+    /// Returns the directory that contains the configuration, data and logs.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Text of the first node's `cluster.toml`; those of the first nodes of a cluster without proxies are equal.
+    /// Returns the contents of the first node's `cluster.toml`. Without proxies, all initial nodes have the same
+    /// configuration.
     pub fn config(&self) -> String {
         self.config_of(self.processes[0].ports.id)
     }
 
-    /// Text of a node's `cluster.toml`.
+    /// Returns the contents of a node's `cluster.toml`.
     pub fn config_of(&self, id: u64) -> String {
         std::fs::read_to_string(&self.process(id).config).expect("written before")
     }
 
-    /// Writes a node's `cluster.toml` anew, for its next start.
+    /// Overwrites a node's `cluster.toml`. The change takes effect at its next start.
     pub fn set_config(&self, id: u64, text: &str) {
         std::fs::write(&self.process(id).config, text).expect("the directory is writable");
     }
 
-    /// Sets a variable in the environment of a node from its next start on.
+    /// Sets an environment variable for all subsequent starts of a node.
     pub fn set_environment(&mut self, id: u64, name: &str, value: &str) {
         let environment = &mut self.process_mut(id).environment;
         environment.retain(|(known, _)| known != name);
         environment.push((name.to_owned(), value.to_owned()));
     }
 
-    /// From its next start on a node is the program with failpoints, which reads what is armed from [`Cluster::arm`].
+    /// Uses the binary with failpoints for all subsequent starts. [`Cluster::arm`] arms the failpoints.
     pub(crate) fn use_failpoints(&mut self) -> Result<(), String> {
         self.failpoints = Some(binary_with_failpoints()?);
         Ok(())
     }
 
-    /// The file of what is armed.
+    /// Returns the path of the file that lists a node's armed failpoints.
     fn armed(&self, id: u64) -> PathBuf {
         self.path.join(format!("failpoints-{id}"))
     }
 
-    /// Arms these failpoints of a node, and no others, now if it runs and at its start if it does not; it need not be
-    /// there yet. Names and actions, as `muster-failpoint` has them.
+    /// Replaces a node's armed failpoints with `points`, which are (name, actions) pairs in the syntax of
+    /// `muster-failpoint`. They take effect immediately if the node is running, and otherwise when it starts. The node
+    /// need not exist yet.
     pub(crate) fn arm<'a>(&self, id: u64, points: impl IntoIterator<Item = (&'a str, &'a str)>) {
         let lines = points.into_iter().map(|(name, actions)| format!("{name}={actions}\n"));
         let lines: String = lines.collect();
         let (file, new) = (self.armed(id), self.path.join("failpoints.new"));
-        // In one step: the node may be reading it.
+        // Replace the file atomically, because the node may be reading it.
         std::fs::write(&new, lines).expect("the directory is writable");
         std::fs::rename(&new, &file).expect("the directory is writable");
     }
 
-    /// Whether a node is one of this cluster's.
+    /// Returns whether a node belongs to this cluster.
     pub fn has(&self, id: u64) -> bool {
         self.processes.iter().any(|process| process.ports.id == id)
     }
 
-    /// Gives a node more arguments from its next start on.
+    /// Sets additional arguments for all subsequent starts of a node.
     pub fn set_arguments(&mut self, id: u64, arguments: &[&str]) {
         self.process_mut(id).arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
     }
 
-    /// Bounds the files that a node may have open, from its next start on.
+    /// Sets the limit on open files for all subsequent starts of a node.
     pub fn limit_files(&mut self, id: u64, max: u32) {
         self.process_mut(id).files_max = Some(max);
     }
 
-    /// Process id of a node, if it runs.
+    /// Returns a node's process id, if it is running.
     pub fn pid(&self, id: u64) -> Option<u32> {
         let process = self.processes.iter().find(|process| process.ports.id == id)?;
         process.child.as_ref().map(Child::id)
     }
 
-    /// Whether a node's process was started and has ended by itself, and how; it can be started again then.
+    /// Returns the exit status if a node's process has exited on its own, and forgets the process so that the node can
+    /// be started again.
     pub fn ended(&mut self, id: u64) -> Option<ExitStatus> {
         let status = self.exited(id)?;
         self.process_mut(id).child = None;
         Some(status)
     }
 
-    /// The same, and it stays so for who looks next.
+    /// Returns the exit status if a node's process has exited on its own. Later calls return the same status.
     pub(crate) fn exited(&mut self, id: u64) -> Option<ExitStatus> {
         self.process_mut(id)
             .child
@@ -258,27 +265,27 @@ impl Cluster {
             .expect("a child of ours")
     }
 
-    /// Ids of all nodes.
+    /// Returns the ids of all nodes.
     pub fn ids(&self) -> Vec<u64> {
         self.processes.iter().map(|process| process.ports.id).collect()
     }
 
-    /// Public address of a node.
+    /// Returns the URL of a node's API.
     pub fn address(&self, id: u64) -> String {
         format!("http://{}", self.api(id))
     }
 
-    /// Where a node serves clients, as its configuration has it.
+    /// Returns a node's API address in the form that its configuration uses.
     pub fn api(&self, id: u64) -> String {
         format!("127.0.0.1:{}", self.process(id).ports.api)
     }
 
-    /// Where a node serves the other nodes, as its configuration has it.
+    /// Returns a node's peer address in the form that its configuration uses.
     pub fn peer(&self, id: u64) -> String {
         format!("127.0.0.1:{}", self.process(id).ports.peer)
     }
 
-    /// What a node tells those who watch it, as Prometheus reads it; `None` if it does not answer.
+    /// Scrapes a node's Prometheus metrics. Returns `None` if the node does not respond.
     pub async fn figures(&self, id: u64) -> Option<String> {
         let port = self.process(id).ports.metrics;
         let mut stream = TcpStream::connect(("127.0.0.1", port)).await.ok()?;
@@ -288,7 +295,7 @@ impl Cluster {
         Some(text)
     }
 
-    /// Addresses of all nodes.
+    /// Returns the API URLs of all nodes.
     pub fn addresses(&self) -> Vec<String> {
         self.processes
             .iter()
@@ -310,12 +317,12 @@ impl Cluster {
             .expect("a node of this cluster")
     }
 
-    /// A client that knows all nodes.
+    /// Connects a client with the addresses of all nodes.
     pub async fn client(&self) -> Client {
         Client::connect(self.addresses()).await.expect("the cluster serves")
     }
 
-    /// A client that begins at one node; it follows the leader from there.
+    /// Connects a client to one node, from which it follows the leader.
     pub async fn client_at(&self, id: u64) -> Client {
         Client::connect([self.address(id)]).await.expect("the node serves")
     }
@@ -325,7 +332,7 @@ impl Cluster {
         self.start_node_with(id, &[]);
     }
 
-    /// The same with more arguments, which it gets this time only.
+    /// Like `start_node`, but passes additional arguments for this start only.
     pub fn start_node_with(&mut self, id: u64, arguments: &[&str]) {
         let (program, armed) = match &self.failpoints {
             Some(program) => (program.clone(), Some(("MUSTER_FAILPOINTS", self.armed(id)))),
@@ -367,7 +374,7 @@ impl Cluster {
         }
     }
 
-    /// SIGKILL: nothing is flushed, nothing said.
+    /// Kills a node with SIGKILL, so that it flushes nothing and notifies no peer.
     pub fn kill(&mut self, id: u64) {
         if let Some(mut child) = self.process_mut(id).child.take() {
             child.kill().expect("the node runs");
@@ -375,7 +382,7 @@ impl Cluster {
         }
     }
 
-    /// SIGKILL to all, as close together as can be.
+    /// Kills all nodes with SIGKILL, as close to simultaneously as possible.
     pub fn kill_all(&mut self) {
         for process in &mut self.processes {
             if let Some(child) = &mut process.child {
@@ -389,17 +396,17 @@ impl Cluster {
         }
     }
 
-    /// SIGSTOP: the node is silent but its connections stay.
+    /// Freezes a node with SIGSTOP. Its connections stay open.
     pub fn pause(&self, id: u64) {
         self.signal(id, "STOP");
     }
 
-    /// SIGCONT.
+    /// Resumes a node with SIGCONT.
     pub fn resume(&self, id: u64) {
         self.signal(id, "CONT");
     }
 
-    /// SIGTERM; returns when the process has ended.
+    /// Sends SIGTERM to a node, waits for it to exit, and returns its exit code.
     pub async fn terminate(&mut self, id: u64) -> Option<i32> {
         self.signal(id, "TERM");
         let mut child = self.process_mut(id).child.take().expect("the node runs");
@@ -410,7 +417,7 @@ impl Cluster {
         status.await.code()
     }
 
-    /// By the shell's own `kill`: signals other than SIGKILL need no code of ours that way.
+    /// Sends a signal with the shell's `kill` builtin, because the standard library can only send SIGKILL.
     fn signal(&self, id: u64, signal: &str) {
         let pid = self.process(id).child.as_ref().expect("the node runs").id();
         let sent = Command::new("sh")
@@ -420,12 +427,12 @@ impl Cluster {
         assert!(sent.expect("a shell").success(), "SIG{signal} to node {id}");
     }
 
-    /// Runs `muster server` for one node with this configuration until it ends by itself.
+    /// Runs `muster server` for one node with the given configuration, until it exits on its own.
     pub async fn run_to_exit(&self, config: &str, id: u64) -> Exit {
         self.run_to_exit_with(config, id, &[]).await
     }
 
-    /// The same with more arguments.
+    /// Like `run_to_exit`, but passes additional arguments.
     pub async fn run_to_exit_with(&self, config: &str, id: u64, arguments: &[&str]) -> Exit {
         let file = self.path.join("other.toml");
         std::fs::write(&file, config).expect("the temporary directory is writable");
@@ -453,7 +460,7 @@ impl Cluster {
         }
     }
 
-    /// What a running node says of the cluster.
+    /// Returns the cluster status as one node sees it, or `None` if the node is not running or does not respond.
     pub async fn status(&self, id: u64) -> Option<ClusterStatus> {
         self.process(id).child.as_ref()?;
         let client = Client::builder()
@@ -482,13 +489,13 @@ impl Cluster {
         .await
     }
 
-    /// A node that is not the leader.
+    /// Returns the id of a node that is not the leader.
     pub async fn follower(&self) -> u64 {
         let leader = self.leader().await;
         *self.ids().iter().find(|id| **id != leader).expect("three nodes")
     }
 
-    /// Waits until all nodes have applied the same entry, and checks that they came to the same state.
+    /// Waits until all nodes have applied the same index, and asserts that their state hashes are equal.
     pub async fn agree(&self) {
         let ids = self.ids();
         let hashes = eventually("all nodes at one index", START, || async {
@@ -506,12 +513,12 @@ impl Cluster {
         );
     }
 
-    /// The file of a node's log lines; the node need not be there yet.
+    /// Returns the path of a node's log output. The node need not exist yet.
     pub(crate) fn log_file(&self, id: u64) -> PathBuf {
         self.path.join(format!("node-{id}.log"))
     }
 
-    /// The log lines of a node.
+    /// Returns a node's log output.
     pub fn log(&self, id: u64) -> String {
         std::fs::read_to_string(&self.process(id).log).unwrap_or_default()
     }

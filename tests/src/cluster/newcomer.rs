@@ -6,44 +6,45 @@ use super::{Cluster, Exit, NodePorts, START};
 use crate::wait::eventually;
 
 impl Cluster {
-    /// Directory and configuration of one more node, which is not started. Its file names itself and one member that
-    /// runs, as an operator would write it.
+    /// Creates the configuration of an additional node, without starting it. As an operator would write it, the file
+    /// lists only the node itself and one running member.
     pub fn prepare_node(&mut self, id: u64) {
         let member = self.processes.iter().find(|process| process.child.is_some());
         let member = member.expect("a node that runs").ports;
         self.prepare_node_with(NodePorts::of(id), &[member], &[]);
     }
 
-    /// The same with ports, the members it asks, and where it reaches others, if not at their addresses.
+    /// Like `prepare_node`, but with explicit ports, members to contact, and overrides for the addresses of peers.
     pub fn prepare_node_with(&mut self, own: NodePorts, members: &[NodePorts], dial: &[(u64, String)]) {
         let mut nodes = members.to_vec();
         nodes.push(own);
         self.place(own, &nodes, dial);
     }
 
-    /// Starts a node that joins by a token, which is in its environment from then on.
+    /// Starts a node that joins with a token. The token remains in its environment for later starts.
     pub fn start_joining(&mut self, id: u64, token: &str) {
         self.set_environment(id, "MUSTER_JOIN", token);
         self.start_node(id);
     }
 
-    /// A node that does not run is none of this cluster's any more; its files stay.
+    /// Removes a stopped node from this cluster's list of processes. Its files are kept.
     pub fn forget(&mut self, id: u64) {
         assert!(self.process(id).child.is_none(), "node {id} runs");
         self.processes.retain(|process| process.ports.id != id);
     }
 
-    /// Gives a node other ports, for its next start; its file is written by the caller.
+    /// Changes a node's ports for its next start. The caller must update its configuration file.
     pub fn move_node(&mut self, own: NodePorts) {
         self.process_mut(own.id).ports = own;
     }
 
-    /// Ports of a node.
+    /// Returns a node's ports.
     pub fn ports(&self, id: u64) -> NodePorts {
         self.process(id).ports
     }
 
-    /// Deletes the data of a node that does not run, as a lost disk does. Their directory stays: a disk may be mounted there.
+    /// Deletes a stopped node's data, to simulate a lost disk. The directory itself is kept, because it may be a mount
+    /// point.
     pub fn wipe(&self, id: u64) {
         assert!(self.process(id).child.is_none(), "node {id} runs");
         for entry in std::fs::read_dir(self.data(id)).expect("data that was there") {
@@ -57,12 +58,12 @@ impl Cluster {
         }
     }
 
-    /// Waits until a node has ended by itself.
+    /// Waits until a node exits on its own.
     pub async fn exit(&mut self, id: u64) -> Exit {
         self.exit_within(id, START).await
     }
 
-    /// The same with a limit.
+    /// Like `exit`, but with the timeout `limit`.
     pub async fn exit_within(&mut self, id: u64, limit: Duration) -> Exit {
         let what = format!("node {id} ends");
         let status = eventually(&what, limit, || {

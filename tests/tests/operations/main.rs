@@ -20,7 +20,7 @@ const MINUTE: Duration = Duration::from_mins(1);
 const DAY: Duration = Duration::from_hours(24);
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-/// A test server whose clock stands at 2030-01-01T00:00:00Z.
+/// Starts a test server whose clock is stopped at 2030-01-01T00:00:00Z.
 async fn start() -> (TestServer, Node) {
     let builder = TestServer::builder().binary(binary());
     let server = builder.start_time(UNIX_EPOCH + 21_915 * DAY).start().await.unwrap();
@@ -36,7 +36,7 @@ async fn advance(server: &TestServer, by: Duration) {
         .unwrap();
 }
 
-/// A 64-bit integer, which JSON represents as a string and may omit if it is 0.
+/// Parses a 64-bit integer, which JSON represents as a string and may omit if it is 0.
 fn number(value: &Value) -> u64 {
     value
         .as_u64()

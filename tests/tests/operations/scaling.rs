@@ -12,7 +12,7 @@ struct Pool {
     labels: Value,
     run_time: Duration,
     now: Duration,
-    /// Each attempt with the time at which it finishes.
+    /// The running attempts, each with the time at which it finishes.
     running: Vec<(Value, Duration)>,
     succeeded: usize,
 }
@@ -67,7 +67,7 @@ impl Pool {
         }
     }
 
-    /// Follows the advice for one interval, and returns it.
+    /// Follows the advice for one interval, and returns the advised number of workers.
     async fn step(&mut self) -> usize {
         let workers = self.advice().await;
         self.fill(workers).await;
@@ -111,7 +111,7 @@ async fn future_jobs_need_no_workers_until_they_are_due() {
     assert!((1..=3).contains(&workers), "{workers}");
     assert_eq!(pool.succeeded, 1);
 
-    // The due jobs need 10 s each, and have half of the target wait.
+    // The 500 due jobs take 10 s each, and must be processed within half of the target wait.
     advance(&pool.server, DAY).await;
     assert_eq!(pool.advice().await, 334);
 }

@@ -113,11 +113,11 @@ async fn usage_is_priced_by_day_and_outlives_its_jobs() {
     assert_eq!(days, [("2030-01-01", 1), ("2030-01-02", 1)]);
 }
 
-/// The jobs and attempts that each node has metered.
+/// Returns the numbers of jobs and attempts that each node has metered.
 async fn metered(cluster: &Cluster, ids: &[u64]) -> Vec<(u64, u64)> {
     let mut totals = Vec::new();
     for id in ids {
-        // The first of the month may fall within the test.
+        // Query from yesterday, because a new month may start during the test.
         let from = muster_core::instant_text(UNIX_EPOCH.elapsed().unwrap().as_millis() as u64 - 86_400_000);
         let total = Node(cluster.address(*id))
             .call(USAGE, json!({ "from": from[..10] }))
@@ -138,7 +138,7 @@ async fn usage_is_exact_across_a_failover_a_restart_and_a_restore() {
     let mut cluster = Cluster::start_with(&tables).await;
     let work = async |cluster: &Cluster| {
         let node = Node(cluster.address(cluster.leader().await));
-        // This call waits until the new cluster has its feature level.
+        // This call waits until the new cluster has activated its feature level.
         node.call("UsageService/SetPrices", json!({})).await;
         node.enqueue((0..5).map(|_| json!({ "kind": "mail" }))).await;
         node.run("mail", None).await;

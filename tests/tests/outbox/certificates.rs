@@ -68,7 +68,7 @@ impl Server {
         Self { postgres, dir }
     }
 
-    /// Restarts the server with a certificate.
+    /// Restarts the server with the named certificate and additional settings.
     async fn present(&mut self, name: &str, settings: &str) {
         self.postgres.crash();
         for (source, target) in [

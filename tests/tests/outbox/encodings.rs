@@ -1,4 +1,4 @@
-//! Rows that PostgreSQL accepts but cannot send to the relay, and errors that it cannot store.
+//! Tests rows that PostgreSQL accepts but cannot send to the relay, and error messages that it cannot store.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ async fn create_database(outbox: &Outbox, encoding: &str) -> String {
     format!("{}?dbname={encoding}", outbox.postgres.url("postgres"))
 }
 
-/// Relays valid rows with the same ordering key before and after `rows`, which list a kind, a queue and a payload. Returns the reason
-/// and the error of each row that is set aside, by kind.
+/// Relays `rows` between two runs of valid rows that share an ordering key. `rows` is an SQL list of (kind, queue,
+/// payload) tuples. Returns the reason and the error of each row that is set aside, keyed by kind.
 async fn relay_around(outbox: &Outbox, encoding: &str, rows: &str) -> BTreeMap<String, String> {
     let url = create_database(outbox, encoding).await;
     let database = Database::parse(&url).unwrap().connect().await.unwrap();

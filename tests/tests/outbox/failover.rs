@@ -1,4 +1,4 @@
-//! A primary that hangs while its standby is promoted.
+//! Tests that the relay fails over when the primary hangs and its standby is promoted.
 
 use muster_tests::{eventually, free_ports, muster};
 
@@ -25,7 +25,8 @@ async fn the_relay_leaves_a_primary_that_serves_only_its_open_sessions() {
     fail_over("SELECT 0 WHERE false").await;
 }
 
-/// Stops the primary's postmaster and the processes that the query selects, and promotes the standby.
+/// Freezes the primary's postmaster and the processes that the query selects, promotes the standby, and checks that the
+/// relay continues there.
 async fn fail_over(processes: &str) {
     let mut outbox = Outbox::start().await;
     let port = free_ports(1)[0];

@@ -10,7 +10,7 @@ use muster_tests::eventually;
 
 use crate::harness::{Outbox, WAIT, all_jobs, assert_ordered};
 
-/// Commits orders together with their outbox rows, and rolls back every fifth transaction. It reconnects after errors.
+/// Commits orders together with their outbox rows, and rolls back every fifth transaction. Reconnects after errors.
 async fn write_orders(url: String, writer: u32, stop: Arc<AtomicBool>) {
     let database = Database::parse(&url).unwrap();
     let mut pace = tokio::time::interval(Duration::from_millis(25));
@@ -109,7 +109,8 @@ async fn freeze_relay_during_claim(payload_bytes: u32) {
 
     let payload = format!("ALTER TABLE muster_outbox ALTER payload SET DEFAULT to_json(repeat('x', {payload_bytes}))");
     outbox.sql(&payload).await;
-    // The relay is frozen while its claim is blocked, so the batch reaches it only after it has been deposed.
+    // The relay is frozen while its claim is blocked, so it receives the batch only after another relay has replaced
+    // it.
     let blocker = outbox.postgres.connect().await.unwrap();
     let lock = "BEGIN; LOCK muster_outbox_claims";
     blocker.client.batch_execute(lock).await.unwrap();
@@ -149,7 +150,7 @@ async fn a_delayed_duplicate_of_a_batch_changes_nothing() {
     outbox.sql(&replace(3)).await;
     outbox.relayed("true").await;
 
-    // The cluster receives what a deposed relay would send: the old rows, after newer ones.
+    // Send the cluster the same rows that a replaced relay would send: the old ones, after newer ones.
     let columns = "id, kind, payload, ordering_key, options";
     let resend = format!("INSERT INTO muster_outbox ({columns}) SELECT {columns} FROM copy ORDER BY seq");
     outbox.sql(&resend).await;
@@ -179,7 +180,8 @@ async fn a_row_that_is_unconfirmed_for_a_day_is_set_aside() {
     blocker.client.batch_execute("COMMIT").await.unwrap();
     assert_eq!(all_jobs(&client).await.len(), 2);
 
-    // The claim that the relay left behind becomes 23 hours old, and one of its rows was also sent 2 hours before that.
+    // Backdate the claim that the relay left behind by 23 hours, and record that one of its rows was also sent 2 hours
+    // before that.
     assert!(outbox.count("muster_outbox_claims WHERE seqs @> '{1,2}'").await > 0);
     outbox.sql(&insert("never-sent")).await;
     outbox

@@ -1,4 +1,4 @@
-//! A cluster, a database with an outbox, and relays.
+//! The test fixture: a cluster, a database with an outbox, and relays.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -84,7 +84,7 @@ impl Outbox {
         self.relay_to(&self.postgres.url("postgres"), &[])
     }
 
-    /// Starts a relay with a database URL and further options.
+    /// Starts a relay with a database URL and additional options.
     pub fn relay_to(&self, url: &str, options: &[&str]) -> Relay {
         let addresses = self.cluster.addresses().join(",");
         self.spawn_relay(url, options, &[("MUSTER_ADDRESS", &addresses)])

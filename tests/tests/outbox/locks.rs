@@ -1,4 +1,4 @@
-//! Rows that an open transaction of the application has locked.
+//! Tests rows that are locked by an open transaction of the application.
 
 use crate::harness::{Outbox, all_jobs, assert_ordered};
 

@@ -28,7 +28,7 @@ impl Pooler {
         let file = dir.path().join("pgbouncer.ini");
         std::fs::write(&file, config).unwrap();
         let mut command = Command::new("pgbouncer");
-        // Debian installs PgBouncer outside the PATH of ordinary users, and it does not run as root.
+        // Debian installs PgBouncer outside the PATH of ordinary users. PgBouncer does not run as root.
         command.env("PATH", std::env::var("PATH").unwrap() + ":/usr/sbin");
         if file.metadata().unwrap().uid() == 0 {
             command.args(["--user", "nobody"]);
@@ -48,7 +48,7 @@ impl Pooler {
         Database::parse(&url).unwrap().connect().await.ok()
     }
 
-    /// Occupies `count` server sessions at once, and describes the state of each.
+    /// Occupies `count` server sessions at once, and returns a description of each session's state.
     async fn sessions(&self, count: usize) -> Vec<String> {
         let state = "SELECT pg_backend_pid(), ARRAY(SELECT name || setting FROM pg_settings ORDER BY name)::text,
             ARRAY(SELECT name FROM pg_prepared_statements)::text, ARRAY(SELECT pg_listening_channels())::text";
@@ -97,7 +97,7 @@ async fn a_pooler_that_shares_sessions_is_rejected_before_any_session_changes() 
         let mut relay = outbox.relay_to(&pooler.url, &[]);
         assert_eq!(relay.exit_code().await, Some(1), "{settings}");
         assert!(relay.log().contains("pool_mode = session"));
-        // The other commands need no session of their own.
+        // The other commands do not need a dedicated session.
         for line in ["outbox list", "outbox retry --all", "outbox discard --all"] {
             let words: Vec<_> = line.split(' ').collect();
             muster(&words, &[("MUSTER_OUTBOX_DATABASE", &pooler.url)]).await.good();

@@ -1,4 +1,4 @@
-//! How rows become jobs.
+//! Tests how outbox rows are converted into jobs.
 
 use std::time::Duration;
 

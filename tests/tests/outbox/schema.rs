@@ -66,7 +66,8 @@ async fn retained_rows_can_be_sent_again_until_they_expire() {
     };
     let original = ids(&outbox).await;
 
-    // The manual's statement recreates the jobs in a cluster that has lost them, and repeating it creates no duplicates.
+    // The SQL statement in the manual recreates the jobs in a cluster that has lost them, and repeating it creates no
+    // duplicates.
     let manual = include_str!("../../../docs/guides/outbox.md");
     let resend = manual
         .split("```")

@@ -119,7 +119,7 @@ async fn the_relay_uses_tls_and_least_privilege_and_never_prints_secrets() {
             .count(),
         1
     );
-    // The cluster does not reveal a tenant that the key has no role in.
+    // The cluster does not reveal the existence of a tenant in which the key has no role.
     let hidden = "muster_outbox WHERE tenant = 'other' AND error_reason = 'TENANT_NOT_FOUND'";
     assert_eq!(outbox.count(hidden).await, 1);
     assert!(!relay.log().contains(PASSWORD) && !relay.log().contains(key.trim()));

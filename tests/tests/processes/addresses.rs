@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 
 const LONG: Duration = Duration::from_mins(1);
 
-/// The status code of a GET request to a loopback port.
+/// Returns the status code of a GET request to a loopback port.
 async fn status(port: u16, host: &str, path: &str) -> Option<u16> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await.ok()?;
     let request = format!("GET {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n");

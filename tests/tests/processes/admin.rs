@@ -28,8 +28,9 @@ async fn is_paused(cluster: &Cluster, queue: &str) -> bool {
     queues.iter().any(|known| known.name == queue && known.paused)
 }
 
-/// A client pauses a queue and gets no answer; another one resumes it; then the first one's repeat arrives. It must be
-/// answered as the first time and leave the queue alone, whoever leads by then.
+/// A client pauses a queue but receives no response, a second client resumes the queue, and then the first client's
+/// retry arrives. The retry must receive the original response and leave the queue unchanged, even if the leader has
+/// changed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_repeat_does_not_undo_what_another_client_did_in_between() {
     let mut cluster = Cluster::start().await;
@@ -46,12 +47,12 @@ async fn a_repeat_does_not_undo_what_another_client_did_in_between() {
     let mut service = QueueServiceClient::connect(cluster.address(other)).await.unwrap();
     service.pause_queue(request(first, pause("mail"))).await.unwrap();
     assert!(!is_paused(&cluster, "mail").await, "the repeat undid the resume");
-    // The id stands for this request and no other.
+    // A request id cannot be reused for a different request.
     let refused = service.pause_queue(request(first, pause("news"))).await.unwrap_err();
     assert_eq!(refused.code(), Code::AlreadyExists, "{refused}");
     let refused = service.pause_queue(request("mail-1", pause("news"))).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
-    // One of its own is another command.
+    // The same request with a new id is a new command.
     let second = "0195f0e2-7c1e-7000-8000-000000000002";
     service.pause_queue(request(second, pause("mail"))).await.unwrap();
     assert!(is_paused(&cluster, "mail").await);

@@ -21,8 +21,8 @@ async fn enqueue(client: &Client, count: usize) -> Vec<JobId> {
     ids
 }
 
-/// Waits until a new cluster has its feature level on all nodes. States are compared from then on, and the level begins a new hash: a
-/// difference made before would be gone.
+/// Waits until a new cluster has activated its feature level on all nodes. State hashes are compared only from then on,
+/// and activation resets the hash, which would erase a difference introduced earlier.
 async fn compares(cluster: &mut Cluster, client: &Client) {
     eventually("the level of the new cluster", LONG, || async {
         let info = client.upgrade_info().await.ok()?;
@@ -32,7 +32,7 @@ async fn compares(cluster: &mut Cluster, client: &Client) {
     cluster.agree().await;
 }
 
-/// What no checksum shows: the state of a stopped node with another hash, as a defect of the program would leave it.
+/// Changes the state hash of a stopped node, as a bug in the state machine would. No checksum detects this change.
 fn corrupt(dir: &Path) {
     let store = Store::open(StoreOptions::new(dir)).unwrap();
     let loaded = store.state().load().unwrap();
@@ -83,9 +83,9 @@ async fn a_node_that_differs_from_a_majority_ends_and_is_rebuilt_by_one_command(
         let log = cluster.log(victim);
         assert_eq!(code, Some(5), "{log}");
         assert!(log.contains("has hash") && log.contains("the majority has"), "{log}");
-        // The others go on.
+        // The other nodes continue to accept jobs.
         ids.extend(enqueue(&client, 20).await);
-        // It must not come back as it is.
+        // The node must not restart with its divergent state.
         let exit = cluster.run_to_exit(&cluster.config(), victim).await;
         assert_eq!(exit.code, Some(4), "{exit:?}");
         assert!(
@@ -142,7 +142,7 @@ async fn without_a_majority_it_is_told_and_nobody_ends() {
     for id in [victim, leader] {
         assert_eq!(cluster.ended(id), None);
     }
-    // With the third there is a majority, and it is clear who is wrong.
+    // The third node completes a majority, which identifies the divergent node.
     cluster.start_node(third);
     eventually("the wrong one ends", LONG, || {
         let ended = cluster.ended(victim);

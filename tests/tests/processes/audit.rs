@@ -12,7 +12,7 @@ async fn with_key(addresses: &str, key: &str, line: &str) -> Ran {
     muster(&words, &[("MUSTER_ADDRESS", addresses), ("MUSTER_KEY", key)]).await
 }
 
-/// Caller, call, tenant, object and outcome of records.
+/// Returns the caller, action, tenant, object and rejection reason of each record.
 fn facts(records: &Value) -> Vec<[&str; 5]> {
     let fields = ["caller", "action", "tenant", "object", "refused"];
     let records = records.as_array().into_iter().flatten();
@@ -25,7 +25,7 @@ fn facts(records: &Value) -> Vec<[&str; 5]> {
 async fn who_did_what_is_recorded_and_verified_on_every_node() {
     let mut cluster = Cluster::start().await;
     let all = cluster.addresses().join(",");
-    // Nobody asks who this is.
+    // These two calls are unauthenticated, so their caller is recorded as `local`.
     cluster.muster("tenant create shop").await.good();
     let made = cluster
         .muster("key create --role cluster-admin --name root")
@@ -52,7 +52,7 @@ async fn who_did_what_is_recorded_and_verified_on_every_node() {
     with_key(&all, &producer, "queue resume mail").await.bad(&["operate"]);
     with_key(&all, &producer, "audit list").await.bad(&["audit log"]);
 
-    // What was noted by a node follows within a second or so.
+    // Nodes record payload reads and denied calls asynchronously, within about a second.
     let seen = eventually("payloads shown and denied calls are recorded", LONG, || async {
         let listed = with_key(&all, &owner, "audit list -o json").await.json();
         let found = facts(&listed);
@@ -84,7 +84,7 @@ async fn who_did_what_is_recorded_and_verified_on_every_node() {
     assert_eq!(facts(&root_sees).len(), 3, "{root_sees}");
     with_key(&all, &owner, "audit verify").await.bad(&["audit log"]);
 
-    // The key chooses the tenant, to which the keyring binds what it encrypts.
+    // The API key determines the tenant, and the keyring binds the encrypted payload to that tenant.
     let keyring = cluster.path().join("keyring");
     muster_client::Keyring::create(&keyring).unwrap();
     let secret = format!("--keyring {}", keyring.display());
@@ -98,7 +98,8 @@ async fn who_did_what_is_recorded_and_verified_on_every_node() {
     let shown = with_key(&all, &operator, &format!("job get {id} --payload {secret}")).await;
     assert_eq!(shown.good().stdout.trim(), "\"card\"");
 
-    // The second of two reads is gathered for 10 s. A node that stops before writes it.
+    // A repeated read is buffered for 10 s before it is recorded. A node that shuts down earlier writes the record
+    // first.
     let follower = cluster.follower().await;
     let reads = async |address: &str| {
         let listed = with_key(address, &root, "audit list --action GetJob --by tenant-admin -o json").await;
@@ -117,7 +118,7 @@ async fn who_did_what_is_recorded_and_verified_on_every_node() {
     assert_eq!(reads(&all).await, 2);
     cluster.start_node(follower);
 
-    // The chain is the same everywhere, and after a restart.
+    // The hash chain is identical on all nodes, and survives a restart.
     let first = cluster.muster("audit verify -o json").await.json();
     let known = format!("{}:{}", first["last"], first["hash"].as_str().unwrap_or_default());
     cluster.kill_all();

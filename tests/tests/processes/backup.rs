@@ -15,7 +15,8 @@ use tokio::process::{Child, Command};
 const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_secs(40);
 
-/// `[backup]` with a new key, both below the cluster's directory unless `url` says otherwise.
+/// Returns a `[backup]` table for the repository at `url`, followed by the settings in `more`. Generates the signing
+/// key in `dir` if it does not exist yet.
 async fn table(dir: &Path, url: &str, more: &str) -> String {
     let key = dir.join("backup.key");
     if !key.exists() {
@@ -32,7 +33,8 @@ fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// A directory of its own and a cluster whose backups go below it, or to `url`.
+/// Prepares a cluster that writes backups to `url`, or by default to a new temporary directory. Returns the directory,
+/// the `[backup]` table and the cluster.
 async fn cluster(url: Option<&str>, more: &str) -> (tempfile::TempDir, String, Cluster) {
     let dir = tempfile::Builder::new().prefix("muster-backup-").tempdir().unwrap();
     let url = url.map_or_else(|| text(&dir.path().join("backups")), str::to_owned);
@@ -40,7 +42,7 @@ async fn cluster(url: Option<&str>, more: &str) -> (tempfile::TempDir, String, C
     (dir, table.clone(), Cluster::prepare(&table))
 }
 
-/// A worker that takes one job and keeps it.
+/// Opens a worker session that accepts one job of the kind `held` and never reports it.
 async fn hold(address: &str) -> RawWorker {
     let worker = RawWorker::open(address, "default", "held", 600 * SECOND).await;
     worker.credit(1).await;
@@ -51,7 +53,7 @@ fn job(kind: &str) -> RawJob {
     RawJob::new(kind, &b"payload"[..])
 }
 
-/// Producers that note what was acknowledged, until they are stopped.
+/// Producers that enqueue jobs until they are stopped, and record the acknowledged ids.
 struct Load {
     over: Arc<AtomicBool>,
     count: Arc<AtomicUsize>,
@@ -111,7 +113,7 @@ async fn states(client: &Client) -> Vec<(String, JobState)> {
     }
 }
 
-/// Position and state hash at which all nodes agree.
+/// Waits until all nodes have the same applied index and state hash, and returns both.
 async fn settled(cluster: &Cluster) -> (u64, u64) {
     let ids = cluster.ids();
     eventually("all nodes at one index", LONG, || async {
@@ -135,7 +137,7 @@ async fn archived(client: &Client, index: u64) {
     .await;
 }
 
-/// `muster backup create` in a process of its own.
+/// Spawns `muster backup create` against node `id`.
 fn create(cluster: &Cluster, id: u64) -> Child {
     Command::new(muster_tests::binary())
         .args(["backup", "create", "-o", "json", "--address", &cluster.address(id)])
@@ -171,12 +173,12 @@ async fn a_cluster_is_restored_to_exactly_what_it_was() {
     let at = old.leader().await;
     let first = created(create(&old, at)).await;
     load.more(500).await;
-    // The leader archives: it dies, and another goes on where the archive ends.
+    // Kill the leader, which archives the log. The new leader continues from the end of the archive.
     old.kill(at);
     load.more(500).await;
     old.start_node(at);
     let leader = old.leader().await;
-    // Now it dies while it makes a backup.
+    // Kill the leader while it is creating a backup.
     let making = create(&old, leader);
     eventually("the backup has begun", LONG, || async {
         let running = old.log(leader).contains("backup completed") || running(dir.path());
@@ -187,7 +189,7 @@ async fn a_cluster_is_restored_to_exactly_what_it_was() {
     let interrupted = making.wait_with_output().await.unwrap();
     old.start_node(leader);
     load.more(500).await;
-    // One job is running at the point to which it is restored.
+    // One job is running at the restore point.
     let held = client.enqueue_raw(job("held"), Enqueue::new()).await.unwrap();
     let mut worker = hold(&old.address(old.leader().await)).await;
     let lease = worker.job(LONG).await;
@@ -260,7 +262,7 @@ async fn a_cluster_is_restored_to_exactly_what_it_was() {
     );
     client.enqueue_raw(job("more"), Enqueue::new()).await.unwrap();
     new.agree().await;
-    // Its own archive lies apart from that of the cluster it was made of.
+    // The restored cluster's archive is stored separately from that of the source cluster.
     let status = client.cluster_status().await.unwrap();
     archived(&client, status.applied_index).await;
     let list = muster(&["backup", "list", "-o", "json", "--config", &file], &[])
@@ -274,7 +276,7 @@ async fn a_cluster_is_restored_to_exactly_what_it_was() {
         .collect();
     assert_eq!(clusters.len(), 2);
     assert!(clusters.contains(&format!("\"{}\"", status.cluster_id)));
-    // What is asked without naming a cluster is about the one that runs.
+    // A command that names no cluster applies to the running one.
     let leader = new.leader().await;
     let own = created(create(&new, leader)).await;
     let verified = muster(&["backup", "verify", "-o", "json", "--config", &file], &[])
@@ -282,7 +284,7 @@ async fn a_cluster_is_restored_to_exactly_what_it_was() {
         .json();
     assert_eq!(verified["id"], own["id"], "{verified}");
     assert_eq!(verified["cluster"], status.cluster_id.as_str());
-    // And every node knows it, whichever made it.
+    // Every node reports the latest backup, regardless of which node created it.
     for id in new.ids() {
         let known = muster(&["backup", "status", "-o", "json", "--address", &new.address(id)], &[])
             .await
@@ -290,7 +292,7 @@ async fn a_cluster_is_restored_to_exactly_what_it_was() {
         assert_eq!(known["last_id"], own["id"], "{known}");
         assert_eq!(known["last_log_index"], own["log_index"]);
     }
-    // Nodes of the old cluster do not take part in the new one.
+    // A node of the old cluster cannot join the new one.
     let exit = new
         .run_to_exit(
             &new.config().replacen("data = \"node-1\"", "data = \"../node-1\"", 1),
@@ -300,7 +302,7 @@ async fn a_cluster_is_restored_to_exactly_what_it_was() {
     assert!(matches!(exit.code, Some(3 | 4)), "{exit:?}");
 }
 
-/// Somebody is at work in the repository.
+/// Returns whether the repository has a marker for an operation in progress.
 fn running(dir: &Path) -> bool {
     let Ok(clusters) = std::fs::read_dir(dir.join("backups")) else {
         return false;
@@ -397,7 +399,7 @@ async fn what_is_not_set_up_is_said() {
     assert!(matches!(exit.code, Some(2 | 3)), "{exit:?}");
 }
 
-/// A server that speaks S3, from the Python package `moto`.
+/// An S3-compatible server from the Python package `moto`.
 struct Moto {
     child: Child,
     endpoint: String,
@@ -435,7 +437,7 @@ impl Moto {
         ]
     }
 
-    /// A bucket is made by a PUT of its name.
+    /// Creates a bucket with a PUT request.
     async fn bucket(&self, name: &str) {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
         let host = self.endpoint.trim_start_matches("http://");
@@ -473,7 +475,6 @@ async fn an_object_store_that_speaks_s3_will_do() {
     let ids = load.stop().await;
     let (index, state_hash) = settled(&old).await;
     archived(&client, index).await;
-    // More than one part, so that uploads in parts are tried as well.
     let file = text(old.config_file(1));
     let verified = muster(&["backup", "verify", "-o", "json", "--config", &file], &environment)
         .await

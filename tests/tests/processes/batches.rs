@@ -19,7 +19,7 @@ fn job(kind: &str, payload: impl Into<Bytes>) -> NewJob {
     NewJob::raw(RawJob::new(kind, payload), Enqueue::new()).unwrap()
 }
 
-/// The kinds of the jobs that a command lists, sorted.
+/// Returns the sorted kinds of the jobs that a command lists.
 async fn kinds(cluster: &Cluster, line: &str) -> Vec<String> {
     let jobs = cluster.muster(&format!("{line} -o json")).await.json();
     let mut kinds: Vec<_> = jobs
@@ -85,7 +85,7 @@ async fn a_batch_grows_by_its_workers_fails_and_succeeds_after_a_retry() {
     let mended = Arc::new(AtomicBool::new(false));
     let seen = Arc::clone(&mended);
     let row = move |payload: RawPayload, context: Context| {
-        // No kind has such a name.
+        // `a b` is not a valid kind name, so the child job is rejected.
         let wrong = payload.data == "2" && !seen.load(Ordering::SeqCst);
         let done = if wrong {
             context.enqueue_on_success_with(job("a b", ""))

@@ -12,7 +12,7 @@ use muster_tests::{Cluster, binary, eventually, muster};
 
 const LONG: Duration = Duration::from_secs(40);
 
-/// The exit code of a command whose output nobody reads: `muster … 2>&1 | head -0`.
+/// Returns the exit code of a command that writes to a closed pipe, as in `muster … 2>&1 | head -0`.
 fn without_reader(line: &str) -> Option<i32> {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
@@ -73,7 +73,7 @@ async fn an_accepted_job_that_does_not_run_is_no_refusal() {
         ["accepted", "JOB_NOT_ENDED", id, "available"]
     );
 
-    // A payload comes back as it was sent, and a slip of the keyboard is met with the names that are there.
+    // A payload is returned exactly as it was sent, and a mistyped name produces suggestions of similar names.
     let address = cluster.address(1);
     let sent = r#"{"price": 12.10, "id":9007199254740993123, "b":1, "a":1, "a":2}"#;
     let ran = muster(&["job", "enqueue", "bill", "-p", sent], &[("MUSTER_ADDRESS", &address)]).await;
@@ -106,7 +106,7 @@ async fn a_check_misses_the_key_that_signs_backups() {
     );
 }
 
-/// Waits until a node says that these members do not answer, and that all others do.
+/// Waits until node `observer` reports exactly the given members as unreachable, and returns all members.
 async fn until_silent(cluster: &Cluster, asked: u64, silent: &[u64]) -> Vec<MemberInfo> {
     eventually("a node knows which others answer", LONG, || async {
         let members = cluster.status(asked).await?.members;
@@ -168,7 +168,7 @@ async fn an_interrupted_measurement_leaves_no_jobs_behind() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let live = async || client.get_tenant("default").await.unwrap().live();
-    // So the measurement cannot end by itself.
+    // Pause the kind so that the benchmark cannot finish on its own.
     cluster.muster("kind pause muster-bench").await.good();
     let bench = cluster.begin("bench drain --jobs 100 --seconds 600");
     eventually("the queue is filled", LONG, || async {

@@ -20,7 +20,7 @@ async fn enqueue(client: &Client, count: usize) -> Vec<JobId> {
     ids
 }
 
-/// Runs all jobs to their end.
+/// Runs a worker until all the given jobs have succeeded.
 async fn run_all(client: &Client, ids: &[JobId]) {
     let handler = |payload: RawPayload, _: Context| async move { Ok::<_, JobError>(payload.data) };
     let worker = Worker::builder(client)
@@ -70,13 +70,13 @@ async fn nodes_with_damaged_data_come_back_by_themselves() {
         let leader = cluster.leader().await;
         let victim = if leads { leader } else { cluster.follower().await };
         if what.starts_with("state") {
-            // In order, so that the state is flushed.
+            // Shut down cleanly so that the state is flushed.
             cluster.terminate(victim).await;
         } else {
             cluster.kill(victim);
         }
         broken(&cluster.data(victim));
-        // The others go on.
+        // The other nodes continue to accept jobs.
         ids.extend(enqueue(&client, 20).await);
         let begun = Instant::now();
         cluster.start_node(victim);
@@ -92,7 +92,7 @@ async fn nodes_with_damaged_data_come_back_by_themselves() {
             (!cluster.data(victim).join("damaged").exists()).then_some(())
         })
         .await;
-        // It counts again: with another node away it is needed.
+        // The refilled node votes again: with another node down, the majority depends on it.
         let leader = cluster.leader().await;
         let third = cluster.ids().into_iter().find(|id| *id != victim && *id != leader);
         let third = third.unwrap();
@@ -112,7 +112,7 @@ async fn a_refill_that_is_killed_goes_on() {
     let victim = cluster.follower().await;
     cluster.kill(victim);
     damage::break_log(&cluster.data(victim));
-    // Killed at every stage: as soon as the old data was put aside, in the middle, near the end.
+    // Kill the node at each stage: just after the corrupt data has been moved aside, midway, and near the end.
     for pause in [0, 5, 40, 160] {
         cluster.start_node(victim);
         eventually("the damaged data is put aside", LONG, || async {
@@ -160,7 +160,8 @@ async fn a_node_that_lost_its_votes_must_be_replaced() {
     assert_eq!(rebuilt.code, Some(4), "{rebuilt:?}");
     assert!(rebuilt.stderr.contains(&command), "{rebuilt:?}");
 
-    // An older copy of the whole directory is no better, and nothing in it tells.
+    // An outdated copy of the whole directory is rejected too, although only the peers can detect it. Run the node from
+    // the copy first, so that the copy becomes outdated.
     std::fs::remove_dir_all(&data).unwrap();
     damage::copy(&kept, &data);
     cluster.start_node(victim);
@@ -205,7 +206,8 @@ async fn a_damaged_majority_waits_and_throws_nothing_away() {
         )
         .await;
     assert!(refused.is_err(), "there is no majority: {refused:?}");
-    // The disk of one was read wrong: with the right one back, there is a majority that brings the other its data.
+    // Simulate a transient read error: once node 2 has its intact data again, there is a majority that can refill
+    // node 3.
     cluster.kill(2);
     std::fs::remove_dir_all(cluster.data(2)).unwrap();
     damage::copy(&kept.join("2"), &cluster.data(2));
@@ -221,7 +223,7 @@ async fn damage_that_a_running_node_meets_ends_it_and_the_next_start_refills() {
     let client = cluster.client().await;
     let ids = enqueue(&client, 300).await;
     run_all(&client, &ids).await;
-    // Ended jobs come from disk after a restart.
+    // After a restart, finished jobs are read from disk.
     for id in cluster.ids() {
         cluster.terminate(id).await;
         cluster.start_node(id);
@@ -233,7 +235,7 @@ async fn damage_that_a_running_node_meets_ends_it_and_the_next_start_refills() {
     let mut broken = BTreeSet::new();
     let begun = Instant::now();
     let code = eventually("the node ends", LONG, || {
-        // Whatever is flushed meanwhile is damaged, too.
+        // Also corrupt any tables that have been flushed in the meantime.
         for table in damage::files(&damage::state(&data), &["sst"]) {
             if broken.insert(table.clone()) {
                 damage::flip(&table);
@@ -242,7 +244,7 @@ async fn damage_that_a_running_node_meets_ends_it_and_the_next_start_refills() {
         let ended = cluster.ended(victim);
         let (at, id) = (at.clone(), ids[begun.elapsed().subsec_nanos() as usize % ids.len()]);
         async move {
-            // Refused, or answered from what is whole: never wrong.
+            // A read may fail or be served from intact data, but must never return a wrong result.
             if let Ok(job) = at.get(id).await {
                 assert_eq!(job.state, JobState::Succeeded);
             }
@@ -325,7 +327,7 @@ async fn a_stopped_node_can_be_looked_into() {
         .map(|line| serde_json::from_str(line).unwrap())
         .collect();
     assert_eq!(lines.len() as u64, last - 1);
-    // Every job that was acknowledged stands in the log.
+    // Every acknowledged job appears in the log.
     let text = json.stdout.replace('-', "");
     for id in &ids {
         assert!(text.contains(&id.to_string().replace('-', "")), "{id}");
@@ -344,7 +346,7 @@ async fn a_stopped_node_can_be_looked_into() {
     );
     let nothing = cluster.muster_beside(&["fsck", "--data", "/nonexistent"]).await;
     assert_eq!(nothing.code, Some(4), "{nothing:?}");
-    // Looking changed nothing: the node refills itself.
+    // The inspection changed nothing, so the node still refills itself.
     cluster.start_node(victim);
     refilled(&cluster, victim).await;
     cluster.agree().await;
@@ -370,7 +372,7 @@ async fn an_operator_can_have_a_node_rebuilt() {
     refilled(&cluster, victim).await;
     cluster.agree().await;
     all_there(&cluster.client_at(victim).await, &ids).await;
-    // Once only.
+    // A second restart does not rebuild the node again.
     cluster.terminate(victim).await;
     cluster.start_node(victim);
     cluster.agree().await;

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 const LONG: Duration = Duration::from_mins(1);
 
-/// Fails for good until it is told otherwise, with a message that names the order.
+/// Starts a worker that fails every job permanently until `healed` is set. The error message contains the order number.
 fn worker(client: &Client, healed: &Arc<AtomicBool>) -> Working {
     let healed = Arc::clone(healed);
     let handler = move |payload: RawPayload, _: Context| {
@@ -82,7 +82,7 @@ async fn dead_jobs_are_grouped_and_revived_once_whoever_leads() {
         .await
         .json();
     assert_eq!(begun["state"], "under_way");
-    // The next leader goes on with it.
+    // The new leader continues the redrive.
     let leader = cluster.leader().await;
     cluster.kill(leader);
     cluster.start_node(leader);

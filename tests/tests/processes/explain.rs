@@ -28,7 +28,7 @@ async fn a_waiting_job_is_explained_until_it_has_ended() {
         .await
         .unwrap();
 
-    // Nobody is there to run it.
+    // No worker is connected.
     let lost = enqueue(&client, "unknown", Enqueue::new()).await;
     assert_eq!(reasons(&client, lost).await, [WaitReason::NoWorker]);
     let ran = cluster.muster(&format!("job explain {lost}")).await.good();
@@ -37,7 +37,7 @@ async fn a_waiting_job_is_explained_until_it_has_ended() {
         "{ran:?}"
     );
 
-    // One runs, one waits at the limit of its key behind it, one for a slot.
+    // The first job runs, the second waits for the limit of its key, and the third waits for a slot.
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     let mut worker = RawWorker::open(&cluster.address(follower), "default", "call", TTL).await;
@@ -73,7 +73,7 @@ async fn a_waiting_job_is_explained_until_it_has_ended() {
     assert_eq!(json["reasons"][0]["holders"][0], first.to_string());
     assert_eq!(json["job"]["state"], "available");
 
-    // What any node knows, without the leader.
+    // A stale read on a follower gives the same reasons without contacting the leader.
     let near = cluster.client_at(follower).await;
     eventually("any node knows as much", LONG, || async {
         let stale = near.stale().explain(second).await.ok()?;

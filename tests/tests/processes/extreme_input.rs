@@ -14,7 +14,7 @@ async fn limited_cluster() -> Cluster {
     Cluster::start_with(&format!("\n[raft]\nmemory_limit = \"{}MiB\"\n", MEMORY_LIMIT >> 20)).await
 }
 
-/// The peak resident memory of a node, in bytes.
+/// Returns the peak resident memory of a node, in bytes.
 fn peak_memory(cluster: &Cluster, node: u64) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", cluster.pid(node).unwrap())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
@@ -72,7 +72,7 @@ async fn copies_of_an_event_stay_within_the_memory_limit() {
     let address = cluster.address(cluster.leader().await);
     let call = |rpc, message| call_json(&address, rpc, message);
     cluster.muster("tenant create other").await.good();
-    // The waiting jobs come first, so only `apply` can tell what the event expands to.
+    // The waiting jobs are enqueued first, so the total size of the event's copies is known only in `apply`.
     let waiting =
         |key| json!({ "jobs": vec![json!({ "kind": "report", "waitFor": { "name": "rates", "key": key } }); 700] });
     let event = |key, bytes| json!({ "name": "rates", "key": key, "payload": { "json": "x".repeat(bytes) } });

@@ -18,7 +18,7 @@ fn job(kind: &str) -> RawJob {
     RawJob::new(kind, &b"payload"[..])
 }
 
-/// Nobody has to notice by silence that the leader was stopped.
+/// A leader that shuts down transfers leadership, so the other nodes need not wait for an election timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_stopped_hands_over_first() {
     let mut cluster = Cluster::start().await;
@@ -39,12 +39,12 @@ async fn a_leader_that_is_stopped_hands_over_first() {
     }
 }
 
-/// A frozen machine keeps its connections: nothing but its silence tells that it leads no more.
+/// A frozen machine keeps its connections open, so a failed leader can be detected only by its lack of responses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frozen_leader_is_left_as_soon_as_another_leads() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
-    // So long that nobody gives up by time alone.
+    // The timeouts are long enough that no call switches nodes because of them.
     let client = Client::builder()
         .addresses(cluster.addresses())
         .attempt_timeout(LONG)
@@ -81,7 +81,7 @@ async fn a_leader_killed_under_load_loses_nothing() {
     let acknowledged = Arc::new(AtomicUsize::new(0));
     let mut callers = Vec::new();
     for caller in 0..8 {
-        // Callers begin at different nodes.
+        // The callers connect to different nodes.
         let client = cluster.client_at(1 + caller % 3).await;
         let acknowledged = acknowledged.clone();
         callers.push(tokio::spawn(async move {
@@ -125,7 +125,8 @@ async fn a_leader_killed_under_load_loses_nothing() {
             "{id}: tokens grow: {runs:?}"
         );
         if runs.len() > 1 {
-            // A second run is owed to a lease that the cluster took back, and the job says so.
+            // A job runs again only after the cluster has revoked its lease, so every run must be counted as an
+            // attempt.
             let info = client.get(id.parse().unwrap()).await.unwrap();
             assert!(
                 info.attempts as usize >= runs.len(),
@@ -156,7 +157,7 @@ async fn a_session_lives_through_a_change_of_leader() {
 
     cluster.kill(leader);
     let after = client.enqueue_raw(job("steady"), Enqueue::new()).await.unwrap();
-    // The same stream gets a new job and may end the old one.
+    // The same stream receives a new job, and can still report the old one.
     let next = worker.job(10 * SECOND).await;
     assert_eq!(next.id, after.id.to_string());
     assert!(next.fence > held.fence);
@@ -189,7 +190,7 @@ async fn a_silent_worker_loses_its_job_and_its_late_report_is_refused() {
     let again = second.job(15 * SECOND).await;
     assert_eq!(again.id, enqueued.id.to_string());
     assert!(again.fence > first.fence, "a new token");
-    // The first worker wakes up on a new stream and reports what it did.
+    // The first worker reconnects on a new stream and reports its attempt.
     let mut late = RawWorker::open(&cluster.address(node), "default", "other", 5 * SECOND).await;
     assert_eq!(late.succeed(&first.id, first.fence, 5 * SECOND).await, Ack::LeaseLost);
     assert_eq!(
@@ -198,7 +199,7 @@ async fn a_silent_worker_loses_its_job_and_its_late_report_is_refused() {
         "the late report changed nothing"
     );
     assert_eq!(second.succeed(&again.id, again.fence, 5 * SECOND).await, Ack::Accepted);
-    // A repeat of a report that was taken is told so.
+    // A duplicate of an accepted report is acknowledged as accepted.
     assert_eq!(second.succeed(&again.id, again.fence, 5 * SECOND).await, Ack::Accepted);
     let info = client.get(enqueued.id).await.unwrap();
     assert_eq!((info.state, info.crashes), (JobState::Succeeded, 1));
@@ -240,7 +241,7 @@ async fn all_nodes_killed_at_once_keep_what_they_acknowledged() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ledger = Ledger::default();
-    // Some have ended, some wait, one is far off, when the power goes.
+    // When the nodes are killed, some jobs have finished, some are available, and one is scheduled far in the future.
     let worker = Working::start(&client, "early", 8, Duration::from_millis(1), &ledger);
     let mut ids = BTreeSet::new();
     for _ in 0..200 {
@@ -322,7 +323,7 @@ async fn a_repeated_enqueue_is_one_job_through_a_leader_kill() {
     for caller in callers {
         new += caller.await.unwrap();
     }
-    // An answer that was lost may have said "new", so there can be fewer, never more.
+    // A lost response may have been the one that reported the job as new, so the count can be lower but never higher.
     assert!(new <= ids.len(), "{new} answers said that the job was new");
     cluster.start_node(leader);
     let found = states(&client).await;
@@ -403,7 +404,7 @@ async fn a_node_that_missed_what_was_purged_gets_a_snapshot() {
     let client = cluster.client_at(leader).await;
     let mut ids = BTreeSet::new();
     for at in 0..JOBS {
-        // 64 KiB that cannot be compressed, 5 MiB in all.
+        // 64 KiB of incompressible data per job, 5 MiB in total.
         let mut noise = at as u64 + 1;
         let next = || {
             noise ^= noise << 13;
@@ -426,7 +427,8 @@ async fn a_node_that_missed_what_was_purged_gets_a_snapshot() {
         running.iter().all(purged).then_some(())
     })
     .await;
-    // The leader may hold what it read for the node that is away; one that starts again has only its log.
+    // The leader may still have cached the entries that it read for the stopped node. After a restart, it has only its
+    // purged log.
     cluster.kill(leader);
     cluster.start_node(leader);
     cluster.leader().await;
@@ -437,7 +439,7 @@ async fn a_node_that_missed_what_was_purged_gets_a_snapshot() {
         "it caught up otherwise: {}",
         cluster.log(away)
     );
-    // What it got is whole: it serves with either of the others.
+    // The snapshot is complete: the node returns every job after one of the other nodes is killed.
     cluster.kill(leader);
     cluster.leader().await;
     assert_same(&states(&cluster.client_at(away).await).await, &ids);
@@ -455,7 +457,8 @@ async fn a_dead_follower_does_not_flood_the_leaders_log() {
         client.enqueue_raw(job("quiet"), Enqueue::new()).await.unwrap();
     }
     let lines = cluster.log(leader).lines().count() - before;
-    // Heartbeats and one try of the log every 200 ms or so; without a pause between tries there are tens of thousands.
+    // Expect heartbeats and one replication attempt about every 200 ms. Without a delay between attempts, there would
+    // be tens of thousands of lines.
     assert!(lines < 600, "{lines} lines in 3 s");
 }
 
@@ -465,7 +468,7 @@ async fn a_node_that_waited_for_a_leader_before_its_first_flush_starts_again() {
     let client = cluster.client().await;
     client.enqueue_raw(job("first"), Enqueue::new()).await.unwrap();
     cluster.kill_all();
-    // Alone it applies nothing. Its first checkpoint comes after a second.
+    // On its own, the node applies no entries. It writes its first checkpoint after one second.
     cluster.start_node(1);
     eventually("the node answers", LONG, || cluster.status(1)).await;
     let alone = tokio::time::Instant::now() + Duration::from_millis(1_500);

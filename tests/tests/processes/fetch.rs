@@ -16,7 +16,7 @@ async fn call(address: &str, name: &str, message: Value) -> Value {
     call_json(address, &format!("WorkerService/{name}"), message).await
 }
 
-/// The only job that comes.
+/// Fetches jobs, asserts that exactly one is returned, and returns it.
 async fn fetch(address: &str, lease_for: &str) -> Value {
     let wanted = json!({ "kinds": [{ "kind": "print" }], "leaseFor": lease_for, "name": "web-1" });
     let answer = call(address, "FetchJobs", wanted).await;
@@ -38,14 +38,14 @@ fn done(job: &Value) -> Value {
 async fn a_lease_belongs_to_no_node_and_ends_without_heartbeats() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
-    // A change of leader is not what this is about.
+    // Fetch from a follower, so that killing that node causes no leader change.
     let leader = cluster.leader().await;
     let fetched_at = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
     let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != fetched_at).collect();
     let addresses = [fetched_at, others[0], others[1]].map(|id| cluster.address(id));
     let print = |options| client.enqueue_raw(RawJob::new("print", "{\"of\":7}"), options);
 
-    // Fetched at one node, which dies; the others take the rest.
+    // The job is fetched from one node, which is then killed. The other nodes handle the heartbeat and the report.
     let first = print(Enqueue::new()).await.unwrap();
     let job = fetch(&addresses[0], "60s").await;
     assert_eq!(
@@ -70,7 +70,8 @@ async fn a_lease_belongs_to_no_node_and_ends_without_heartbeats() {
         (JobState::Succeeded, &br#"{"pages":3}"#[..])
     );
 
-    // Without a word the next worker gets the job, and the first one is too late.
+    // Without heartbeats, the lease expires: the next worker receives the job, and the first worker's report is
+    // rejected.
     let second = print(Enqueue::new()).await.unwrap();
     let lost = fetch(&addresses[1], "1s").await;
     let again = fetch(&addresses[2], "60s").await;
@@ -78,7 +79,7 @@ async fn a_lease_belongs_to_no_node_and_ends_without_heartbeats() {
     let late = call(&addresses[1], "ReportAttempt", done(&lost)).await;
     assert!(late.to_string().contains("LEASE_LOST"), "{late}");
 
-    // What is refused changes nothing.
+    // Rejected requests change nothing.
     let mut large = lease(&again);
     large["succeeded"] = json!({ "resultJson": "x".repeat(70_000) });
     for (name, message, field) in [
@@ -114,25 +115,25 @@ async fn a_lease_belongs_to_no_node_and_ends_without_heartbeats() {
     );
     assert!(running.lease_until.is_some() && !running.suspected_stuck);
 
-    // Nothing comes: the answer is empty, and nobody's slots stay behind.
+    // If no job arrives, the response is empty and the poll leaves no free slots behind.
     let none = json!({ "kinds": [{ "kind": "print" }], "wait": "0.1s" });
     assert_eq!(call(&addresses[1], "FetchJobs", none).await, json!({}));
 
-    // Who does not wait gets what is there.
+    // A fetch with a wait of zero returns the jobs that are already available.
     let waiting = print(Enqueue::new()).await.unwrap().id;
     let at_once = json!({ "kinds": [{ "kind": "print" }], "wait": "0s" });
     let answer = call(&addresses[1], "FetchJobs", at_once.clone()).await;
     assert_eq!(answer["jobs"][0]["id"], json!(waiting), "{answer}");
     assert_eq!(call(&addresses[2], "FetchJobs", at_once).await, json!({}));
 
-    // Between two fetches the worker is not missed.
+    // The worker's jobs are not reported as unroutable between two fetches.
     let by_hand = print(Enqueue::new()).await.unwrap().id;
     for job in [&again, &answer["jobs"][0]] {
         call(&addresses[1], "ReportAttempt", done(job)).await;
     }
     assert_eq!(client.unroutable().await.unwrap(), []);
 
-    // By hand.
+    // Fetch and report a job from the command line.
     let fetched = cluster.muster("worker fetch print --lease-for 1m -o json").await.json();
     assert_eq!(
         (&fetched[0]["id"], &fetched[0]["payload"]),
@@ -149,7 +150,7 @@ async fn a_lease_belongs_to_no_node_and_ends_without_heartbeats() {
         .await
         .bad(&["fence"]);
 
-    // Nobody runs it, and its deadline passes.
+    // No worker fetches this job, so it expires at its deadline.
     let deadline = Enqueue::new().job_deadline(Duration::from_secs(1));
     let third = print(deadline).await.unwrap();
     let ended = client.wait(third.id, LONG).await.unwrap();
@@ -157,7 +158,7 @@ async fn a_lease_belongs_to_no_node_and_ends_without_heartbeats() {
     assert_eq!(ended.failure.map(|failure| failure.class), Some("deadline".to_owned()));
 }
 
-/// The page's programs in Ruby, PHP and shell do what it says, where the language is there.
+/// Runs the Ruby, PHP and shell workers from the manual. Skips any language that is not installed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_workers_of_the_manual_run() {
     let cluster = Cluster::start().await;
@@ -184,7 +185,8 @@ async fn the_workers_of_the_manual_run() {
     ] {
         let (_, rest) = page.split_once(&format!("```{language}\n")).unwrap();
         let program = rest.split("\n```").next().unwrap();
-        // A kind for each: the last poll of the worker before may still be open, and would take a job with it.
+        // Each language uses its own kind, because the previous worker's last poll may still be open and would take a
+        // job.
         let program = program.replace("count-words", language).replace(result, oversized);
         let address = cluster.addresses()[0].trim_start_matches("http://").to_owned();
         let file = tempfile::NamedTempFile::new().unwrap();
@@ -258,7 +260,7 @@ async fn polling_takes_two_log_entries_per_job_and_none_when_idle() {
     for _ in 0..10 {
         assert_eq!(poll().await, json!({}));
     }
-    // The cluster has a few entries of its own.
+    // Allow for a few entries that the cluster writes on its own.
     assert!(entries().await - before < 5);
 
     let print = || client.enqueue_raw(RawJob::new("print", ""), Enqueue::new());

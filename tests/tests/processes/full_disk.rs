@@ -12,9 +12,9 @@ const LONG: Duration = Duration::from_secs(40);
 const SIZE: u64 = 640 << 20;
 const TABLES: &str = "\n[store]\ndisk_reserve = \"64MiB\"\nflush_interval = \"2s\"\n";
 
-/// A cluster whose nodes have a disk of their own each.
+/// A cluster in which each node has its own small disk.
 struct Small {
-    // First: the nodes must end before their disks go.
+    // Declared first so that the nodes stop before their disks are unmounted.
     cluster: Cluster,
     disks: Vec<SmallDisk>,
 }
@@ -82,7 +82,7 @@ async fn a_full_disk_of_one_node_stops_nobody() {
         let victim = if leads { leader } else { small.cluster.follower().await };
         small.fill(&[victim]);
         small.wait_for_room(victim, "out").await;
-        // A leader without room hands over; the others go on.
+        // A leader with a full disk transfers leadership, and the other nodes continue to accept jobs.
         eventually("another leads", LONG, || async {
             let status = small.cluster.status(victim).await?;
             (status.leader_id.is_some() && status.leader_id != Some(victim)).then_some(())
@@ -145,7 +145,7 @@ async fn full_disks_of_a_majority_refuse_writes_serve_reads_and_recover() {
         for id in ids.iter().rev().take(5) {
             assert_eq!(client.get(*id).await.unwrap().state, JobState::Available);
         }
-        // Longer than the state goes unflushed: no flush may end a node now.
+        // Wait for longer than the flush interval: no flush may crash a node while its disk is full.
         tokio::time::sleep(Duration::from_secs(3)).await;
         small.all_run();
         small.free(&full);

@@ -27,7 +27,7 @@ async fn token_of(command: &Running) -> String {
     .await
 }
 
-/// Callers that enqueue until told to stop.
+/// Producers that enqueue jobs until they are stopped.
 struct Load {
     over: Arc<AtomicBool>,
     acknowledged: Arc<AtomicUsize>,
@@ -40,13 +40,14 @@ impl Load {
         let acknowledged = Arc::new(AtomicUsize::new(0));
         let mut callers = Vec::new();
         for caller in 0..6 {
-            // They begin at the first nodes, two of which will go.
+            // The producers connect to the original three nodes, two of which are removed later.
             let client = cluster.client_at(1 + caller % 3).await;
             let (over, acknowledged) = (over.clone(), acknowledged.clone());
             callers.push(tokio::spawn(async move {
                 let mut ids = Vec::new();
                 while !over.load(Ordering::Relaxed) {
-                    // One job may run at each of the three nodes that are killed.
+                    // Three nodes are killed during the test, and the same job may be running on each of them, so raise
+                    // the crash limit.
                     let enqueued = client.enqueue_raw(job("load"), Enqueue::new().max_crashes(100)).await;
                     ids.push(enqueued.expect("done within 30 s").id.to_string());
                     acknowledged.fetch_add(1, Ordering::Relaxed);
@@ -62,7 +63,7 @@ impl Load {
         }
     }
 
-    /// Waits until so many more calls were acknowledged: the cluster works.
+    /// Waits until more than 50 further calls have been acknowledged, which shows that the cluster is available.
     async fn goes_on(&self) {
         let before = self.acknowledged.load(Ordering::Relaxed);
         eventually("calls are acknowledged", LONG, || async {
@@ -81,7 +82,8 @@ impl Load {
     }
 }
 
-/// Kills the leader as soon as the change of a node is seen, and starts it again. A quick change may be over by then.
+/// Kills and restarts the leader as soon as it reports a membership change for `node`. A fast change may have completed
+/// by then.
 async fn kill_leader_in_the_change(cluster: &mut Cluster, node: u64) {
     let leader = eventually("the change", LONG, || async {
         for id in cluster.ids() {
@@ -121,7 +123,8 @@ async fn from_three_nodes_to_five_and_back_nothing_is_lost() {
     }
     let five = cluster.status(cluster.leader().await).await.unwrap();
     assert_eq!(five.members.len(), 5);
-    // A leader that goes, and a node whose removal another leader completes.
+    // Round 0 removes the leader. Round 1 removes a follower and kills the leader, so that a new leader completes the
+    // removal.
     for round in 0..2 {
         let leader = cluster.leader().await;
         let node = if round == 0 {
@@ -159,7 +162,7 @@ async fn from_three_nodes_to_five_and_back_nothing_is_lost() {
     assert_eq!(three.len(), 3);
 }
 
-/// Ids of the members, which all nodes must agree on, none half-way.
+/// Returns the member ids, after asserting that all nodes agree on them and that no membership change is in progress.
 async fn members_everywhere(cluster: &Cluster) -> Vec<u64> {
     let mut views = Vec::new();
     for id in cluster.ids() {
@@ -214,7 +217,7 @@ async fn a_drained_node_gives_up_the_lead_and_its_workers_and_no_attempt_is_lost
     let leader = cluster.leader().await;
     let ledger = Ledger::default();
     let ids = fill(&client, "slow", JOBS).await;
-    // Workers that begin at the leader, so that it has sessions.
+    // Connect the workers to the leader so that it has sessions.
     let at_leader = cluster.client_at(leader).await;
     let workers = [1, 2, 3].map(|_| Working::start(&at_leader, "slow", 4, Duration::from_millis(400), &ledger));
     let busy = eventually("a node with sessions and work", LONG, || async {
@@ -247,7 +250,7 @@ async fn a_drained_node_gives_up_the_lead_and_its_workers_and_no_attempt_is_lost
         );
     }
 
-    // It stays so through a restart, takes no worker, does not lead.
+    // The node remains drained after a restart: it accepts no workers and does not become the leader.
     cluster.terminate(busy).await;
     cluster.start_node(busy);
     cluster.agree().await;

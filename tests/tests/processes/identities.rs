@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use muster_tests::{Cluster, IdentityProvider, Ran, eventually, muster};
 use serde_json::json;
 
-/// Runs a command with a key.
+/// Runs a command with an API key.
 async fn with_key(cluster: &Cluster, key: &str, line: &str) -> Ran {
     let addresses = cluster.addresses().join(",");
     let words: Vec<&str> = line.split(' ').collect();
@@ -27,7 +27,7 @@ async fn an_administrator_begins_on_a_node_and_gives_keys_to_others() {
     let made = with_key(&cluster, admin, line).await.good();
     let producer = made.stdout.trim();
 
-    // Its only tenant need not be named.
+    // A key with only one tenant does not need `--tenant`.
     with_key(&cluster, producer, "job enqueue mail").await.good();
     let jobs = with_key(&cluster, admin, "job list --tenant shop -o json").await.json();
     assert_eq!(jobs.as_array().map(Vec::len), Some(1), "{jobs}");
@@ -50,7 +50,7 @@ async fn an_administrator_begins_on_a_node_and_gives_keys_to_others() {
     );
 }
 
-/// Runs a command as somebody with contexts of his own.
+/// Runs a command as a user whose contexts are stored in the configuration directory `home`.
 async fn at_home(home: &str, line: &str) -> Ran {
     muster(&line.split(' ').collect::<Vec<_>>(), &[("XDG_CONFIG_HOME", home)]).await
 }
@@ -112,7 +112,7 @@ async fn an_identity_provider_and_certificates_vouch_for_callers() {
         muster(&words, &[("XDG_CONFIG_HOME", &home), ("MUSTER_KEY", &token)]).await
     };
 
-    // Tokens, and what they say of roles and tenants.
+    // A token's claims determine the caller's roles and tenants.
     let platform = json!({ "groups": ["staff", "platform"] });
     let starts = async || (with(platform.clone(), "tenant create shop").await.code == Some(0)).then_some(());
     eventually("the cluster takes calls", Duration::from_secs(40), starts).await;
@@ -131,21 +131,21 @@ async fn an_identity_provider_and_certificates_vouch_for_callers() {
         .await
         .bad(&["TOKEN_REFUSED", "groups"]);
 
-    // A certificate that has a role, and one that has none.
+    // The `billing` certificate has a role, and the `laptop` certificate has none.
     at_home(&home, "job list --context billing").await.good();
     at_home(&home, "job enqueue mail --context billing")
         .await
         .bad(&["enqueue", "viewer"]);
     at_home(&home, "job list --context laptop").await.bad(&["KEY_REQUIRED"]);
 
-    // A login, whose token is replaced when it is about to expire.
+    // A login's token is refreshed when it is about to expire.
     at_home(&home, "context use laptop").await.good();
     let soon = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() + 30;
     company.let_in(json!({ "groups": ["buyers"], "shops": "shop", "exp": soon }));
     let login = at_home(&home, "login --oidc").await.good();
     assert!(login.stderr.contains("ABCD-EFGH"), "{login:?}");
     company.let_in(buyer);
-    // Concurrent commands renew it only once.
+    // Concurrent commands refresh the token only once.
     for ran in futures::future::join_all([(); 4].map(|()| at_home(&home, "job enqueue mail"))).await {
         ran.good();
     }

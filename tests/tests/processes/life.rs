@@ -9,7 +9,7 @@ use muster_tests::Cluster;
 
 const LONG: Duration = Duration::from_secs(20);
 
-/// Answers with the text in capitals; texts that begin with `!` fail.
+/// A job that returns its text in upper case. It fails if the text starts with `!`.
 #[derive(serde::Serialize, serde::Deserialize)]
 struct Shout {
     text: String,
@@ -107,7 +107,7 @@ async fn failures_are_retried_and_the_dead_come_back_by_redrive() {
     };
     assert_eq!(client.list(&dead).await.unwrap().jobs.len(), 3);
 
-    // One of the three has been revived; of the others each is, once.
+    // One of the three dead jobs has already been redriven. Each of the other two is redriven exactly once.
     let redrive = async |line: &str| {
         let done = cluster.muster(line).await.json();
         (

@@ -9,7 +9,7 @@ use muster_client::{Backoff, Context, Enqueue, Job, JobError, JobState, Worker};
 use muster_tests::Cluster;
 use tokio::sync::mpsc;
 
-/// Writes pages, and fails once in the middle.
+/// A job that writes pages, and fails once halfway through.
 #[derive(serde::Serialize, serde::Deserialize)]
 struct Export {
     pages: u64,
@@ -34,7 +34,7 @@ async fn the_next_attempt_goes_on_where_the_last_one_was_and_all_can_see_it() {
                 context.checkpoint(vec![page as u8])?;
                 context.progress(page, job.pages, "pages", "writing");
                 if page == job.pages / 2 && from == 0 {
-                    // Until the test has looked.
+                    // Wait until the test has checked the progress.
                     gate.lock().await.recv().await;
                     return Err(JobError::retry("the printer is out of paper"));
                 }
@@ -75,7 +75,7 @@ async fn the_next_attempt_goes_on_where_the_last_one_was_and_all_can_see_it() {
     worker.abort();
 }
 
-/// Logs lines and fails, then logs another one.
+/// A job whose first attempt logs two lines and fails, and whose second attempt logs one line.
 #[derive(serde::Serialize, serde::Deserialize)]
 struct Import;
 
@@ -102,7 +102,7 @@ async fn what_handlers_log_is_shown_while_they_run_and_after() {
             Ok::<_, JobError>(())
         }
     };
-    // Its node may be the one that dies: the attempt goes on meanwhile.
+    // The worker's node may be the one that is killed. The long session TTL keeps the attempt running in the meantime.
     let worker = Worker::builder(&client).session_ttl(Duration::from_mins(1));
     let worker = worker.handler(handler).build().unwrap();
     let worker = tokio::spawn(worker.run_until(std::future::pending()));
@@ -130,7 +130,7 @@ async fn what_handlers_log_is_shown_while_they_run_and_after() {
         .collect();
     assert_eq!(texts, ["attempt 1  7 rows read", "attempt 1  one is bad"]);
     go.notify_one();
-    // Until its end.
+    // `--follow` returns when the job has finished.
     let followed = cluster
         .muster(&format!("job logs {id} --follow --attempt 2 -o json"))
         .await

@@ -11,7 +11,7 @@ use muster_tests::machine::{is_installed, is_root};
 use muster_tests::{binary, eventually};
 
 const LONG: Duration = Duration::from_secs(40);
-/// Has no node: clients and operators.
+/// The machine that runs no node, and is used for client and operator commands.
 const OUTSIDE: usize = 5;
 
 fn lacking() -> Option<&'static str> {
@@ -26,11 +26,12 @@ fn ip(arguments: &str) -> bool {
     status.is_ok_and(|status| status.success())
 }
 
-/// Five machines on one bridge, which is in a namespace as well. Each has a folder of its own.
+/// Five simulated machines, each with its own network namespace and directory. They are connected by a bridge in a
+/// separate namespace.
 struct Machines {
     dir: tempfile::TempDir,
     nodes: Vec<Child>,
-    /// Of the one who runs the commands; empty at first.
+    /// The API key for commands. Initially empty.
     key: String,
 }
 
@@ -69,7 +70,7 @@ impl Machines {
         self.dir.path().join(format!("machine-{id}")).join(name)
     }
 
-    /// Copies a file of machine 1, where certificates are made.
+    /// Copies a file from machine 1, where the certificates are issued, to another machine.
     fn copy(&self, file: &str, to: usize) {
         if to != 1 {
             fs::copy(self.path(1, file), self.path(to, file)).expect("a file");
@@ -117,7 +118,7 @@ impl Machines {
         fs::read_to_string(self.path(id, "log")).unwrap_or_default()
     }
 
-    /// Enqueues a job from outside at this node; its id.
+    /// Enqueues a job on `node` from the client machine, and returns the job's id.
     async fn enqueue(&self, node: usize) -> String {
         let line = format!("job enqueue mail --timeout 5s {}", at(node));
         let what = format!("a job at node {node}");
@@ -155,7 +156,7 @@ fn address(id: usize) -> String {
     format!("10.77.0.{id}")
 }
 
-/// How a client reaches a node.
+/// Returns the command-line options that connect a client to `node`.
 fn at(node: usize) -> String {
     format!("--address https://{}:7001 --ca tls/ca.pem", address(node))
 }
@@ -168,7 +169,7 @@ fn config() -> String {
     format!("cluster = \"demo\"\n[tls]\n{}", (1..=3).map(node).collect::<String>())
 }
 
-/// The file and the token that `muster cluster add` shows for the new machine.
+/// Extracts the new node's configuration file and join token from the output of `muster cluster add`.
 fn shown(said: &str) -> (String, String) {
     let file = said.split_once("that the existing nodes use:\n").expect("a file").1;
     let (file, rest) = file.split_once("Then start the node").expect("a command");

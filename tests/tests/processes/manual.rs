@@ -14,24 +14,24 @@ use muster_tests::{Cluster, Working, binary, free_ports, muster};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
-/// Longest run of a block.
+/// The maximum run time of a code block.
 const LIMIT: Duration = Duration::from_secs(40);
-/// Words above a block that is not run; the reason follows.
+/// The marker in the comment above a block that must be skipped. The reason follows the marker.
 const NOT_RUN: &str = "not run:";
-/// Words above commands that make what the block takes for granted.
+/// The marker in the comment above a block that introduces its setup commands.
 const BEFORE: &str = "before:";
 
-/// Where pages find a node.
+/// The node address that the manual uses.
 const NODE: &str = "127.0.0.1:7001";
 
-/// Lines of a page with their numbers.
+/// Lines of a page, each with its line number.
 type Lines<'p> = Vec<(usize, &'p str)>;
 
-/// A block of code that calls this program.
+/// A code block that runs `muster`, or calls a node with `curl`.
 struct Block<'p> {
-    /// The invisible comment above it.
+    /// The HTML comment above the block.
     comment: Lines<'p>,
-    /// Number of the line that opens it.
+    /// The line number of the opening fence.
     line: usize,
     code: Lines<'p>,
 }
@@ -40,7 +40,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// README first, then the pages by name.
+/// Returns the name and text of each page: the README first, then the manual's pages sorted by path.
 fn pages() -> Vec<(String, String)> {
     let (mut folders, mut files) = (vec![root().join("docs")], Vec::new());
     while let Some(folder) = folders.pop() {
@@ -79,7 +79,8 @@ fn blocks(page: &str) -> Vec<Block<'_>> {
                 .collect();
             let calls = |line: &str| {
                 let mut words = line.split_whitespace();
-                // Nothing is sent to other machines that a page may name.
+                // Count `curl` only if it calls the local node, so that no request is sent to another host that a page
+                // mentions.
                 words.any(|word| word == "muster" || word == "curl" && line.contains(NODE))
             };
             if line == "```" && code.iter().any(|(_, line)| calls(line)) {
@@ -98,7 +99,8 @@ fn blocks(page: &str) -> Vec<Block<'_>> {
 }
 
 impl Block<'_> {
-    /// What the comment says after these words.
+    /// Returns the text that follows the marker `words` in the block's comment, or `None` if the comment does not start
+    /// with that marker.
     fn says(&self, words: &str) -> Option<Lines<'_>> {
         let (number, first) = self.comment.first()?;
         let rest = first.strip_prefix("<!--")?.trim_start().strip_prefix(words)?;
@@ -110,15 +112,16 @@ impl Block<'_> {
         )
     }
 
-    /// A page shows output below commands that begin with `$`.
+    /// Returns whether the block shows output. In such a block, the commands start with `$`.
     fn has_output(&self) -> bool {
         self.code.iter().any(|(_, line)| line.starts_with("$ "))
     }
 
-    /// Each command stands in the line that it has in the page, so that the shell's messages name that.
+    /// Converts the block into a shell script. Each command keeps its line number, so that the shell's error messages
+    /// refer to the page.
     fn script(&self) -> String {
         let mut lines = vec![String::new(); self.code.last().map_or(0, |(number, _)| *number)];
-        // Output of what is done before is not the block's.
+        // Redirect the output of the setup commands to standard error, so that it does not count as the block's output.
         "exec 3>&1 >&2; set -eEo pipefail; trap 'echo \"exit code $? of line $LINENO\" >&2' ERR"
             .clone_into(&mut lines[0]);
         "exec >&3".clone_into(&mut lines[self.line - 1]);
@@ -131,7 +134,7 @@ impl Block<'_> {
             } else {
                 Some(*line)
             };
-            // Stands for an id that the commands before the block have made.
+            // `ID` is a placeholder for an id that the setup commands have created.
             let words = command
                 .unwrap_or_default()
                 .split(' ')
@@ -141,7 +144,7 @@ impl Block<'_> {
         lines.join("\n")
     }
 
-    /// Lines that the page shows and the commands did not print, in this order.
+    /// Returns the output lines that the page shows but that the commands did not print in that order.
     fn missing(&self, printed: &str) -> Vec<String> {
         let printed: Vec<_> = printed.lines().map(stable).collect();
         let (mut after, mut missing) = (0, Vec::new());
@@ -159,7 +162,8 @@ impl Block<'_> {
     }
 }
 
-/// What a line of output says in every run: all headings of a table, the name of a fact, else the whole line.
+/// Returns the part of an output line that is the same in every run: all columns of a table header, or else the first
+/// column, which is a field's name or the whole line.
 fn stable(line: &str) -> Vec<&str> {
     let line = line.trim();
     let columns = line.split("  ").map(str::trim).filter(|column| !column.is_empty());
@@ -176,7 +180,8 @@ fn stable(line: &str) -> Vec<&str> {
     }
 }
 
-/// Takes every kind that the pages enqueue. A payload can ask it to fail for good, or to hold its slots until the job is cancelled.
+/// Starts a worker for every kind that the pages enqueue. The payload `"fail"` makes a job fail permanently, and
+/// `"hold"` keeps it running until it is cancelled.
 fn worker(client: &Client, pages: &[(String, String)]) -> Working {
     let after = |text: &str| text.split_whitespace().next().unwrap_or_default().to_owned();
     let text = pages
@@ -202,7 +207,7 @@ fn worker(client: &Client, pages: &[(String, String)]) -> Working {
     Working::run(builder.build().unwrap())
 }
 
-/// Runs a block in a directory and says what was wrong.
+/// Runs a block in `dir`. Returns a description of the problem if a command fails or expected output is missing.
 async fn run(block: &Block<'_>, page: &str, dir: &Path, addresses: &str) -> Result<(), String> {
     let file = dir.join(page.replace('/', "-"));
     let first = addresses.split(',').next().unwrap();
@@ -215,7 +220,7 @@ async fn run(block: &Block<'_>, page: &str, dir: &Path, addresses: &str) -> Resu
         .current_dir(dir)
         .env("PATH", path)
         .env("MUSTER_ADDRESS", addresses)
-        // There `curl` is told to fail at the status of an error.
+        // The `.curlrc` in this directory makes `curl` fail on an HTTP error status.
         .env("CURL_HOME", dir)
         .stdin(Stdio::null())
         .kill_on_drop(true)
@@ -235,7 +240,7 @@ async fn run(block: &Block<'_>, page: &str, dir: &Path, addresses: &str) -> Resu
     Err(format!("not printed: {missing:#?}\nprinted:\n{printed}\n{said}"))
 }
 
-/// Three nodes that make backups into a local directory, and a worker.
+/// Runs the blocks against a worker and a three-node cluster that writes backups to a local directory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_commands_of_the_manual_do_what_it_says() {
     let dir = tempfile::Builder::new().prefix("muster-manual-").tempdir().unwrap();
@@ -275,7 +280,7 @@ async fn the_commands_of_the_manual_do_what_it_says() {
             }
         }
         if ran > before {
-            // Jobs of one page are not in the way of the next.
+            // Cancel this page's jobs so that they do not affect the next page.
             cluster
                 .muster("job cancel --state scheduled,blocked,available,running,retrying")
                 .await
@@ -288,10 +293,10 @@ async fn the_commands_of_the_manual_do_what_it_says() {
     worker.stop().await;
 }
 
-/// The commands on the screen of `muster dev`, typed as they stand there.
+/// Runs the commands that `muster dev` prints at startup, exactly as they are shown.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn muster_dev_says_what_to_type_next() {
-    // Nine ports follow from the first; all of them are this process's.
+    // `muster dev` derives nine ports from the first one. All of them are in the range reserved for this test process.
     let port = free_ports(1)[0].to_string();
     let mut dev = Command::new(binary())
         .args(["dev", "--port", &port, "--large-payloads"])

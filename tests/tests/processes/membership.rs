@@ -12,14 +12,14 @@ use rand::{Rng, SeedableRng};
 use serde_json::Value;
 
 const LONG: Duration = Duration::from_secs(40);
-/// The cluster refuses the node.
+/// The exit code of a node that the cluster has rejected.
 const REFUSED: Option<i32> = Some(4);
 
 fn job(kind: &str) -> RawJob {
     RawJob::new(kind, &b"payload"[..])
 }
 
-/// The token in what `cluster add` and `cluster replace` say.
+/// Extracts the join token from the output of `cluster add` or `cluster replace`.
 fn token(said: &str) -> Option<String> {
     let (_, rest) = said.split_once("MUSTER_JOIN=")?;
     rest.split_whitespace().next().map(str::to_owned)
@@ -29,7 +29,7 @@ async fn token_of(command: &Running) -> String {
     eventually("a token", LONG, || async { token(&command.said()) }).await
 }
 
-/// The `muster …` command in a message that tells what to do next.
+/// Extracts the arguments of the `muster` command that a message suggests. The command starts with `prefix`.
 fn command(message: &str, begin: &str) -> String {
     let at = message
         .find(begin)
@@ -49,7 +49,7 @@ fn role(status: &ClusterStatus, node: u64) -> &'static str {
     member.map_or("none", |member| member.role)
 }
 
-/// Waits until the leader knows that a node does not answer.
+/// Waits until the leader reports `node` as unreachable.
 async fn is_missed(cluster: &Cluster, leader: u64, node: u64) {
     eventually("the node is missed", LONG, || async {
         let seen = cluster.status(leader).await?;
@@ -59,13 +59,13 @@ async fn is_missed(cluster: &Cluster, leader: u64, node: u64) {
     .await;
 }
 
-/// Adds a node by the printed command and waits until it votes.
+/// Prepares a new node, adds it with the printed join token, and waits until it is a voter.
 async fn add(cluster: &mut Cluster, id: u64) {
     cluster.prepare_node(id);
     join(cluster, id).await;
 }
 
-/// The same of one that is prepared.
+/// Adds a node that has already been prepared, and waits until it is a voter.
 async fn join(cluster: &mut Cluster, id: u64) {
     let line = format!("cluster add {id} --api {} --peer {}", cluster.api(id), cluster.peer(id));
     let adding = cluster.begin(&line);
@@ -95,7 +95,7 @@ async fn a_node_is_added_and_a_member_is_removed() {
     let (api, peer) = (cluster.api(4), cluster.peer(4));
     let adding = cluster.begin(&format!("cluster add 4 --api {api} --peer {peer}"));
     let token = token_of(&adding).await;
-    // What is printed is what the file of the new node has.
+    // The output contains a valid configuration file for the new node.
     let printed = adding.said();
     for line in [
         "id = 4".to_owned(),
@@ -112,7 +112,7 @@ async fn a_node_is_added_and_a_member_is_removed() {
     let file = file.collect::<Vec<_>>().join("\n");
     let checked = cluster.run_to_exit_with(&file, 4, &["--check"]).await;
     assert_eq!(checked.code, Some(0), "{checked:?}");
-    // The token is what is outstanding, and its secret is not shown again.
+    // The token is listed as outstanding, but its secret is not shown again.
     let tokens = cluster.muster("cluster token list").await.good();
     let secret = token.rsplit('.').next().unwrap();
     assert!(
@@ -131,7 +131,7 @@ async fn a_node_is_added_and_a_member_is_removed() {
     cluster.agree().await;
     assert!(cluster.log(4).contains("join request accepted"));
 
-    // Its start does not need the token any more, nor is it disturbed by it.
+    // The node no longer needs the token to start, and ignores it if it is still set.
     cluster.kill(4);
     cluster.start_node(4);
     cluster.agree().await;
@@ -139,7 +139,7 @@ async fn a_node_is_added_and_a_member_is_removed() {
         cluster.client_at(4).await.get(kept).await.unwrap().state,
         JobState::Available
     );
-    // Neither the id nor the token is good twice.
+    // Neither the node id nor the token can be used twice.
     let line = format!("cluster add 4 --api {api} --peer {peer}");
     cluster.muster(&line).await.bad(&["NODE_ID_USED", "5"]);
     let other_machine = NodePorts::of(4).table().replace("node-4", "another-disk");
@@ -153,7 +153,7 @@ async fn a_node_is_added_and_a_member_is_removed() {
     assert_eq!(exit.code, REFUSED);
     let last = exit.stderr.lines().last().unwrap().to_owned();
     assert!(last.contains("node 4 was removed"), "{last}");
-    // Started again it is refused, and told how to come back, which works.
+    // After a restart, the removed node is rejected. The command that the error suggests adds it again under a new id.
     cluster.start_node(4);
     let exit = cluster.exit(4).await;
     assert_eq!(exit.code, REFUSED);
@@ -187,7 +187,7 @@ async fn a_node_removed_while_it_is_refilled_finds_out_from_nodes_that_its_confi
     })
     .await;
     cluster.kill(4);
-    // Stopped when its data had been put aside and nothing had arrived yet.
+    // Simulate a node that stopped during a refill, after its data was moved aside but before any new data arrived.
     let options = StoreOptions::new(cluster.data(4));
     drop(DamagedStore::open(options).unwrap().empty().unwrap());
     cluster.muster("cluster remove 4").await.good();
@@ -256,7 +256,7 @@ async fn tokens_are_made_listed_and_revoked() {
         "{last}"
     );
 
-    // The next one is good, from a file that only its owner can read. Nothing was begun by the first.
+    // A new token works when it is passed in a file. The revoked token did not start a membership change.
     let made = cluster
         .muster("cluster token create --node 4 -o json")
         .await
@@ -272,7 +272,7 @@ async fn tokens_are_made_listed_and_revoked() {
     })
     .await;
 
-    // A token is for its own node and cluster alone.
+    // A token is valid only for the node and cluster for which it was created.
     let other = cluster.muster("cluster token create --node 5").await.good();
     let other = other.stdout.trim();
     let config = |id: u64| format!("{}{}", cluster.config_of(1), NodePorts::of(id).table());
@@ -290,7 +290,7 @@ async fn tokens_are_made_listed_and_revoked() {
         .await;
     assert_eq!(exit.code, Some(2), "{exit:?}");
     assert!(exit.stderr.contains("invalid join token"), "{exit:?}");
-    // Without a token a node that is no member is told how to become one.
+    // A non-member that starts without a token gets an error that explains how to join.
     let exit = cluster.run_to_exit(&config(7), 7).await;
     assert_eq!(exit.code, REFUSED, "{exit:?}");
     assert!(exit.stderr.contains("muster cluster add 7"), "{exit:?}");
@@ -304,7 +304,7 @@ async fn a_leader_is_removed_and_the_last_nodes_stay() {
     let followers: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     cluster.kill(followers[0]);
     is_missed(&cluster, leader, followers[0]).await;
-    // Of the two that would be left one does not answer.
+    // One of the two remaining voters would be unreachable.
     let line = format!("cluster remove {}", followers[1]);
     cluster
         .muster(&line)
@@ -333,7 +333,7 @@ async fn a_leader_is_removed_and_the_last_nodes_stay() {
         .await
         .bad(&["LAST_VOTER"]);
     client.enqueue_raw(job("kept"), Enqueue::new()).await.unwrap();
-    // From one to three again.
+    // Grow from one node back to three.
     add(&mut cluster, 4).await;
     add(&mut cluster, 5).await;
     cluster.agree().await;
@@ -381,7 +381,7 @@ async fn a_node_without_its_disk_is_replaced() {
     assert_eq!(exit.code, REFUSED);
     let last = exit.stderr.lines().last().unwrap().to_owned();
     assert!(last.contains("lost its disk"), "{last}");
-    // The command that the message names, on the same machine.
+    // Run the command that the error suggests, and start the replacement on the same machine.
     let line = command(&last, "muster cluster replace");
     assert!(line.starts_with(&format!("cluster replace {lost} 4 ")), "{line}");
     let own = NodePorts {
@@ -442,7 +442,7 @@ async fn a_node_moves() {
         (member.peer_address.clone(), member.api_address.clone()),
         (cluster.peer(node), cluster.api(node))
     );
-    // An address has one owner.
+    // Two nodes cannot share an address.
     let other = cluster.leader().await;
     let taken = format!("cluster set-address {node} --peer {}", cluster.peer(other));
     cluster.muster(&taken).await.bad(&["ADDRESS_TAKEN"]);
@@ -483,7 +483,7 @@ async fn a_whole_cluster_moves() {
         );
         cluster.muster(&line).await.good();
     }
-    // From now on without.
+    // The nodes now start without `--moved`.
     for id in cluster.ids() {
         cluster.kill(id);
         cluster.start_node(id);
@@ -499,20 +499,21 @@ async fn a_whole_cluster_moves() {
 async fn a_change_is_given_up() {
     let mut cluster = Cluster::start().await;
     cluster.muster("cluster abort").await.bad(&["NO_SUCH_CHANGE"]);
-    // A node that is waited for has changed nothing yet. Whoever waits hears that it will not come.
+    // The membership does not change until the new node joins. If its token is revoked before then, the waiting command
+    // fails.
     for give_up in ["cluster abort", "cluster token revoke --node 9"] {
         let adding = cluster.begin("cluster add 9 --api 127.0.0.1:1 --peer 127.0.0.1:2");
         token_of(&adding).await;
         cluster.muster(give_up).await.good();
         adding.end().await.bad(&["the join token was revoked"]);
     }
-    // Nor does it take another's place.
+    // A new node cannot use the address of an existing member.
     let line = format!("cluster add 9 --api {} --peer 127.0.0.1:2", cluster.api(2));
     cluster.muster(&line).await.bad(&["is an address of node 2"]);
     let made = cluster.muster("cluster token create --node 4").await.good();
     cluster.prepare_node(4);
     cluster.start_joining(4, made.stdout.trim());
-    // It is stopped as soon as it was let in, so that it cannot catch up.
+    // Freeze the node as soon as its join request is accepted, so that it cannot catch up.
     eventually("the join has begun", LONG, || async {
         cluster.log(4).contains("join request accepted").then_some(())
     })
@@ -540,7 +541,7 @@ async fn a_change_is_given_up() {
         cluster.forget(4);
         cluster.agree().await;
     } else {
-        // So quick that there was nothing left to give up.
+        // The change completed before it could be aborted.
         cluster.resume(4);
         cluster.agree().await;
     }
@@ -553,7 +554,7 @@ async fn a_node_joins_after_the_log_was_purged() {
     let client = cluster.client().await;
     let mut ids = BTreeSet::new();
     for number in 0..JOBS {
-        // 64 KiB that cannot be compressed, 5 MiB in all.
+        // 64 KiB of incompressible data per job, 5 MiB in total.
         let noise = rand::rngs::StdRng::seed_from_u64(number as u64);
         let payload: Vec<u8> = noise.random_iter().take(64 << 10).collect();
         let enqueued = client.enqueue_raw(RawJob::new("kept", payload), Enqueue::new()).await;
@@ -564,7 +565,7 @@ async fn a_node_joins_after_the_log_was_purged() {
         cluster.ids().iter().all(purged).then_some(())
     })
     .await;
-    // All begin with no more than what is on their disks.
+    // Restart all nodes so that they have only the entries that are on disk.
     cluster.kill_all();
     cluster.start_all();
     cluster.leader().await;
@@ -575,7 +576,8 @@ async fn a_node_joins_after_the_log_was_purged() {
         "it caught up otherwise: {}",
         cluster.log(4)
     );
-    // What it got is whole: it serves with one of the others when two are gone for good.
+    // The snapshot is complete: the new node returns every job after one original node is removed and another is
+    // killed.
     let leader = cluster.leader().await;
     cluster.muster(&format!("cluster remove {leader}")).await.good();
     cluster.exit(leader).await;

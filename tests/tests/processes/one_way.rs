@@ -9,7 +9,7 @@ use muster_tests::one_way::{Link, Links, survivable};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_majority_goes_on_though_the_leader_is_deaf_or_mute() {
     let links = Links::start().await;
-    // With the nodes as (leader, one, other).
+    // Returns the links to cut, given the leader and the two followers.
     type Cut = fn(u64, u64, u64) -> Vec<Link>;
     let cuts: [(&str, Cut); 5] = [
         ("a deaf leader", |leader, one, other| {

@@ -15,7 +15,7 @@ const LONG: Duration = Duration::from_secs(30);
 async fn operators_start_delete_revive_and_watch_jobs_and_drain_workers() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
-    // It takes every kind without naming one.
+    // The fallback handler accepts every kind.
     let worker = Worker::builder(&client).name("press").end_when_drained();
     let worker = worker.fallback_handler(|_, context| async move { Ok(Bytes::from(context.kind().to_owned())) });
     let worker = tokio::spawn(worker.build().unwrap().run_until(std::future::pending()));
@@ -30,7 +30,7 @@ async fn operators_start_delete_revive_and_watch_jobs_and_drain_workers() {
     let run = async |line: String| cluster.muster(&line).await;
     let id = JobId::new();
 
-    // Before its time.
+    // Run a scheduled job early.
     enqueue(id, "mail").await;
     assert_eq!(
         run("job run-now --queue mail --dry-run -o json".into()).await.json()["changed"],
@@ -59,7 +59,7 @@ async fn operators_start_delete_revive_and_watch_jobs_and_drain_workers() {
 
     assert_eq!(states[0], JobState::Scheduled);
 
-    // An ended job leaves at once, and its id stays known.
+    // A finished job is deleted immediately, but its id still deduplicates enqueues.
     run(format!("job delete {id}")).await.good();
     assert_eq!(run(format!("job get {id}")).await.code, Some(3));
     run(format!("job delete {id}")).await.good();
@@ -67,7 +67,7 @@ async fn operators_start_delete_revive_and_watch_jobs_and_drain_workers() {
     let unknown = JobId::new();
     assert_eq!(run(format!("job delete {unknown}")).await.code, Some(3));
 
-    // Cancelled ones are revived by id and by filter, and name the new one.
+    // Cancelled jobs can be redriven by id or by filter, and each records the id of its new job.
     let [one, other] = [JobId::new(), JobId::new()];
     enqueue(one, "post").await;
     enqueue(other, "post").await;
@@ -85,7 +85,7 @@ async fn operators_start_delete_revive_and_watch_jobs_and_drain_workers() {
     );
     assert!(client.get(other).await.unwrap().redriven_as.is_some());
 
-    // The worker gets no more jobs and ends.
+    // A drained worker receives no more jobs and exits.
     run("worker drain nobody".into()).await.bad(&["no connected worker"]);
     run("worker drain press".into()).await.good();
     let stats = tokio::time::timeout(LONG, worker).await.unwrap().unwrap().unwrap();

@@ -23,7 +23,7 @@ async fn jobs_of_a_key_run_in_order_through_a_kill_of_the_leader() {
     const JOBS: usize = 40;
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
-    // Sequences of the runs that succeeded, by key, as they ended.
+    // The sequence numbers of each key's successful runs, in order of completion.
     let runs: Arc<Mutex<BTreeMap<String, Vec<u64>>>> = Arc::default();
     let handler = {
         let runs = Arc::clone(&runs);
@@ -124,7 +124,7 @@ async fn a_key_that_a_dead_job_holds_stays_held_when_all_nodes_are_killed() {
     cluster.start_all();
     cluster.leader().await;
     let after = worker(&client);
-    // A job without a key runs, so the worker works; the one behind the dead job does not.
+    // A job without a key runs, which shows that the worker is active. The job behind the dead job stays blocked.
     let free = client.enqueue_raw(job("step", "good"), Enqueue::new()).await.unwrap();
     assert_eq!(client.wait(free.id, LONG).await.unwrap().state, JobState::Succeeded);
     assert_eq!(client.get(good).await.unwrap().state, JobState::Blocked);

@@ -1,4 +1,4 @@
-//! An outage of the cluster is not charged to jobs or workers.
+//! Tests that a cluster outage is not charged to jobs or workers.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 const LONG: Duration = Duration::from_mins(1);
 
-/// Enqueues and fetches a job with these options, and returns its lease.
+/// Enqueues and fetches a job with the given options, and returns its lease.
 async fn running(address: &str, job: Value) -> Value {
     call_json(address, "JobService/Enqueue", json!({ "job": job })).await;
     let fetched = call_json(
@@ -50,7 +50,7 @@ async fn leases_survive_an_outage_that_is_longer_than_their_timeouts() {
     })
     .await;
     followers().for_each(|id| cluster.resume(id));
-    // This commits after any timer that the leader had queued during the outage.
+    // This enqueue commits after any timer that the leader queued during the outage.
     let client = cluster.client().await;
     client.enqueue_raw(RawJob::new("c", ""), Enqueue::new()).await.unwrap();
 
@@ -60,7 +60,7 @@ async fn leases_survive_an_outage_that_is_longer_than_their_timeouts() {
     let response = call_json(&address, "WorkerService/ReportAttempt", json!({ "report": report })).await;
     assert_eq!(response["state"], "JOB_STATE_SUCCEEDED", "{response}");
 
-    // Silence still counts while the cluster is available.
+    // Missed heartbeats still expire the lease while the cluster is available.
     let id = beating["jobId"]
         .as_str()
         .unwrap()
@@ -96,7 +96,8 @@ async fn killing_all_nodes_costs_a_running_job_one_crash() {
     .await;
     cluster.agree().await;
 
-    // Node 3 stays down, so the job is leased to its session once node 1 has given up the first one.
+    // Node 3 stays down. Once the session on node 1 is dropped, the job is leased to the idle session on node 3, which
+    // is also lost.
     cluster.kill_all();
     cluster.start_node(1);
     cluster.start_node(2);

@@ -13,7 +13,7 @@ use muster_tests::{Cluster, Working, eventually};
 
 const LONG: Duration = Duration::from_secs(40);
 
-/// Objects below a folder.
+/// Returns the paths of all files under `dir`, recursively.
 fn objects(dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir)
         .into_iter()
@@ -41,7 +41,7 @@ async fn a_large_payload_comes_to_its_worker_as_it_was_sent() {
     })
     .await;
     let id = enqueued.stdout.trim();
-    // A call that was repeated on its way left more than one.
+    // A retried call may have stored more than one object.
     let stored = objects(&place).len();
     assert!(stored > 0);
     let shown = cluster.muster(&format!("job get {id} -o json")).await.json();
@@ -62,14 +62,14 @@ async fn a_large_payload_comes_to_its_worker_as_it_was_sent() {
     let worker = Working::run(Worker::builder(&client).raw_handler("scan", handler).build().unwrap());
     cluster.muster(&format!("job wait {id}")).await.bad(&["not yet"]);
 
-    // What revives it has a payload of its own.
+    // The redriven job has its own copy of the payload.
     healed.store(true, Ordering::Relaxed);
     let revived = cluster.muster(&format!("job redrive {id}")).await.good();
     let revived = revived.stdout.trim();
     cluster.muster(&format!("job wait {revived}")).await.good();
     assert!(objects(&place).len() > stored);
 
-    // Without the place a new one is refused, and small ones go on.
+    // While the object store is unavailable, jobs with large payloads are rejected, but small jobs are still accepted.
     std::fs::rename(&place, dir.path().join("elsewhere")).unwrap();
     std::fs::write(&place, "no folder").unwrap();
     cluster

@@ -15,7 +15,6 @@ fn job() -> RawJob {
     RawJob::new("nobody-runs-it", &b"payload"[..])
 }
 
-/// A client of the tenant.
 fn client_of(cluster: &Cluster, tenant: &str, deadline: Duration) -> Client {
     let client = Client::builder().addresses(cluster.addresses()).tenant(tenant);
     client.deadline(deadline).connect_lazy().unwrap()
@@ -35,10 +34,10 @@ async fn commands_set_and_show_it_and_producers_wait_for_room() {
     let listed = ran("tenant list").await.good().stdout;
     assert!(listed.contains("100% jobs"), "{listed}");
 
-    // The client library waits for as long as it is told, until there is room.
+    // The client library waits for capacity until its deadline.
     let patient = client_of(&cluster, "docs", LONG);
     let waiting = tokio::spawn(async move { patient.enqueue_raw(job(), Enqueue::new()).await });
-    // One that comes later is refused meanwhile.
+    // Meanwhile, a later enqueue with a short timeout is rejected.
     let full = ran("job enqueue send --tenant docs --timeout 500ms").await;
     full.bad(&["QUOTA_EXCEEDED"]);
     assert!(!waiting.is_finished());
@@ -79,7 +78,7 @@ async fn it_holds_exactly_while_leaders_are_killed() {
     let began = Instant::now();
     let accepted = Arc::new(AtomicU64::new(0));
     let unknown = Arc::new(AtomicU64::new(0));
-    // Milliseconds until the last one that may be in.
+    // Milliseconds from the start of the run to the last enqueue that succeeded or had an unknown outcome.
     let last = Arc::new(AtomicU64::new(0));
     let producers: Vec<_> = (0..16)
         .map(|_| {
@@ -138,7 +137,7 @@ async fn it_holds_exactly_while_leaders_are_killed() {
     let most = u64::from(BURST) + u64::from(rate.count) * (length + 1) / 1_000;
     assert!(JOBS <= most, "{JOBS} jobs in {length} ms");
 
-    // It can be changed while it holds.
+    // The quota can be raised while it is exhausted.
     let change = TenantChange {
         jobs_max: Some(JOBS + 1),
         ..TenantChange::default()

@@ -12,7 +12,7 @@ use muster_tests::{Cluster, RawWorker, eventually, muster};
 const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_secs(40);
 
-/// A worker that takes one job and keeps it.
+/// Opens a worker session that accepts one job of the kind `held` and never reports it.
 async fn hold(address: &str) -> RawWorker {
     let worker = RawWorker::open(address, "default", "held", 600 * SECOND).await;
     worker.credit(1).await;
@@ -45,7 +45,8 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Refused with a text that has `part`, and the directory as it was.
+/// Asserts that `cluster recover` fails with an error that contains `part`, and leaves no new files next to the data
+/// directory.
 async fn refused(cluster: &Cluster, arguments: &[&str], part: &str) {
     let file = cluster.config_file(1).display().to_string();
     let recover = ["cluster", "recover", "--config", &file, "--node", "1"];
@@ -85,7 +86,7 @@ async fn a_cluster_that_lost_its_majority_goes_on_with_what_is_left() {
     refused(&cluster, &["--lost", "3"], "are a majority").await;
     refused(&cluster, &["--lost", "2,3,4"], "node 4 is not a member").await;
     refused(&cluster, &["--lost", "1,2"], "is the surviving node").await;
-    // What only the old majority knows, and node 1 never hears of.
+    // Nodes 2 and 3 commit a job that node 1 never receives.
     let spare = [2, 3].map(|id| (id, cluster.path().join(format!("spare-{id}"))));
     cluster.start_node(2);
     refused(&cluster, &["--lost", "2,3"], "node 2 is responding").await;
@@ -149,7 +150,8 @@ async fn a_cluster_that_lost_its_majority_goes_on_with_what_is_left() {
     assert!(renewed.fence > lease.fence);
     client.enqueue_raw(job("keep"), Enqueue::new()).await.unwrap();
 
-    // The lost nodes come back: first one that finds the successor at its start, then two that find it while they run.
+    // The lost nodes return. First one node discovers the recovered cluster at startup, and then both discover it while
+    // running.
     for (id, spare) in &spare {
         copy(spare, &cluster.data(*id));
     }
@@ -181,7 +183,7 @@ async fn a_cluster_that_lost_its_majority_goes_on_with_what_is_left() {
     .await;
     client.enqueue_raw(job("keep"), Enqueue::new()).await.unwrap();
 
-    // New nodes make it bear a loss again; ids of the lost ones stay used.
+    // New nodes can join to restore fault tolerance, but the ids of the lost nodes cannot be reused.
     for id in [2, 3] {
         cluster.forget(id);
     }

@@ -20,7 +20,7 @@ async fn a_node_that_cannot_start_says_why_and_damages_nothing() {
     let node = cluster.follower().await;
     cluster.kill(node);
 
-    // A port in use.
+    // The port is in use.
     let address = cluster.address(node).replace("http://", "");
     let taken = TcpListener::bind(&address).unwrap();
     let exit = cluster.run_to_exit(&config, node).await;
@@ -31,7 +31,7 @@ async fn a_node_that_cannot_start_says_why_and_damages_nothing() {
     );
     drop(taken);
 
-    // An unknown key, and a value that makes no sense.
+    // The configuration has an unknown key or an invalid value.
     for (table, named) in [
         ("\n[raft]\nheart_beat = \"100ms\"\n", "heart_beat"),
         ("\n[raft]\nheartbeat = \"1s\"\n", "election_min"),
@@ -48,7 +48,7 @@ async fn a_node_that_cannot_start_says_why_and_damages_nothing() {
     assert_eq!(exit.code, Some(2), "{exit:?}");
     assert!(exit.stderr.contains('9'), "{exit:?}");
 
-    // The data directory of a node that runs.
+    // The data directory belongs to a running node.
     let leader = cluster.leader().await;
     let swapped = config.replace(&format!("\"node-{leader}\""), "\"elsewhere\"");
     let swapped = swapped.replace(&format!("\"node-{node}\""), &format!("\"node-{leader}\""));
@@ -56,13 +56,13 @@ async fn a_node_that_cannot_start_says_why_and_damages_nothing() {
     assert_eq!(exit.code, Some(4), "{exit:?}");
     assert!(exit.stderr.contains("data directory"), "{exit:?}");
 
-    // A node that lost its disk must not come back under its old id.
+    // A node that lost its disk must not rejoin under its old id.
     let wiped = config.replace(&format!("\"node-{node}\""), "\"empty\"");
     let exit = cluster.run_to_exit(&wiped, node).await;
     assert_eq!(exit.code, Some(4), "{exit:?}");
     assert!(exit.stderr.contains("under its old id"), "{exit:?}");
 
-    // After all that the node starts as it was.
+    // After these failures, the node still starts with its data intact.
     cluster.start_node(node);
     cluster.agree().await;
     assert_eq!(client.get(kept).await.unwrap().state, JobState::Available);
@@ -86,7 +86,7 @@ async fn the_data_of_another_cluster_is_refused() {
     assert_eq!(exit.code, Some(4), "{exit:?}");
     assert!(exit.stderr.contains("belongs to cluster"), "{exit:?}");
 
-    // The data of another node of the same cluster.
+    // A data directory with a different node id is also rejected.
     let neighbour = cluster
         .ids()
         .into_iter()
@@ -157,7 +157,7 @@ async fn bad_calls_are_refused_with_field_and_limit() {
     assert_eq!(status.code(), Code::InvalidArgument);
     assert!(status.message().contains("id"), "{status}");
 
-    // The same id with another payload.
+    // Reuse a job id with a different payload.
     let id = JobId::new();
     client.enqueue_raw(job(), Enqueue::new().id(id)).await.unwrap();
     let error = client
@@ -166,7 +166,7 @@ async fn bad_calls_are_refused_with_field_and_limit() {
         .unwrap_err();
     assert_eq!(error.code(), Some(Code::AlreadyExists), "{error}");
 
-    // One bad job of an all-or-nothing call: none is there.
+    // If one job of an all-or-nothing call is invalid, none of its jobs is enqueued.
     let good = JobId::new();
     let jobs = [
         (job(), Enqueue::new().id(good)),

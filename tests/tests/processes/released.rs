@@ -12,7 +12,7 @@ use std::process::Command;
 use muster_tests::{Cluster, muster};
 use serde_json::Value;
 
-/// What somebody set; the rest of a list counts what is going on.
+/// The fields of a list row that are compared. The remaining fields count current activity, and change over time.
 const SETTINGS: [&str; 14] = [
     "name",
     "names",
@@ -30,7 +30,7 @@ const SETTINGS: [&str; 14] = [
     "ordering_key",
 ];
 
-/// Unpacks the data of a release into a cluster that was prepared, and returns what the release said of it.
+/// Unpacks a release's data into the directory of a prepared cluster, and returns the path of the unpacked data.
 fn unpack(release: &str, cluster: &Cluster) -> PathBuf {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("released/{release}.tar.gz"));
     let into = cluster.path().join("released");
@@ -45,7 +45,7 @@ fn unpack(release: &str, cluster: &Cluster) -> PathBuf {
     into
 }
 
-/// All that was said before is said again; new fields may have come.
+/// Asserts that `now` contains every value in `before`. Additional fields are allowed.
 fn same(what: &str, before: &Value, now: &Value) {
     match (before, now) {
         (Value::Object(before), Value::Object(now)) => {
@@ -76,7 +76,7 @@ fn by_id(jobs: &Value) -> BTreeMap<&str, &Value> {
     jobs.map(|job| (job["id"].as_str().unwrap(), job)).collect()
 }
 
-/// Compares what the cluster says with what the release said when it stored the data.
+/// Compares the cluster's responses with those that the release recorded when it wrote the data.
 async fn compare(cluster: &Cluster, said: &Value) {
     let mut listed = Vec::new();
     for tenant in ["shop", "docs"] {
@@ -105,7 +105,7 @@ async fn compare(cluster: &Cluster, said: &Value) {
         let now = cluster.muster(&format!("{line} -o json")).await.json();
         same(name, &settings(&said[name]), &settings(&now));
     }
-    // The records that 0.2 added, by the command that prints them.
+    // Compare the record types that were added in 0.2, which are keyed by the command that prints them.
     for (line, before) in said["commands"].as_object().into_iter().flatten() {
         same(line, before, &cluster.muster(line).await.json());
     }
@@ -137,7 +137,8 @@ async fn opens(release: &str, form: &str) {
     cluster.start_all();
     cluster.leader().await;
     compare(&cluster, &said(&released, form)).await;
-    // The old format is left behind once, and the cluster is as good as new.
+    // Once the current version has written to the old data, the cluster must restart normally and return the same
+    // results.
     cluster.kill_all();
     cluster.start_all();
     cluster.agree().await;
@@ -149,7 +150,8 @@ async fn data_of_the_first_release_after_an_orderly_stop() {
     opens("0.1", "stopped").await;
 }
 
-/// Much of it is still to be replayed: the same leases must be granted at the same places, or jobs that ended would run again.
+/// Much of the log has yet to be replayed. The replay must grant the same leases at the same log positions, or finished
+/// jobs would run again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_the_first_release_after_a_kill() {
     opens("0.1", "killed").await;

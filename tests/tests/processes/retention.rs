@@ -10,7 +10,7 @@ use muster_tests::{Clock, Cluster, Working, eventually, wait_for_ends};
 
 const LONG: Duration = Duration::from_secs(20);
 
-/// A job that is cancelled at once.
+/// Enqueues a job, cancels it immediately, and returns its id.
 async fn ended(client: &Client, kind: &str, options: Enqueue) -> JobId {
     let job = client.enqueue_raw(RawJob::new(kind, ""), options).await.unwrap();
     assert_eq!(client.cancel(job.id).await.unwrap(), JobState::Cancelled);
@@ -142,7 +142,7 @@ async fn what_was_revived_and_succeeded_does_not_run_again_when_the_history_has_
     wait_for_ends(&client, 4).await;
     worker.stop().await;
 
-    // Succeeded jobs stay for a day, dead ones for two weeks.
+    // Succeeded jobs are retained for a day, and dead jobs for two weeks.
     cluster.kill_all();
     for clock in clocks {
         clock.set(3 * 24 * 3_600).unwrap();

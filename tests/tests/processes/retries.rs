@@ -1,4 +1,4 @@
-//! Redrives and workflow retries keep the guarantees of the original enqueue.
+//! Tests that redrives and workflow retries preserve the guarantees of the original enqueue.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
@@ -23,7 +23,7 @@ struct Bench {
 
 #[derive(Default)]
 struct Log {
-    /// Jobs with these names die.
+    /// The names of the jobs that fail permanently.
     failing: BTreeSet<String>,
     ran: Vec<String>,
 }
@@ -69,7 +69,7 @@ impl Bench {
         self.json(line).await["id"].as_str().unwrap().parse().unwrap()
     }
 
-    /// Waits until no job can run, and returns the names of those that ran since the last call.
+    /// Waits until no job is available or running, and returns the names of the jobs that ran since the last call.
     async fn ran(&self) -> String {
         let mut busy = JobSearch::default();
         busy.states = vec![JobState::Available, JobState::Running];
@@ -80,7 +80,7 @@ impl Bench {
         std::mem::take(&mut self.log.lock().unwrap().ran).join(" ")
     }
 
-    /// Runs a workflow with these steps: a name, and further lines of TOML.
+    /// Runs a workflow. Each step is given as a name and additional lines of TOML.
     async fn workflow(&self, steps: &[(&str, &str)]) -> JobId {
         let step =
             |(name, more): &(&str, &str)| format!("[job.{name}]\nkind = 'work'\npayload = '\"{name}\"'\n{more}\n");
@@ -116,7 +116,7 @@ async fn every_bulk_retry_keeps_the_order_of_an_ordering_key() {
     }
     assert_eq!(bench.ran().await, "1 2 3 4 5");
     let group = bench.client.dead_groups().await.unwrap().groups[0].id.clone();
-    // After a limited redrive the earliest jobs are the ones that died last.
+    // After a redrive with `--limit`, the first jobs in the key's order are the ones that died most recently.
     for (command, order) in [
         (format!("dead redrive --group {group}"), "1 2 3 4 5"),
         (format!("dead redrive --group {group} --limit 2"), "1 2"),
@@ -168,7 +168,7 @@ async fn steps_are_retained_until_their_workflow_has_succeeded() {
         .workflow(&[("a", ""), ("b", "after = ['a']"), ("c", "after = ['b']")])
         .await;
     assert_eq!(bench.ran().await, "a b");
-    // The steps of a later, successful workflow leave on time.
+    // The steps of a later, successful workflow are removed when their retention expires.
     let file = [("x", "delay = '2s'")];
     let succeeded = bench.workflow(&file).await;
     bench.until_gone(bench.step(succeeded, 0).await).await;

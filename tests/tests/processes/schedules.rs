@@ -27,7 +27,7 @@ async fn each_tick_runs_once_while_leaders_die_on_it() {
     for _ in 0..3 {
         let leader = cluster.leader().await;
         let next = client.schedule("pulse").await.unwrap().next.unwrap();
-        // Not a pause: the moment matters.
+        // Sleep until the next tick, so that the leader is killed exactly when the tick is due.
         tokio::time::sleep(next.duration_since(SystemTime::now()).unwrap_or_default()).await;
         cluster.kill(leader);
         let after = next + SECOND;
@@ -57,7 +57,7 @@ async fn each_tick_runs_once_while_leaders_die_on_it() {
     assert!(seconds >= 6, "{seconds}");
     assert!(jobs.iter().all(|job| job.schedule.as_deref() == Some("pulse")));
 
-    // What people do by hand.
+    // Test the manual operations on schedules.
     let shown = cluster.muster("schedule get pulse -o json").await.json();
     assert_eq!((&shown["paused"], &shown["note"]), (&true.into(), &"enough".into()));
     assert_eq!(

@@ -21,7 +21,7 @@ async fn run_one(worker: &mut RawWorker) -> String {
     leased.id
 }
 
-/// What an operator has set, each in a tenant of its own, before all nodes are killed; and that it counts afterwards.
+/// Configures each scheduling setting in a separate tenant, kills all nodes, and checks that the settings still apply.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_decides_who_runs_next_outlives_a_kill_of_all_nodes() {
     let mut cluster = Cluster::start().await;
@@ -42,7 +42,7 @@ async fn what_decides_who_runs_next_outlives_a_kill_of_all_nodes() {
     cluster.agree().await;
 }
 
-/// A worker at a node that does not lead.
+/// Opens a worker session on a follower.
 async fn worker(cluster: &Cluster, tenant: &str, kind: &str) -> RawWorker {
     let node = cluster.follower().await;
     RawWorker::open(&cluster.address(node), tenant, kind, TTL).await
@@ -75,7 +75,8 @@ async fn a_paused_kind_starts_when_it_is_resumed(cluster: &Cluster, client: &Cli
     assert_eq!(run_one(&mut worker).await, held.to_string());
 }
 
-/// Four jobs of a tenant with strict priorities; the order in which they are to start.
+/// Enqueues four jobs for a tenant with strict priorities and changes their priorities. Returns the ids in the expected
+/// start order.
 async fn change_priorities(cluster: &Cluster, client: &Client) -> [JobId; 4] {
     let mut tenant = NewTenant::new("strict");
     tenant.priority_order = Some(PriorityOrder::Strict);
@@ -117,7 +118,7 @@ async fn jobs_start_by_their_new_priorities(cluster: &Cluster, moved: &[JobId; 4
     );
 }
 
-/// Jobs of two queues with weights, those of the light one first.
+/// Enqueues jobs in two weighted queues, and returns their ids. The jobs of the queue with the lower weight come first.
 async fn weigh_queues(cluster: &Cluster, client: &Client) -> Vec<String> {
     for line in [
         "tenant create weighted",
@@ -156,7 +157,8 @@ async fn queues_have_their_weights(cluster: &Cluster, jobs: &[String]) {
     assert_eq!(listed[1]["weight"], serde_json::Value::Null);
 }
 
-/// A tenant of little weight is guaranteed a slot. A job of another tenant comes in before its own.
+/// Guarantees one slot to a tenant with a low weight. Enqueues a job for another tenant and then one for this tenant,
+/// and returns both ids.
 async fn guarantee_a_slot(cluster: &Cluster, client: &Client) -> (String, String) {
     let made = cluster
         .muster("tenant create sure --weight 1 --guaranteed-slots 1")
@@ -183,7 +185,8 @@ async fn guarantee_a_slot(cluster: &Cluster, client: &Client) -> (String, String
     (enqueue("other").await, enqueue("sure").await)
 }
 
-/// And the other tenant's job is told why it waits.
+/// Checks that the tenant with the guarantee starts first, and that `job explain` gives this as the reason why the
+/// other tenant's job waits.
 async fn the_guaranteed_slot_comes_first(cluster: &Cluster, other: &str, sure: &str) {
     let mut worker = worker(cluster, "*", "call").await;
     let explain = format!("job explain {other} --tenant other");
@@ -205,7 +208,7 @@ async fn the_guaranteed_slot_comes_first(cluster: &Cluster, other: &str, sure: &
         (&shown["guaranteed_slots"], &shown["running_slots"]),
         (&1.into(), &1.into())
     );
-    // It has what it is guaranteed, and both go on by their shares.
+    // Once the guarantee is met, both tenants are scheduled by their fair shares.
     worker.credit(1).await;
     assert_eq!(worker.job(LONG).await.id, other);
     let unset = cluster
@@ -215,7 +218,8 @@ async fn the_guaranteed_slot_comes_first(cluster: &Cluster, other: &str, sure: &
     assert_eq!(unset["guaranteed_slots"], 0);
 }
 
-/// Over more than one page. The worker of a job that runs is told, and may still end it well.
+/// The matching jobs span more than one page. A running job's worker is notified of the cancellation, but can still
+/// report success.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jobs_are_cancelled_by_filter() {
     const MANY: usize = 1_100;
@@ -230,7 +234,7 @@ async fn jobs_are_cancelled_by_filter() {
     let stays = enqueue(&client, "send", Enqueue::new().queue("a")).await;
     let many = (0..MANY).map(|_| (RawJob::new("send", &b"payload"[..]), Enqueue::new().queue("b")));
     client.enqueue_all(many).await.unwrap();
-    // Ended jobs are none to cancel, and do not stand for all.
+    // A filter for finished jobs cancels nothing. It must not be treated as an empty filter that matches every job.
     let none = cluster.muster("job cancel --state dead -o json").await.json();
     assert_eq!((&none["cancelled"], &none["running"]), (&0.into(), &0.into()));
     let done = cluster.muster("job cancel --queue b -o json").await.json();
@@ -288,8 +292,8 @@ async fn jobs_that_nobody_accepts_are_listed_with_what_is_missing() {
     );
 }
 
-/// A worker with four slots is kept busy by narrow jobs. A job that takes all of them runs all the same; one that takes more
-/// than any worker has is listed.
+/// Single-slot jobs keep a four-slot worker busy. A job that needs all four slots still runs, and a job that needs more
+/// slots than any worker has is listed as unroutable.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wide_jobs_run_beside_narrow_ones() {
     let cluster = Cluster::start().await;

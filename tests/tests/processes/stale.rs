@@ -8,14 +8,14 @@ use muster_client::{Client, Enqueue, JobId, JobState, ListJobs, RawJob};
 use muster_tests::{Cluster, eventually};
 
 const LONG: Duration = Duration::from_secs(40);
-/// How long answers are watched, before, while and after the leader is frozen.
+/// How long the test samples responses. The period extends from before the leader is frozen until after it resumes.
 const WATCHED: Duration = Duration::from_secs(7);
 
 fn job() -> RawJob {
     RawJob::new("echo", &b"payload"[..])
 }
 
-/// A client that waits no longer than it must.
+/// Returns a client with a short deadline.
 fn impatient(address: &str) -> Client {
     let client = Client::builder().addresses([address]).deadline(Duration::from_secs(2));
     client.connect_lazy().unwrap()
@@ -57,7 +57,7 @@ async fn without_a_leader_a_node_still_says_what_it_knows() {
     assert!(tenants.iter().any(|tenant| tenant.name == "default"), "{tenants:?}");
     assert_eq!(stale.workers().await.unwrap().value, Vec::new());
 
-    // It grows older, and says so.
+    // The reported age increases over time.
     let first = stale.get(id).await.unwrap();
     eventually("the answer is older than two seconds", LONG, || async {
         let age = client.stale().get(id).await.unwrap().age?;
@@ -66,7 +66,7 @@ async fn without_a_leader_a_node_still_says_what_it_knows() {
     .await;
     assert!(first.is_older_than(&told) || first.age == told.age);
 
-    // The same by command.
+    // Repeat the reads from the command line.
     let address = cluster.address(alone);
     let ran = |line: String| cluster.begin_at(&address, &line).end();
     ran(format!("job get {id} --timeout 2s")).await.bad(&["NOT_DONE"]);
@@ -84,11 +84,12 @@ async fn without_a_leader_a_node_still_says_what_it_knows() {
     }
     let status = ran("cluster status".to_owned()).await.good();
     assert!(status.stdout.contains("WRITES ARE UNAVAILABLE"), "{status:?}");
-    // What nobody has taken is certainly not done.
+    // No leader has accepted the request, so its outcome is definitely "not done".
     ran("job enqueue mail --timeout 5s".to_owned()).await.bad(&["NOT_DONE"]);
 }
 
-/// Each answer is held against what was acknowledged before: all that is older than the age it states must be in it.
+/// Checks each response against the acknowledged jobs: it must include every job that was acknowledged longer ago than
+/// its reported age.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_answer_is_never_older_than_it_says() {
     let cluster = Cluster::start().await;
@@ -127,7 +128,7 @@ async fn an_answer_is_never_older_than_it_says() {
             })
         })
         .collect();
-    // The leader is frozen for longer than it takes to elect another: it may not take itself for fresh afterwards.
+    // Freeze the leader for longer than an election takes. After it resumes, it must not report its state as fresh.
     tokio::time::sleep(Duration::from_secs(1)).await;
     cluster.pause(leader);
     tokio::time::sleep(Duration::from_secs(3)).await;

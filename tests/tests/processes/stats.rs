@@ -64,7 +64,7 @@ async fn all_nodes_have_the_same_counts_also_after_a_restart() {
     cluster.muster("stats --tenant nobody").await.bad(&["nobody"]);
 }
 
-/// Reads until these words were written.
+/// Reads the output of `top` until it contains `words`.
 async fn until(top: &mut Child, words: &str) {
     let mut seen = String::new();
     let output = top.stdout.as_mut().unwrap();
@@ -107,7 +107,7 @@ async fn top_goes_on_when_the_leader_is_gone_and_leaves_a_terminal_alone() {
     until(&mut top, "second-one").await;
     let mut keys = top.stdin.take().unwrap();
     keys.write_all(b"q").await.unwrap();
-    // The ordinary screen is back.
+    // This escape sequence leaves the alternate screen.
     until(&mut top, "\u{1b}[?1049l").await;
     assert_eq!(top.wait().await.unwrap().code(), Some(0));
 }

@@ -14,7 +14,7 @@ use muster_tests::{Cluster, Working, eventually};
 
 const LONG: Duration = Duration::from_secs(20);
 
-/// Fails once, then runs until it is dropped.
+/// A handler that fails on the first attempt. On later attempts, it ignores cancellation and runs until it is dropped.
 async fn stubborn(_: RawPayload, context: Context) -> Result<Bytes, JobError> {
     if context.attempt() == 1 {
         return Err(JobError::retry_after(Duration::from_millis(1), "no paper").with_class("Printer"));
@@ -22,7 +22,7 @@ async fn stubborn(_: RawPayload, context: Context) -> Result<Bytes, JobError> {
     std::future::pending().await
 }
 
-/// Finishes when it is told to stop.
+/// A handler that waits for cancellation and then succeeds.
 async fn diligent(_: RawPayload, context: Context) -> Result<Bytes, JobError> {
     context.cancelled().await;
     Ok(Bytes::from_static(b"done"))
@@ -84,7 +84,7 @@ async fn a_job_tells_its_story_and_its_cancel_how_it_came_out() {
         assert!(page.contains(part), "{part:?} is missing in\n{page}");
     }
 
-    // A handler that finishes anyway has succeeded, unless the kind's grace is over.
+    // A job succeeds if its handler completes despite the cancellation, unless the kind's grace period has expired.
     let sort = client
         .enqueue_raw(RawJob::new("sort", ""), Enqueue::new())
         .await
@@ -115,7 +115,8 @@ async fn a_job_tells_its_story_and_its_cancel_how_it_came_out() {
     worker.stop().await;
 }
 
-/// Two steps; after the first one it fails once.
+/// A handler with two steps. The first attempt fails between them, and later attempts fail permanently with the second
+/// step's result.
 async fn in_steps(_: RawPayload, context: Context, charged: Arc<AtomicU32>) -> Result<Bytes, JobError> {
     let charge = async || Ok::<_, JobError>(charged.fetch_add(1, Ordering::Relaxed) + 7);
     let receipt: u32 = context.step("charge", charge).await?;

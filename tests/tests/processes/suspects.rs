@@ -5,7 +5,7 @@
 use muster_tests::{Cluster, call_json};
 use serde_json::{Value, json};
 
-/// Fetches the only job, with a lease of this length.
+/// Fetches the only available job, with a lease of the given duration.
 async fn fetch(address: &str, lease_for: &str) -> Value {
     let request = json!({ "kinds": [{ "kind": "print" }], "leaseFor": lease_for, "confirmsStarts": true });
     let response = call_json(address, "WorkerService/FetchJobs", request).await;

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 const LONG: Duration = Duration::from_mins(1);
 
-/// Runs jobs of the kind `mail`. The first attempt fails if the payload is `flaky`.
+/// Starts a worker for the kind `mail`. A job's first attempt fails if its payload is `flaky`.
 fn mail_worker(client: &Client) -> Working {
     let mail = |payload: RawPayload, context: Context| async move {
         if payload.data == "flaky" && context.attempt() == 1 {
@@ -34,7 +34,7 @@ async fn set_rule(cluster: &Cluster, rule: Value) {
     assert_eq!(response, json!({}));
 }
 
-/// The value of a series in a scrape.
+/// Returns the value of a series in a scrape.
 fn value(scrape: &str, series: &str) -> Option<f64> {
     let mut lines = scrape.lines();
     lines.find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())

@@ -26,7 +26,7 @@ impl Job for Task {
     type Output = ();
 }
 
-/// 2130-01-01T00:00:00Z, which is far ahead of the timestamps in the ids that clients generate.
+/// Returns 2130-01-01T00:00:00Z, which is far ahead of the timestamps in the ids that clients generate.
 fn start_time() -> SystemTime {
     UNIX_EPOCH + 58_439 * DAY
 }

@@ -36,7 +36,7 @@ async fn a_unique_key_has_one_holder_through_a_kill_of_the_leader() {
             }
         }
     };
-    // Not at the leader, so that its session outlives that.
+    // Connect the worker to a follower so that its session survives when the leader is killed.
     let follower = cluster.follower().await;
     let worker = Worker::builder(&cluster.client_at(follower).await)
         .concurrency(8)
@@ -71,7 +71,7 @@ async fn a_unique_key_has_one_holder_through_a_kill_of_the_leader() {
     assert_eq!(replace().await.unwrap(), changed);
     let leader = cluster.leader().await;
     cluster.kill(leader);
-    // While the others elect a leader: a repeat of that call, and many that want the same thing.
+    // During the election, retry the last call, and concurrently enqueue 20 jobs with the same unique key.
     let report = |_| {
         let once = Enqueue::new().unique("report").on_conflict(OnConflict::ReturnExisting);
         client.enqueue_raw(index("report"), once)

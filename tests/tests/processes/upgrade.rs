@@ -16,7 +16,7 @@ use muster_tests::{Cluster, eventually};
 const LONG: Duration = Duration::from_secs(40);
 const OLD: [&str; 2] = ["--level-max", "1"];
 
-/// Callers that enqueue until told to stop. Every call must be done within its deadline.
+/// Producers that enqueue jobs until they are stopped. Every call must succeed within its deadline.
 struct Load {
     over: Arc<AtomicBool>,
     done: Arc<AtomicUsize>,
@@ -43,7 +43,7 @@ impl Load {
         Self { over, done, callers }
     }
 
-    /// Waits until so many more calls are done.
+    /// Waits until `more` additional calls have succeeded.
     async fn go_on(&self, more: usize) {
         let target = self.done.load(Ordering::Relaxed) + more;
         eventually("calls go on", LONG, || async {
@@ -95,7 +95,7 @@ async fn a_rolling_upgrade_under_load_fails_no_call() {
         .await;
         load.go_on(20).await;
         if at < 2 {
-            // Not before all can.
+            // The level cannot be raised until every node supports it.
             let refused = eventually("a refusal", LONG, || async {
                 match client.upgrade(Some(LEVEL_MAX)).await {
                     Ok(levels) => panic!("{levels:?} with {} of 3 nodes upgraded", at + 1),
@@ -138,20 +138,21 @@ async fn a_rolling_upgrade_under_load_fails_no_call() {
 
     let ids = load.stop().await;
     for id in cluster.ids() {
-        // A follower may be a moment behind.
+        // A follower may lag slightly.
         eventually("the level is in force on every node", LONG, || async {
             cluster.log(id).contains("feature level activated").then_some(())
         })
         .await;
     }
-    // Hashes are made in the new way on all nodes, or they would differ.
+    // All nodes must have switched to the new way of computing the state hash, or their hashes would differ.
     cluster.agree().await;
     println!("{} calls during the upgrade, none failed", ids.len());
     for id in &ids {
         client.get(*id).await.expect("an acknowledged job is there");
     }
 
-    // There is no way back: an older program leaves the data alone and says what it needs.
+    // Downgrades are not possible: an older version leaves the data unchanged and reports the feature level that it
+    // would need.
     let victim = cluster.follower().await;
     cluster.terminate(victim).await;
     cluster.set_arguments(victim, &OLD);
@@ -182,7 +183,8 @@ async fn an_older_program_stops_before_the_entry_that_it_does_not_understand() {
     cluster.start_all();
     cluster.leader().await;
     let client = cluster.client().await;
-    // Node 3 is away with the older program when the others switch: heard of lately, so they may.
+    // Upgrade all nodes, and raise the level while node 3 is frozen. This is allowed because node 3 has recently
+    // reported that it supports the level. Node 3 then restarts with the older version.
     for id in [1, 2, 3] {
         cluster.terminate(id).await;
         cluster.set_arguments(id, &[]);

@@ -14,7 +14,8 @@ use muster_tests::{Cluster, Running, eventually};
 
 const LONG: Duration = Duration::from_mins(1);
 
-/// Does what its payload says. A process that `hang` starts records its id in a file named after the job.
+/// A job script whose payload selects its behaviour. `hang` starts a child process and writes its PID to a file named
+/// after the job.
 const SCRIPT: &str = r#"
 payload=$(cat)
 case $payload in

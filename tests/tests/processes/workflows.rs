@@ -34,7 +34,7 @@ kind = "load"
 after = ["check:failed"]
 "#;
 
-/// Names and states, parents before their children.
+/// Returns the name and state of each step, with parents before their children.
 fn states(workflow: &WorkflowInfo) -> Vec<(&str, JobState)> {
     let members = workflow.members.iter();
     members.map(|job| (job.name.as_str(), job.state.unwrap())).collect()
@@ -71,7 +71,7 @@ async fn a_workflow_goes_on_after_its_leader_and_from_where_it_failed() {
         }
     };
     let fetch = |payload: RawPayload, _: Context| async move { Ok::<_, JobError>(payload.data) };
-    // What it got of its parents.
+    // This handler returns the concatenated results of the job's parents.
     let load = |_: RawPayload, context: Context| async move {
         let results = context.parents().iter().map(|parent| parent.result.clone());
         Ok::<_, JobError>(Bytes::from(results.collect::<Vec<_>>().join(&b'+')))
@@ -96,7 +96,8 @@ async fn a_workflow_goes_on_after_its_leader_and_from_where_it_failed() {
     ];
     assert_eq!(states(&failed), expected);
 
-    // Alone it would run without the result of `fetch`, and once more with the retry.
+    // A step cannot be redriven on its own: it would run without the result of `fetch`, and run again when the workflow
+    // is retried.
     let alone = cluster.muster(&format!("job redrive {}", failed.members[1].job)).await;
     alone.bad(&[&format!("workflow retry {id}")]);
     let all = cluster.muster("job redrive --kind check -o json").await.json();

@@ -2,20 +2,22 @@
 
 use crate::facts::{Entry, Facts};
 
-/// Of a pause between two entries at most so many microseconds count: faults can stop the log for longer than any slack.
+/// The maximum time, in microseconds, that a gap between two entries counts towards the slack. Faults can stall the log
+/// for longer than any slack.
 const PAUSE_MAX: u64 = 5_000_000;
 
-/// The times of all entries, which never go back, with when each was first applied.
+/// The replicated time of each entry, which never decreases, paired with the recorded time at which the entry was first
+/// applied.
 pub(super) struct Clock {
     times: Vec<(u64, u64)>,
-    /// Microseconds.
+    /// How late a timer may fire, in microseconds.
     slack: u64,
 }
 
 impl Clock {
     pub(super) fn of(facts: &Facts) -> Self {
         let mut times: Vec<_> = facts.entries.values().map(|entry| (entry.now, entry.at)).collect();
-        // Where it does go back, others complain.
+        // Other checkers report it if replicated time goes backwards.
         times.sort_unstable();
         Self {
             times,
@@ -23,14 +25,15 @@ impl Clock {
         }
     }
 
-    /// Whether, at an entry, the log had known for longer than the slack that it was `instant` or later. Timers fire by an
-    /// entry of their own, and without a leader there are no entries. How long is told by the history's time: the log's own
-    /// jumps with the clocks of leaders.
+    /// Returns whether, at `entry`, replicated time had been at or past `instant` for longer than the slack. The slack
+    /// is needed because timers fire through an entry of their own, and there are no entries without a leader. The
+    /// duration is measured with the recording clock, because replicated time jumps with the leaders' clocks.
     pub(super) fn long_past(&self, instant: u64, entry: &Entry) -> bool {
         self.known_for(instant, entry.at)
     }
 
-    /// The replicated time of the first entry that is long past `instant`. A timer for `instant` has fired by then.
+    /// Returns the replicated time of the first entry that is more than the slack past `instant`. A timer for `instant`
+    /// has fired by then.
     pub(super) fn after_slack(&self, instant: u64) -> u64 {
         let first = self.times.partition_point(|(time, _)| *time < instant);
         let mut waited = 0;
@@ -41,7 +44,7 @@ impl Clock {
         late.map_or(u64::MAX, |pair| pair[1].0)
     }
 
-    /// The same at the last entry.
+    /// Returns whether, at the last entry, replicated time had been at or past `instant` for longer than the slack.
     pub(super) fn over_at_last(&self, instant: u64) -> bool {
         let last = self.times.iter().map(|(_, at)| *at).max();
         last.is_some_and(|last| self.known_for(instant, last))

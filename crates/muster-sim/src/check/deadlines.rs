@@ -10,7 +10,7 @@ use crate::history::{Effect, Id, JobState};
 pub(super) struct Deadlines(HashMap<Id, u64, Fast>);
 
 impl Deadlines {
-    /// The jobs that expired after their deadline had passed.
+    /// Returns the jobs that expired after their deadline had passed.
     pub(super) fn expired(facts: &Facts) -> Vec<Id> {
         let (mut deadlines, mut jobs) = (Self::default(), Vec::new());
         for entry in facts.entries.values() {

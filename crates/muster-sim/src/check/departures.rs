@@ -7,21 +7,21 @@ use std::collections::{HashMap, HashSet};
 use crate::facts::{Facts, Fast};
 use crate::history::{AcceptedJob, Effect, Id, JobState, Keep, Name, Purge};
 
-/// Instead of a log index that the run did not reach.
+/// A placeholder for a log index that the run did not reach.
 const NEVER: u64 = u64::MAX;
 /// The shortest retention of a job in debug mode, in milliseconds.
 const DEBUG_RETENTION: u64 = 7 * 24 * 3_600_000;
 
-/// An ended job.
+/// A finished job, and the log indexes at which it leaves the history.
 pub(super) struct Departure<'f> {
     pub(super) job: &'f AcceptedJob,
     pub(super) state: JobState,
-    /// From this log index on it may be missing.
+    /// The log index from which the job may be missing from the history.
     pub(super) may: u64,
-    /// From this one on it must be.
+    /// The log index from which the job must be missing from the history.
     pub(super) must: u64,
     ended: u64,
-    /// It died, and the others of its ordering key wait for it.
+    /// Whether the job is dead and blocks the other jobs with its ordering key.
     awaited: bool,
 }
 
@@ -39,7 +39,7 @@ impl<'f> Departures<'f> {
         let mut rules: HashMap<&Name, &[Keep], Fast> = HashMap::default();
         let mut live: HashMap<Id, &AcceptedJob, Fast> = HashMap::default();
         let mut ended: HashMap<Id, Departure<'f>, Fast> = HashMap::default();
-        // By tenant: ended jobs that a purge may still find.
+        // The finished jobs that a purge may still find, by tenant.
         let mut kept: HashMap<&Name, Vec<Id>, Fast> = HashMap::default();
         let mut debugged: HashSet<Id, Fast> = HashSet::default();
         for (&index, entry) in &facts.entries {
@@ -71,11 +71,11 @@ impl<'f> Departures<'f> {
                             } else {
                                 time
                             };
-                            // Dead jobs leave together, up to a 64th of their time later.
+                            // Dead jobs are removed in groups, up to 1/64 of their retention period late.
                             let later = if state == JobState::Dead { time / 64 } else { 0 };
                             (own.may, own.must) = (index_at(entry.now + time), index_at(entry.now + time + later));
                         }
-                        // A retry of its workflow or batch may need it for longer.
+                        // A retry of the job's workflow or batch may need the job for longer.
                         if job.member.is_some() || (job.batch.is_some() && state == JobState::Expired) {
                             own.must = NEVER;
                         }
@@ -85,7 +85,8 @@ impl<'f> Departures<'f> {
                     Effect::Released { job } => {
                         let Some(own) = ended.get_mut(job) else { continue };
                         own.awaited = false;
-                        // No `must`: a node gives the row its new time with its next checkpoint.
+                        // There is no `must` index, because a node updates the row's removal time only at its next
+                        // checkpoint.
                         own.may = own.time(&rules).map_or(NEVER, |time| index_at(entry.now + time));
                     }
                     Effect::Purged(purge) => {
@@ -100,14 +101,14 @@ impl<'f> Departures<'f> {
         Self(ended)
     }
 
-    /// Whether the job may be missing by the end of the log.
+    /// Returns whether the job may be missing by the end of the log.
     pub(super) fn allow(&self, job: Id) -> bool {
         self.0.contains_key(&job)
     }
 }
 
 impl Departure<'_> {
-    /// How long the most specific rule keeps it; `None`: for ever.
+    /// Returns the job's retention period under the most specific rule, or `None` if it is retained forever.
     fn time(&self, rules: &HashMap<&Name, &[Keep], Fast>) -> Option<u64> {
         let rules = rules.get(&self.job.tenant)?;
         let (kind, state) = (&*self.job.kind, Some(self.state));
@@ -118,7 +119,7 @@ impl Departure<'_> {
         Some(rule.time).filter(|time| *time > 0)
     }
 
-    /// Meets a purge of its tenant. True if it may be there afterwards.
+    /// Applies a purge of the job's tenant. Returns true if the job may still be in the history afterwards.
     fn outlives(&mut self, purge: &Purge, index: u64) -> bool {
         let fits = purge.queue.as_ref().is_none_or(|queue| *queue == self.job.queue)
             && (purge.states.is_empty() || purge.states.contains(&self.state))

@@ -5,19 +5,19 @@ use serde::Serialize;
 use crate::check::Checker;
 use crate::facts::{Facts, Line};
 
-/// Violations kept with their text; further ones are counted.
+/// The maximum number of violations that are stored with their text. Further violations are only counted.
 const KEPT: usize = 20;
 
-/// A contradiction.
+/// A violation of an invariant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Violation {
-    /// What contradicts what.
+    /// A description of the violation.
     pub text: String,
-    /// Lines of the records that show it.
+    /// The line numbers of the records that show the violation.
     pub lines: Vec<Line>,
 }
 
-/// Collects what one checker finds.
+/// Collects the results of one checker.
 #[derive(Default)]
 pub struct Findings {
     judged: u64,
@@ -28,12 +28,12 @@ pub struct Findings {
 }
 
 impl Findings {
-    /// So many more things were looked at.
+    /// Adds to the number of items that the checker has examined.
     pub fn judge(&mut self, things: u64) {
         self.judged += things;
     }
 
-    /// Something contradicts the invariant.
+    /// Records a violation of the invariant.
     pub fn refuse<const N: usize>(&mut self, lines: [Line; N], text: impl FnOnce() -> String) {
         self.total += 1;
         if self.violations.len() < KEPT {
@@ -44,17 +44,17 @@ impl Findings {
         }
     }
 
-    /// The history lacks what this (part of the) checker needs.
+    /// Records that the history lacks the data for this checker, or for a part of it.
     pub fn skip(&mut self, why: &'static str) {
         self.not_judged = Some(why);
     }
 
-    /// Something worth knowing that is no violation.
+    /// Records an informational note that is not a violation.
     pub fn note(&mut self, text: String) {
         self.note = Some(text);
     }
 
-    /// True if nodes recorded effects; else says so.
+    /// Returns true if nodes recorded the effects of entries. Otherwise marks the check as skipped.
     pub fn needs_server(&mut self, facts: &Facts) -> bool {
         let there = facts.entries.values().any(|entry| !entry.effects.is_empty());
         if !there {
@@ -63,7 +63,7 @@ impl Findings {
         there
     }
 
-    /// True if there was a complete last scan; else says so.
+    /// Returns true if the final scan is complete. Otherwise marks the check as skipped.
     pub fn needs_scan(&mut self, facts: &Facts) -> bool {
         if !facts.last.complete() {
             self.skip("no complete last scan");
@@ -84,21 +84,21 @@ impl Findings {
     }
 }
 
-/// What a checker says of a history.
+/// The result of one checker for one history.
 #[derive(Clone, Debug, Serialize)]
 pub struct Verdict {
-    /// Id of the invariant.
+    /// The id of the invariant.
     pub id: &'static str,
-    /// What holds.
+    /// A short statement of the invariant.
     pub title: &'static str,
-    /// Things looked at.
+    /// The number of items examined.
     pub judged: u64,
-    /// Violations in total.
+    /// The total number of violations.
     pub total: u64,
-    /// The first of them.
+    /// The first violations, up to a limit.
     pub violations: Vec<Violation>,
-    /// Why nothing was judged.
+    /// The reason why nothing was checked, if the checker was skipped.
     pub not_judged: Option<&'static str>,
-    /// Something worth knowing that is no violation.
+    /// An informational note that is not a violation.
     pub note: Option<String>,
 }

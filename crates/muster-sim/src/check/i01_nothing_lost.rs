@@ -119,7 +119,7 @@ mod tests {
                 &|history| change_job(history, B, |job| job.tenant = "other".into()),
                 &|history| history.extend(enqueue(9, 1, args(id(50), None), Some((id(50), false)))),
                 &|history| {
-                    // Of unknown outcome, accepted by the log, and gone.
+                    // The call's outcome is unknown, but the log accepted the job, which is then missing from the scan.
                     history.extend(enqueue(9, 1, args(id(9), None), None).into_iter().take(1));
                     history.push(applied(13, vec![accepted(id(9), 0)]));
                 },

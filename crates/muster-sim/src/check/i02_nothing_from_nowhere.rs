@@ -12,7 +12,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     in_part(facts, findings);
 }
 
-/// By the answers; and by what the log accepted, where a job with a key may stand for another and does not count.
+/// Checks that no atomic call was partly accepted, according to both the responses and the log. The log check excludes
+/// jobs with an idempotency key, because such a job may resolve to an existing one.
 fn in_part(facts: &Facts, findings: &mut Findings) {
     let mut accepted = vec![false; facts.jobs()];
     for entry in facts.entries.values() {
@@ -45,7 +46,8 @@ fn in_part(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Jobs that a tick, a batch, an event, a parent, a cancellation, an alert, a replay or a bulk retry created. Other checkers decide whether they were due.
+/// Returns the jobs that a tick, a batch, an event, a parent, a cancellation, an alert, a replay or a bulk retry
+/// created. Other checkers verify that these jobs should have been created.
 fn made(facts: &Facts) -> HashSet<Id, Fast> {
     let mut made = HashSet::default();
     let kinds = [

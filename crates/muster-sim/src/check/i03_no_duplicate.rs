@@ -6,13 +6,13 @@ use crate::check::Findings;
 use crate::facts::{End, Facts, Fast, JobNo, Line, NameNo, Stamp};
 use crate::history::Micros;
 
-/// How long a key is unique.
+/// How long an idempotency key remains unique.
 const KEY_WINDOW: Micros = 24 * 3600 * 1_000_000;
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let roots = roots(facts);
     let root = |job: JobNo| roots[job as usize];
-    // By id: the job of the first reply, and the reply that says it was new.
+    // For each id: the job in the first response, and the response that reported the job as new.
     let mut answered: Vec<Option<(JobNo, Line)>> = vec![None; facts.jobs()];
     let mut new: Vec<Option<Line>> = vec![None; facts.jobs()];
     let mut keys: HashMap<(NameNo, NameNo), (JobNo, Stamp), Fast> = HashMap::default();
@@ -58,7 +58,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// For each job the one that it revives in the end, or itself. A revived job may take over the key of the dead one.
+/// Returns, for each job, the original job at the start of its redrive chain, or the job itself. A redriven job may
+/// take over the dead job's key.
 fn roots(facts: &Facts) -> Vec<JobNo> {
     let mut roots: Vec<JobNo> = (0..facts.jobs() as JobNo).collect();
     for ask in &facts.asks {
@@ -83,11 +84,11 @@ mod tests {
         prove(
             super::check,
             &[
-                // The same id, another job.
+                // The same id returns a different job.
                 &|history| history.extend(enqueue(9, 1, args(A, None), Some((B, true)))),
-                // The same id, new again.
+                // The same id is reported as new twice.
                 &|history| history.extend(enqueue(9, 1, args(A, None), Some((A, false)))),
-                // The same key, another job.
+                // The same key returns a different job.
                 &|history| history.extend(enqueue(9, 1, args(id(50), Some("key")), Some((id(50), false)))),
                 &|history| change_job(history, A, |job| job.key = Some("key".into())),
             ],

@@ -45,7 +45,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
 
 fn from_inside(facts: &Facts, findings: &mut Findings) {
     granted_all(facts, findings);
-    // By job: the last fence, and whether it is in force.
+    // For each job: the latest fencing token, whether that lease is active, and the line of the grant.
     let mut leases: HashMap<Id, (u64, bool, Line), Fast> = HashMap::default();
     let mut highest = 0;
     for (index, entry) in &facts.entries {
@@ -85,7 +85,7 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Workers begin what was granted, under its fence and number.
+/// Checks that the log granted every attempt that a worker started, with the same fencing token and attempt number.
 fn granted_all(facts: &Facts, findings: &mut Findings) {
     if facts.entries.is_empty() {
         return;

@@ -58,15 +58,16 @@ fn from_outside(facts: &Facts, attempts: &[&Attempt], findings: &mut Findings) {
     }
 }
 
-/// A repeat of a report is recognised at least so long, in milliseconds; promised is a minute.
+/// The time in milliseconds within which a retried report must be recognised. The documented guarantee is one minute.
 const RECOGNISED: u64 = 30_000;
 
-/// Of a job.
+/// The lease state of one job.
 #[derive(Default)]
 struct Lease {
-    /// Fence of the lease in force.
+    /// The fencing token of the active lease.
     held: Option<u64>,
-    /// Fence of the last lease whose report was taken, what that said, and until when a repeat is recognised.
+    /// The fencing token and outcome of the last accepted report, and the time until which a retry of it must be
+    /// recognised.
     taken: Option<(u64, How, u64)>,
 }
 
@@ -86,14 +87,15 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                 } => {
                     findings.judge(1);
                     let Lease { held, taken } = leases.entry(*job).or_default();
-                    // Another report under the same lease is no repeat.
+                    // A report with a different outcome is not a retry, even if it has the same lease.
                     let repeated = taken.filter(|(taken, said, _)| (taken, said) == (fence, how));
                     let right = match verdict {
                         ReportVerdict::Accepted => *held == Some(*fence),
                         ReportVerdict::Repeated => repeated.is_some(),
                         ReportVerdict::LeaseLost => {
                             let known = repeated.is_some_and(|(_, _, until)| entry.now < until);
-                            // A node that cannot take the children of a success puts the job off, each time for a reason of its own.
+                            // A node that cannot accept the children of a successful attempt snoozes the job instead.
+                            // The reason can differ each time, so a retry of that report may go unrecognised.
                             *held != Some(*fence) && (!known || *how == How::Snoozed)
                         }
                     };
@@ -116,8 +118,9 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// An answer that a report was taken rests on an entry that took it, and one that its lease was lost on there being none. Of the reports that
-/// were taken a job only remembers the last.
+/// Checks the responses to reports against the log. An "accepted" response requires an entry that accepted the report,
+/// and a "lease lost" response requires that there is none. The second rule covers only a job's last accepted report,
+/// because the job does not remember earlier ones.
 fn told_truly(facts: &Facts, findings: &mut Findings) {
     if facts.entries.is_empty() {
         return;
@@ -138,7 +141,7 @@ fn told_truly(facts: &Facts, findings: &mut Findings) {
             }
         }
     }
-    // Reports are recognised for a while of replicated time, which a moved clock makes pass at once.
+    // Reports are remembered for a period of replicated time, and a clock jump can end that period immediately.
     let clocks_moved = facts.clocks_moved();
     for attempt in &facts.attempts {
         let (job, fence) = (facts.id(attempt.job), attempt.fence);
@@ -172,9 +175,9 @@ mod tests {
         prove(
             super::check,
             &[
-                // A late report of B's first attempt is taken after the second began.
+                // A late report of B's first attempt is accepted after the second attempt has started.
                 &|history| redo(history, [30_000, 90_000, 95_000], B, 3 << 24, How::Succeeded),
-                // Two successes.
+                // The job succeeds twice.
                 &|history| redo(history, [90_000, 91_000, 92_000], A, 30 << 24, How::Succeeded),
                 &|history| history.push(applied(20, vec![reported(A, 2 << 24, ReportVerdict::Accepted)])),
                 &|history| history.push(applied(20, vec![reported(B, 3 << 24, ReportVerdict::Repeated)])),
@@ -185,7 +188,7 @@ mod tests {
         );
     }
 
-    /// A's report, which was taken.
+    /// Adds a "lease lost" response to A's report, which the log accepted.
     fn answered_as_late(history: &mut Vec<Record>) {
         history.push(Record::Answered(Answered {
             at: 60_000,

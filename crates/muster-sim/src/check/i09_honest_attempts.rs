@@ -12,7 +12,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     from_inside(facts, findings);
 }
 
-/// What workers know of a job: failures that were taken, and whether a handler gave up for good.
+/// What workers observed of a job: the number of accepted failure reports, and whether a handler failed permanently.
 #[derive(Clone, Copy, Default)]
 struct Told {
     failures: u32,
@@ -69,7 +69,8 @@ fn row_adds_up(row: &LastJob, told: Told, has_deadline: bool) -> Result<(), Stri
     let extra = attempts.checked_sub(failures + crashes);
     let right = match row.state {
         JobState::Succeeded | JobState::Running => extra == Some(1),
-        // Stopped while running, its attempt handed back: that one neither failed nor crashed.
+        // If the job was stopped while running, its last attempt was handed back and counts as neither a failure nor a
+        // crash.
         _ if stopped => extra.is_some_and(|extra| extra <= 1),
         _ => extra == Some(0),
     };
@@ -98,13 +99,14 @@ fn row_adds_up(row: &LastJob, told: Told, has_deadline: bool) -> Result<(), Stri
     Ok(())
 }
 
-/// A job replayed.
+/// A job's counters, recomputed from the log.
 struct Replay {
     limits: Box<AcceptedJob>,
     failures: u32,
     crashes: u32,
     for_good: bool,
-    /// Its handler stopped as if for a cancel. A failure, unless one was asked for: then the job ends with it.
+    /// Whether the handler reported the attempt as cancelled. This counts as a failure unless cancellation was
+    /// requested, in which case the job finishes.
     stopped: bool,
     line: Line,
 }
@@ -169,7 +171,8 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                 } => {
                     let Some(mut replay) = jobs.remove(job) else { continue };
                     findings.judge(1);
-                    // Before the second release such an end counted all the same.
+                    // Nodes older than the second release count the stopped attempt as a failure even if the job is
+                    // cancelled or expires.
                     let counts =
                         !matches!(state, JobState::Cancelled | JobState::Expired) || *failures > replay.failures;
                     replay.failures += u32::from(replay.stopped && counts);

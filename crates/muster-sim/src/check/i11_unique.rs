@@ -10,7 +10,7 @@ use crate::history::{Effect, Id, JobState, Name, OnConflict, Unique, Until};
 /// Tenant, kind and key.
 type Key<'a> = (&'a Name, &'a Name, &'a Name);
 
-/// A job that has a key, or waits for it.
+/// A job that holds a unique key or is waiting for it.
 #[derive(Debug)]
 struct Claim<'a> {
     job: Id,
@@ -31,7 +31,7 @@ impl Claim<'_> {
             Until::Started => live && self.state != JobState::Running,
             Until::For(_) if self.superseded => live,
             Until::For(_) if self.is_replay && !live => false,
-            // At least so long: one that waited got the key later.
+            // This is a lower bound, because a job that had to wait acquired the key after it was accepted.
             Until::For(time) => (live || self.state == JobState::Succeeded) && now < self.accepted_at + time,
         }
     }
@@ -48,7 +48,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         return;
     }
     let mut key_of: HashMap<Id, Key, Fast> = HashMap::default();
-    // In the order of their acceptance.
+    // The claims on each key, in order of acceptance.
     let mut claims: BTreeMap<Key, Vec<Claim>> = BTreeMap::new();
     for (index, entry) in &facts.entries {
         let mut touched: BTreeSet<Key> = BTreeSet::new();
@@ -115,7 +115,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 mod tests {
     use crate::check::by_hand::*;
 
-    /// A holder that came to this state, and so many others after it.
+    /// Adds a key holder that enters `state`, followed by the conflicting jobs in `others`.
     fn meet(history: &mut Vec<Record>, until: Until, state: JobState, others: &[(OnConflict, JobState)]) {
         history.push(applied(
             20,

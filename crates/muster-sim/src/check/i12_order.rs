@@ -15,12 +15,12 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 /// Tenant, queue and ordering key.
 type Group = (NameNo, NameNo, NameNo);
 
-/// A job of an ordering key, as its client and its workers saw it.
+/// A job with an ordering key, as observed by its client and its workers.
 #[derive(Default)]
 struct Seen {
     invoked: Micros,
     acknowledged: Option<Micros>,
-    /// First and last beginning of an attempt whose report was taken.
+    /// The first and the last start among the attempts whose reports were accepted.
     began: Option<((Micros, Line), (Micros, Line))>,
 }
 
@@ -28,7 +28,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     let mut groups: BTreeMap<Group, BTreeMap<JobNo, Seen>> = BTreeMap::new();
     let mut group_of: HashMap<JobNo, Group, Fast> = HashMap::default();
     for ask in &facts.asks {
-        // A revived job may have the place of the dead one, which is not told.
+        // A redriven job may take the dead job's position, and the response does not show whether it did.
         let (Some(key), None) = (ask.ordering, ask.redrives) else {
             continue;
         };
@@ -45,14 +45,14 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
             seen.acknowledged = Some(seen.acknowledged.map_or(done.at, |at| at.min(done.at)));
         }
     }
-    // Ends stand before beginnings at the same time.
+    // At equal times, ends sort before starts.
     let mut edges: Vec<(Group, Micros, bool, Line)> = Vec::new();
     for attempt in facts.attempts.iter().filter(|attempt| attempt.accepted.is_some()) {
         let (Some(group), Some(begun), Some((ended, _))) = (group_of.get(&attempt.job), attempt.started, attempt.ended)
         else {
             continue;
         };
-        // One that took no time was beside nothing.
+        // An attempt of zero duration cannot overlap another attempt.
         if ended.at > begun.at {
             edges.push((*group, begun.at, true, begun.line));
             edges.push((*group, ended.at, false, ended.line));
@@ -84,8 +84,8 @@ fn one_at_a_time(facts: &Facts, findings: &mut Findings, mut edges: Vec<(Group, 
     }
 }
 
-/// Of two jobs of which one was acknowledged before the other was asked for, the first one's last attempt begins before
-/// the second one's first.
+/// Checks that if one job was acknowledged before another was submitted, the last attempt of the first job starts
+/// before the first attempt of the second.
 fn in_order<'s>(findings: &mut Findings, jobs: impl Iterator<Item = &'s Seen>) {
     let began: Vec<&Seen> = jobs.filter(|seen| seen.began.is_some()).collect();
     let mut by_invoked = began.clone();
@@ -113,7 +113,10 @@ fn in_order<'s>(findings: &mut Findings, jobs: impl Iterator<Item = &'s Seen>) {
     }
 }
 
-/// Within an entry the ends of jobs stand after what was accepted, so a death may be told after it was made good.
+/// The state of one ordering key.
+///
+/// Within an entry, `Ended` effects follow `Accepted` effects, so a job's death can be recorded after its redrive.
+/// `settled` contains such jobs.
 #[derive(Default)]
 struct Row {
     live: Vec<Id>,
@@ -132,7 +135,7 @@ struct Rank {
 }
 
 impl Row {
-    /// Whether a job of a bulk retry follows all jobs of that retry that were originally enqueued before it.
+    /// Returns whether a job of a bulk retry follows all jobs of that retry that were originally enqueued before it.
     fn keeps_order(&mut self, job: &AcceptedJob) -> bool {
         let original = job.redrives.or(job.extras.replays).and_then(|job| self.ranks.get(&job));
         let Some(original) = original.filter(|_| job.extras.retry != 0) else {
@@ -160,7 +163,8 @@ impl Row {
         self.ranks.insert(job.job, Rank { own, first });
     }
 
-    /// Whether a redrive may return to this position: it is free, and either the key is held or an earlier redrive has returned to its front.
+    /// Returns whether a redrive may return to this position. The position must be free, and either the key is held or
+    /// an earlier redrive has returned to its front.
     fn is_open(&self, position: usize) -> bool {
         let mut taken = self.live.iter().chain(&self.held_by).map(|job| self.ranks[job].own);
         let head = self.live.first().map(|head| self.ranks[head]);
@@ -172,7 +176,7 @@ impl Row {
 /// Tenant, queue and ordering key, by name.
 type Key = (Name, Name, Name);
 
-/// Whether one workflow step depends on another.
+/// Returns whether `step` depends directly on `other` in the same workflow.
 fn depends_on(step: &AcceptedJob, other: &AcceptedJob) -> bool {
     (step.member.as_ref().zip(other.member.as_ref())).is_some_and(|(step, other)| {
         step.workflow == other.workflow && step.parents.iter().any(|parent| parent.position == other.position)
@@ -271,14 +275,14 @@ mod tests {
             super::check,
             &[
                 &|history| {
-                    // Both at once.
+                    // The two jobs run concurrently.
                     asked(history, id(9), 1, 1_000);
                     asked(history, id(10), 2, 3_000);
                     redo(history, [11_000, 19_000, 20_000], id(9), 5 << 24, How::Succeeded);
                     redo(history, [18_000, 29_000, 30_000], id(10), 6 << 24, How::Succeeded);
                 },
                 &|history| {
-                    // The second one first.
+                    // The second job runs first.
                     asked(history, id(9), 1, 1_000);
                     asked(history, id(10), 2, 3_000);
                     redo(history, [11_000, 19_000, 20_000], id(10), 5 << 24, How::Succeeded);

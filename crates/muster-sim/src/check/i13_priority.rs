@@ -13,13 +13,14 @@ use crate::history::{
 };
 
 const LEVELS: usize = Priority::ALL.len();
-/// As for a tenant whose settings were never changed.
+/// The default aging interval of a tenant, in milliseconds.
 const AGING: u64 = 30_000;
 
 type Labels = Vec<(Name, Name)>;
-/// What decides who may start a job: tenant, queue, kind, version, labels, cost and slots, limit keys.
+/// The properties that determine where and when a job can start: tenant, queue, kind, version, labels, cost and slots,
+/// and limit keys.
 type Alike = (Name, Name, Name, u32, [Labels; 2], [u32; 2], Vec<(Name, u32)>);
-/// When it became available, in which place it was accepted.
+/// The time at which a job became available, and its sequence number in order of acceptance.
 type QueuePosition = (u64, u64);
 
 struct Job {
@@ -90,7 +91,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     ..
                 }
                 | Effect::Revoked { job, why: how, .. } => match how {
-                    // In its old place, unless `Waits` names another.
+                    // The job keeps its position, unless a `Waits` effect gives it a new one.
                     How::Preempted | How::Snoozed | How::Throttled => {}
                     _ => lines.available_at(*job, entry.now),
                 },
@@ -141,7 +142,7 @@ impl Lines {
         self.moved(job.job, job.state == JobState::Available);
     }
 
-    /// It is available from now on, or not.
+    /// Records whether the job is available.
     fn moved(&mut self, id: Id, available: bool) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         if job.waits == available {
@@ -160,7 +161,7 @@ impl Lines {
         }
     }
 
-    /// Changes what its place follows from.
+    /// Changes a property that determines the job's position, and re-sorts the job.
     fn change(&mut self, id: Id, change: impl FnOnce(&mut Job)) {
         let waits = self.jobs.get(&id).is_some_and(|job| job.waits);
         self.moved(id, false);
@@ -221,9 +222,9 @@ mod tests {
         prove(
             super::check,
             &[
-                // The second of two alike.
+                // The second of two equivalent jobs starts first.
                 &|history| history.push(applied(20, vec![accepted(id(9), 0), accepted(id(10), 0), runs(id(10))])),
-                // The less urgent one.
+                // The job with the lower priority starts first.
                 &|history| {
                     let jobs = [
                         with_priority(id(9), Priority::High),
@@ -231,7 +232,7 @@ mod tests {
                     ];
                     history.push(applied(20, [jobs.to_vec(), vec![runs(id(9))]].concat()));
                 },
-                // A change of priority that came to nothing.
+                // A change of priority is ignored.
                 &|history| {
                     let changed = Effect::Prioritised {
                         job: id(10),
@@ -240,7 +241,7 @@ mod tests {
                     let jobs = vec![accepted(id(9), 0), accepted(id(10), 0), changed, runs(id(9))];
                     history.push(applied(20, jobs));
                 },
-                // Urgency where it does not count.
+                // Priority decides although an aging interval of 0 disables it.
                 &|history| {
                     let jobs = [
                         with_priority(id(9), Priority::Bulk),
@@ -251,7 +252,7 @@ mod tests {
                         [vec![aging(0)], jobs.to_vec(), vec![runs(id(10))]].concat(),
                     ));
                 },
-                // Age where urgency counts alone.
+                // Age decides although priorities are strict.
                 &|history| {
                     history.push(applied(
                         20,
@@ -271,7 +272,7 @@ mod tests {
                 tenant: "t".into(),
                 aging: 20,
             };
-            // Two levels below, and more than two levels' worth older.
+            // This job is two priority levels lower, but older by more than two aging intervals.
             let waiting = with_priority(id(9), Priority::Low);
             let Record::Applied(mut first) = applied(20, vec![aging, waiting]) else {
                 return;

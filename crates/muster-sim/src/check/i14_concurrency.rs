@@ -19,7 +19,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     }
     let mut settled = Settled::new(facts);
     let asks = facts.ask_of_jobs();
-    // Ends stand before beginnings at the same time.
+    // At equal times, ends sort before starts.
     let mut edges: Vec<(Outside, Micros, bool, Line)> = Vec::new();
     for attempt in facts.attempts.iter().filter(|attempt| attempt.accepted.is_some()) {
         let (Some(ask), Some(begun), Some((ended, _))) = (asks[attempt.job as usize], attempt.started, attempt.ended)
@@ -27,7 +27,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
             continue;
         };
         if ended.at <= begun.at {
-            // It took no time, so it was beside nothing.
+            // An attempt of zero duration cannot overlap another attempt.
             continue;
         }
         for (limiter, _) in settled.limiters(ask) {
@@ -61,7 +61,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// The limiters of a live job, and whether it runs.
+/// The limiters of a live job, and whether the job is running.
 type Live = (Vec<(Limiter, u32)>, bool);
 
 fn from_inside(facts: &Facts, findings: &mut Findings) {
@@ -84,7 +84,7 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                         continue;
                     }
                     for (limiter, _) in &*own {
-                        // One that is there needs no copy of its name.
+                        // Avoid cloning the limiter if it is already in the map.
                         let count = match running.get_mut(limiter) {
                             Some(count) => count,
                             None => running.entry(limiter.clone()).or_default(),
@@ -151,7 +151,7 @@ mod tests {
                     redo(history, [11_000, 19_000, 20_000], id(9), 5 << 24, How::Succeeded);
                 },
                 &|history| {
-                    // A wide rule that allows it, and a narrow one that does not.
+                    // A general rule allows both jobs to run, but a more specific rule does not.
                     let effects = vec![
                         limited(LimitLevel::Key, "*", None, 5),
                         limited(LimitLevel::Key, "k", None, 1),
@@ -163,7 +163,7 @@ mod tests {
                     history.push(applied(21, running.to_vec()));
                 },
                 &|history| {
-                    // A rule that is gone does not allow what another one forbids.
+                    // A deleted rule must not override the remaining rule.
                     let wide = limited(LimitLevel::Kind, "*", None, 1);
                     let narrow = limited(LimitLevel::Kind, "send", None, 0);
                     let Effect::Limit(rule) = &narrow else { return };

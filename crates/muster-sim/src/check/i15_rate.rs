@@ -8,7 +8,8 @@ use crate::check::rules::{Limiter, Outside, Rules, Settled, limiters};
 use crate::facts::{Facts, Fast, Stamp};
 use crate::history::{Effect, Id, LimitLevel, Name, RateLimit};
 
-/// Tokens in parts of 1/`period` of a start; time in units of which 1/`scale` is a millisecond.
+/// A token bucket. Time is measured in units of 1/`scale` milliseconds, and the level in units of 1/(`period` ×
+/// `scale`) tokens.
 struct Bucket {
     limit: RateLimit,
     scale: u128,
@@ -18,7 +19,8 @@ struct Bucket {
 }
 
 impl Bucket {
-    /// Full at `at`, with room for what comes in during `slack` besides the burst.
+    /// Creates a bucket that is full at time `at`. Its capacity is the burst plus the tokens that accrue during
+    /// `slack`.
     fn full(limit: RateLimit, scale: u64, at: u64, slack: u64) -> Self {
         let start = u128::from(limit.period) * u128::from(scale);
         let most = u128::from(limit.burst) * start + u128::from(limit.count) * u128::from(slack);
@@ -31,7 +33,7 @@ impl Bucket {
         }
     }
 
-    /// Whether a start of so many tokens is allowed at this time.
+    /// Takes `cost` tokens at time `at`, and returns whether the bucket had enough.
     fn take(&mut self, at: u64, cost: u32) -> bool {
         let came = u128::from(at.saturating_sub(self.at)) * u128::from(self.limit.count);
         self.at = self.at.max(at);
@@ -100,7 +102,8 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
             if rules.follow(effect) {
-                // What was used under another rate is not carried over here: later windows are judged by the new one.
+                // If the rate has changed, the usage under the old rate is dropped, and later windows are checked
+                // against the new rate only.
                 buckets.retain(|limiter, bucket| {
                     let rate = rules.of(limiter).and_then(|rule| rule.rate);
                     rate == Some(bucket.limit)
@@ -147,7 +150,7 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Takes the tokens of a start, if a rate applies.
+/// Takes the tokens for one start if the limiter has a rate. Returns `false` if the start exceeds that rate.
 fn take(
     rules: &Rules,
     buckets: &mut HashMap<Limiter, Bucket, Fast>,
@@ -191,7 +194,7 @@ mod tests {
                 &|history| limit(history, LimitLevel::Tenant, "*", rate(1, 3_600_000, 1), 0),
                 &|history| limit(history, LimitLevel::Queue, "mail", rate(1, 3_600_000, 2), 0),
                 &|history| two_starts(history, limited(LimitLevel::Key, "k", rate(1, 1000, 1), 0), 1),
-                // Two starts of two tokens each, where three are allowed at once.
+                // Two starts cost two tokens each, but the burst is three.
                 &|history| two_starts(history, limited(LimitLevel::Key, "*", rate(1, 1000, 3), 0), 2),
                 &|history| {
                     let closed = Effect::Throttled {

@@ -19,7 +19,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     for ask in facts.asks.iter().filter(|ask| ask.end != End::Fail) {
         let line = facts.call(ask.call).invoked.line;
         let earliest = &mut due[ask.job as usize];
-        // Of several calls for one job any may be the one that counts.
+        // If several calls enqueued the same job, any of them may have taken effect, so use the earliest start time.
         *earliest = if earliest.1 == 0 {
             (ask.due, line)
         } else {

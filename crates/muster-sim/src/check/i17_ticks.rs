@@ -8,7 +8,8 @@ use crate::check::Findings;
 use crate::facts::{Facts, Fast, Line};
 use crate::history::{Effect, Id};
 
-/// Of one schedule: instants that were decided together, by the first of them.
+/// The decided ticks of one schedule. Maps the first tick of each range that was decided together to its last tick and
+/// its line.
 type Decided = BTreeMap<u64, (u64, Line)>;
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
@@ -60,7 +61,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// One instant may be missing: it waits for room in a quota.
+/// Checks that a schedule skipped no ticks. One tick may be missing, because it can be waiting for quota.
 fn passed_over(schedule: u64, decided: &Decided, findings: &mut Findings) {
     let ends = decided.values();
     let steps = ends.zip(decided.iter().skip(1));

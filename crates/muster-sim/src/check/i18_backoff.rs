@@ -45,10 +45,10 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Shortest wait of a job that its handler puts off, in milliseconds.
+/// The minimum delay of a snoozed job, in milliseconds.
 const PUT_OFF_MIN: u64 = 1_000;
 
-/// The shortest and longest wait allowed after the `failure`-th failure.
+/// Returns the shortest and the longest delay allowed after failure number `failure`.
 fn allowed(backoff: &Backoff, failure: u32) -> (u64, u64) {
     let failure = failure.max(1);
     match *backoff {
@@ -74,12 +74,12 @@ fn allowed(backoff: &Backoff, failure: u32) -> (u64, u64) {
     }
 }
 
-/// A job replayed.
+/// A job's retry state, recomputed from the log.
 struct Replay {
     job: Box<AcceptedJob>,
     failures: u32,
     crashes: u32,
-    /// What it last failed of, at which time: the wait allowed, and where.
+    /// The time of the latest failure, the range of delays allowed after it, and its line.
     failed: Option<(u64, (u64, u64), Line)>,
 }
 
@@ -145,7 +145,8 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
 }
 
 impl Replay {
-    /// The wait allowed after an attempt that ended like this; `None` = not a matter of backoff.
+    /// Counts an attempt's outcome and returns the range of delays allowed after it, or `None` if backoff does not
+    /// apply.
     fn after(&mut self, how: How) -> Option<(u64, u64)> {
         match how {
             How::Failed { retry_after_ms } => {
@@ -161,7 +162,7 @@ impl Replay {
             }
             How::Crashed => {
                 self.crashes += 1;
-                // The first may be the machine's fault.
+                // The first crash may be the machine's fault, so the job is retried immediately.
                 Some(if self.crashes == 1 {
                     (0, 0)
                 } else {

@@ -12,9 +12,9 @@ struct Job {
     state: JobState,
     parents: Vec<Id>,
     children: Vec<(Id, Need)>,
-    /// Parents that have not ended as it demands.
+    /// The number of parents that have not yet finished in the required state.
     open: usize,
-    /// It may be blocked by its ordering key, too.
+    /// Whether the job has an ordering key, which can also block it.
     ordered: bool,
 }
 
@@ -32,7 +32,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let mut places: HashMap<(Id, u32), Id, Fast> = HashMap::default();
     let mut jobs: HashMap<Id, Job, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
-        // Jobs to look at after the entry; true: a parent ended otherwise.
+        // The jobs to check after this entry. The flag is set if a parent finished in a state other than the required
+        // one.
         let mut touched: Vec<(Id, bool)> = Vec::new();
         let mut given: &[(Id, JobState)] = &[];
         for effect in &entry.effects {
@@ -52,7 +53,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                         {
                             parent.children.push((job.job, edge.need));
                             own.parents.push(*id);
-                            // Of a workflow that is retried.
+                            // In a retried workflow, the parent may already have finished.
                             own.open -= usize::from(parent.state.is_terminal() && is_met(edge.need, parent.state));
                         }
                     }
@@ -110,7 +111,7 @@ mod tests {
     use crate::check::by_hand::*;
     use JobState::{Available, Blocked, Cancelled, Dead, Succeeded};
 
-    /// Job 11 needs 9 to succeed and 10 to fail; the three come to these states.
+    /// Adds a workflow in which job 11 needs job 9 to succeed and job 10 to fail. The three jobs then enter `states`.
     fn flow(history: &mut Vec<Record>, states: [JobState; 3]) {
         let member = |position: u32, needs: &[Need]| {
             accepted_as(id(9 + u128::from(position)), |job| {
@@ -149,7 +150,7 @@ mod tests {
                 &|history| flow(history, [Succeeded, Dead, Blocked]),
                 &|history| flow(history, [Succeeded, Cancelled, Available]),
                 &|history| flow(history, [Dead, Available, Blocked]),
-                // It is told nothing of its parents.
+                // The job does not receive its parents' outcomes.
                 &|history| {
                     flow(history, [Succeeded, Dead, Available]);
                     history.push(applied(22, vec![granted(id(11), 22 << 24, 1)]));

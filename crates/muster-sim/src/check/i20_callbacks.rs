@@ -9,13 +9,13 @@ use crate::history::{AcceptedJob, BatchEffect, Effect, Id, JobState, Occasion, O
 
 #[derive(Debug, Default)]
 struct Batch {
-    /// Itself, and those around it.
+    /// The batch and its ancestors.
     chain: Vec<Id>,
-    /// Callbacks that it still has to make.
+    /// The callbacks that have not been enqueued yet.
     owed: Vec<Occasion>,
     sealed: bool,
     cancelled: bool,
-    // All that follows counts the batches within it too.
+    // The following fields include nested batches.
     unsealed: u64,
     jobs: u64,
     live: u64,
@@ -34,7 +34,7 @@ impl Batch {
         }
     }
 
-    /// Whether the node was right to say this, as the batch stands after the entry.
+    /// Returns whether a recorded effect is consistent with the state of the batch after the entry.
     fn agrees(&mut self, said: &BatchEffect, accepted: &HashSet<Id, Fast>) -> bool {
         match *said {
             BatchEffect::Ended { jobs, succeeded } => {
@@ -56,7 +56,7 @@ struct Batches {
     of_job: HashMap<Id, Id, Fast>,
     /// The last log index at which the id of a finished, and therefore sealed, batch was reused.
     reused_at: HashMap<Id, u64, Fast>,
-    /// By this entry.
+    /// The batches that the current entry changed.
     touched: BTreeSet<Id>,
 }
 
@@ -65,7 +65,7 @@ impl Batches {
         self.all.entry(batch).or_default()
     }
 
-    /// Changes a batch and those around it.
+    /// Applies `change` to a batch and its ancestors.
     fn count(&mut self, batch: Id, mut change: impl FnMut(&mut Batch)) {
         for id in self.of(batch).chain.clone() {
             change(self.of(id));
@@ -107,18 +107,19 @@ impl Batches {
         }
     }
 
-    /// Whether the log has a seal that was acknowledged at this log index, which is `None` if the client did not record it.
+    /// Returns whether the log has a seal that was acknowledged at `index`, which is `None` if the client did not
+    /// record it.
     fn has_seal(&self, id: Id, index: Option<u64>) -> bool {
         let preceded = |reuse: &u64| index.is_none_or(|index| index <= *reuse);
         self.all.get(&id).is_some_and(|batch| batch.sealed) || self.reused_at.get(&id).is_some_and(preceded)
     }
 
-    /// False: it should not have come in.
+    /// Adds a job to a batch. Returns `false` if the batch should have rejected the job.
     fn join(&mut self, id: Id, job: &AcceptedJob) -> bool {
         let (revives, mut cancelled) = (job.redrives.is_some(), false);
         self.count(id, |batch| cancelled |= batch.cancelled);
         if cancelled {
-            // One that is revived runs without its place.
+            // A redriven job still runs, but outside the cancelled batch.
             return revives;
         }
         self.of_job.insert(job.job, id);
@@ -204,7 +205,7 @@ mod tests {
     const OUTER: Id = id(7);
     const INNER: Id = id(8);
 
-    /// The one job of a batch within another one ends so, and the outer one calls back for these.
+    /// Adds a nested batch whose only job finishes in `state`. The outer batch enqueues the callbacks in `calls`.
     fn ends(history: &mut Vec<Record>, sealed: &[Id], state: JobState, calls: &[Occasion]) {
         let job = accepted_as(id(9), |job| job.batch = Some(INNER));
         let mut effects = vec![

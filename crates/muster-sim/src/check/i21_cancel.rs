@@ -9,7 +9,7 @@ use crate::history::{Effect, Id, JobState};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let applied = applied(facts);
-    // By job: where its cancel was answered, and the log index of it.
+    // For each job: the line of the response to its cancellation, and the log index of the cancellation.
     let mut cancelled: Vec<Option<(Line, Option<u64>)>> = vec![None; facts.jobs()];
     for cancel in &facts.cancels {
         let call = facts.call(cancel.call);
@@ -49,7 +49,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Where jobs ended as cancelled, as far as nodes recorded it.
+/// Returns the log index at which each job finished as cancelled, according to the nodes' records.
 fn applied(facts: &Facts) -> HashMap<Id, u64, Fast> {
     let mut ends = HashMap::default();
     for (index, entry) in &facts.entries {
@@ -77,7 +77,7 @@ mod tests {
             super::check,
             &[
                 &|history| history.push(started(70_000, C, 9 << 24, 1)),
-                // As clients of a real cluster see it: no answer tells its index.
+                // As with a real cluster, the responses contain no log index.
                 &|history| {
                     for record in history.iter_mut() {
                         if let Record::Complete(complete) = record {

@@ -13,7 +13,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         return;
     }
     let left = Departures::of(facts);
-    // A node records an entry before anybody can read what it did.
+    // A node records an entry before any client can read its effects.
     let mut first: HashMap<u64, Micros, Fast> = HashMap::default();
     for (_, applied) in &facts.applied {
         let at = first.entry(applied.index).or_insert(applied.at);
@@ -83,7 +83,8 @@ mod tests {
         }))
     }
 
-    /// A job that is kept for a second dies, and something happens so many milliseconds later. The last scan does not have it.
+    /// Adds a job that dies and is retained for one second. The effects in `then` occur `wait` milliseconds later. The
+    /// job is not in the final scan.
     fn dies(history: &mut Vec<Record>, strict: bool, wait: u64, then: Vec<Effect>) {
         let rules = vec![Keep {
             queue: "".into(),
@@ -105,17 +106,17 @@ mod tests {
         prove(
             super::check,
             &[
-                // A live one.
+                // A live job is purged.
                 &|history| history.extend([applied(20, vec![accepted(JOB, 0)]), applied(21, vec![purge()])]),
-                // Too early.
+                // The job is removed too early.
                 &|history| dies(history, false, 999, vec![]),
                 &|history| {
                     dies(history, false, 1_000, vec![]);
                     history.extend(not_found(9, 1, JOB));
                 },
-                // Others wait for it.
+                // Other jobs are waiting for the purged job.
                 &|history| dies(history, true, 1_000, vec![purge()]),
-                // It is back.
+                // The purged job reappears.
                 &|history| {
                     dies(history, false, 1, vec![purge()]);
                     history.extend(read(9, 1, JOB, JobState::Dead, 20));

@@ -7,7 +7,7 @@ use crate::check::Findings;
 use crate::facts::{Call, End, Facts, Fast, Line, NameNo};
 use crate::history::{Effect, Id, Micros, Name};
 
-/// Whether it is a kind, owner, name.
+/// The target of a pause: whether it is a kind rather than a queue, its tenant and its name.
 type What = (bool, Name, Name);
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
@@ -15,19 +15,21 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     from_inside(facts, findings);
 }
 
-/// A stop or a resume as its caller knows it.
+/// A pause or resume, as observed by its caller.
 struct Change {
     stop: bool,
-    /// The first log index at which it may have taken effect. A copy of the request may have been before it: the answer
-    /// then names the entry that found everything done.
+    /// The earliest log index at which the change may have taken effect. A duplicate of the request may have been
+    /// applied first, in which case the response has the index of a later entry that changed nothing.
     first: u64,
-    /// The index by which it had; none without an answer. On real processes, where answers tell none, that of a resume is one known from
-    /// before it was asked for, which is as good: there one caller alone stops and resumes, in turn.
+    /// The log index by which the change had taken effect, or `None` if there was no response. With real processes,
+    /// responses contain no index, so a resume uses an index that was known before the call. That is sufficient,
+    /// because a single caller pauses and resumes alternately in those runs.
     last: Option<u64>,
     line: Line,
 }
 
-/// From which log indexes on a queue or kind was stopped for certain: with each start the latest end of all so far, and whose.
+/// The ranges of log indexes in which a queue or kind was definitely paused, sorted by start. Each element has a start,
+/// the latest end of all ranges up to it, and the line of the pause with that end.
 struct Stopped(Vec<(u64, u64, Line)>);
 
 impl Stopped {
@@ -57,14 +59,14 @@ impl Stopped {
     }
 }
 
-/// When which log index was known to be committed: the highest that an answer had named.
+/// The highest log index that any response had reported as committed, as a function of time.
 struct Committed(Vec<(Micros, u64)>);
 
 impl Committed {
     fn of(facts: &Facts) -> Self {
         let told = |call: &Call| call.completed.map(|stamp| stamp.at).zip(call.index);
         let answers = facts.calls.iter().filter_map(told);
-        // A job that was seen has the index of its last change.
+        // The version of a job in a read is the log index of its last change.
         let reads = facts.reads.iter().filter_map(|read| {
             let (.., version) = read.seen?;
             Some((facts.call(read.call).completed?.at, version))
@@ -91,12 +93,13 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     }
     let committed = Committed::of(facts);
     let mut changes: HashMap<(bool, (NameNo, NameNo)), Vec<Change>, Fast> = HashMap::default();
-    // By caller, what and how: since when a call without an answer may have had its effect.
+    // For each caller, target and direction: the earliest index at which a call without a response may have taken
+    // effect.
     let mut unknown: HashMap<_, u64, Fast> = HashMap::default();
     for pause in &facts.pauses {
         let call = facts.call(pause.call);
         let what = (pause.of_kind, pause.what);
-        // A caller that heard nothing may ask again under the same request id.
+        // A caller that received no response may retry with the same request id.
         let before = unknown.remove(&(call.process, what, pause.paused));
         if call.end == End::Fail {
             continue;
@@ -182,7 +185,7 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
             }
         }
     }
-    // Where nothing was ever stopped no grant says anything.
+    // If nothing was ever paused, the grants do not exercise this invariant.
     findings.judge(if any { grants } else { 0 });
 }
 
@@ -223,7 +226,7 @@ mod tests {
                     ));
                 },
                 &|history| history.extend([pause(9, 1, "mail", true, 1), pause(8, 1, "mail", false, 10)].concat()),
-                // As on real processes: no answer tells an index, but a read does.
+                // As with real processes, only a read reveals a log index.
                 &|history| {
                     for record in history.iter_mut() {
                         if let Record::Complete(complete) = record {

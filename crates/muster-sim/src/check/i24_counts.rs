@@ -42,7 +42,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Nobody is told of a state before one that was told of already.
+/// Checks that no read of counts is older than a response that completed before the read started.
 fn is_recent(facts: &Facts, findings: &mut Findings) {
     let mut steps = Vec::new();
     for call in &facts.calls {
@@ -56,7 +56,7 @@ fn is_recent(facts: &Facts, findings: &mut Findings) {
             steps.push((call.invoked.at, false, call.invoked.line, index));
         }
     }
-    // What begins at an instant begins before what is told then.
+    // At equal times, invocations sort before responses.
     steps.sort_unstable();
     let mut last = (0, 0);
     for (_, told, line, index) in steps {
@@ -91,7 +91,7 @@ mod tests {
             &[
                 &|history| history.extend(count(9, 1, "mail", available(1), 12)),
                 &|history| history.extend(count(9, 1, "other", available(1), 12)),
-                // Right, but of a time before what was told.
+                // The counts are correct, but older than an earlier response.
                 &|history| history.extend(count(9, 1, "mail", available(1), 9)),
             ],
         );

@@ -8,26 +8,26 @@ use crate::check::{Findings, i24_counts};
 use crate::facts::{End, Facts, JobNo, Line};
 use crate::history::{How, JobState, Micros};
 
-/// What is known to have happened to a job.
+/// The known facts about a job. A later read must not show an older state.
 #[derive(Clone, Copy, Default)]
 struct Floor {
-    /// It was there; told on this line.
+    /// The line of a response that showed that the job exists.
     there: Option<Line>,
-    /// A version that was seen, its state, where.
+    /// The highest version that was read, with its state and its line.
     version: Option<(u64, JobState, Line)>,
-    /// It had ended like this.
+    /// The final state that the job is known to have reached, and the line that showed it.
     ended: Option<(JobState, Line)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ReadEvent {
-    /// The read of this row begins.
+    /// The read with this row number starts.
     Begin(u32),
-    /// The read of this row is answered.
+    /// The read with this row number receives its response.
     Answer(u32),
-    /// The job is known to be there.
+    /// The job is known to exist.
     There,
-    /// It is known to have ended.
+    /// The job is known to have finished in this state.
     Ended(JobState),
 }
 
@@ -50,7 +50,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             ReadEvent::Answer(row) => {
                 findings.judge(1);
                 let seen = facts.reads[row as usize].seen;
-                // I22 says from when on such a job may be missing.
+                // I22 checks when a job that can leave the history may first be missing.
                 if seen.is_some() || !left.allow(facts.id(job)) {
                     judge(facts, findings, job, line, seen, &known[row as usize]);
                 }
@@ -66,7 +66,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// All that happened, in the order of the recording clock; what begins at an instant begins before what is told then.
+/// Returns all events in the order of the recording clock. At equal times, invocations sort before responses.
 fn steps(facts: &Facts) -> Vec<(Micros, Line, JobNo, ReadEvent)> {
     let mut steps = Vec::new();
     for (row, read) in facts.reads.iter().enumerate() {
@@ -141,7 +141,7 @@ fn judge(
     }
 }
 
-/// A version has the state that the log gave it.
+/// Checks that the state that was read matches the log at the same version.
 fn agrees(
     facts: &Facts,
     findings: &mut Findings,

@@ -12,7 +12,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     versions(facts, findings);
 }
 
-/// Log indexes told to a client never go back.
+/// Checks that the log indexes in the responses to a client never decrease.
 fn indexes(facts: &Facts, findings: &mut Findings) {
     let mut last: HashMap<u32, (u64, Stamp), Fast> = HashMap::default();
     for call in facts.calls.iter().filter(|call| call.end == End::Ok) {
@@ -33,7 +33,7 @@ fn indexes(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Jobs that a client knows are there, and their versions never go back.
+/// Checks that a client finds every job that it has already seen, and that the job's version never decreases.
 fn versions(facts: &Facts, findings: &mut Findings) {
     let mut known: HashMap<(u32, JobNo), (u64, Stamp), Fast> = HashMap::default();
     let left = Departures::of(facts);

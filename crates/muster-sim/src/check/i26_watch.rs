@@ -36,7 +36,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Of a watch that promises the latest: indexes grow, states follow from each other, and the log had each.
+/// Checks a watch of the latest state: indexes increase, each state is reachable from the previous one, and each
+/// matches the log.
 fn latest(facts: &Facts, findings: &mut Findings, deliveries: &[&Delivery], log: &Timelines) {
     let mut last: Option<(u64, JobState, Line)> = None;
     for delivery in deliveries {
@@ -49,7 +50,7 @@ fn latest(facts: &Facts, findings: &mut Findings, deliveries: &[&Delivery], log:
                     format!("a watch delivered index {} after {index}", delivery.index)
                 });
             }
-            // A change of priority shows the state once more.
+            // A change of priority delivers the same state again.
             let again = from == state && !state.is_terminal();
             if !again && !lifecycle::reachable(from, state) {
                 findings.refuse([before, line], || {
@@ -70,7 +71,7 @@ fn latest(facts: &Facts, findings: &mut Findings, deliveries: &[&Delivery], log:
     }
 }
 
-/// A watch that was over in order has told the end.
+/// Checks that a watch that completed normally delivered the job's final state.
 fn ends_with_the_end(facts: &Facts, findings: &mut Findings, watch: &Watch, deliveries: Option<&Vec<&Delivery>>) {
     let call = facts.call(watch.call);
     if call.end != End::Ok {
@@ -89,7 +90,7 @@ fn ends_with_the_end(facts: &Facts, findings: &mut Findings, watch: &Watch, deli
     }
 }
 
-/// Of a watch that promises every change.
+/// Checks the order and the state transitions of a watch of all changes.
 fn every(facts: &Facts, findings: &mut Findings, deliveries: &[&Delivery]) {
     let mut last: Option<&Delivery> = None;
     let mut states: HashMap<JobNo, (JobState, Line), Fast> = HashMap::default();
@@ -117,13 +118,14 @@ fn every(facts: &Facts, findings: &mut Findings, deliveries: &[&Delivery]) {
     }
 }
 
-/// Judges watches of one job: those of a whole tenant may begin to see a job in the middle.
+/// Checks that a watch of one job delivered exactly the changes in the log. Watches of a whole tenant are skipped,
+/// because they may start partway through a job's lifecycle.
 fn complete(facts: &Facts, findings: &mut Findings, watch: &Watch, deliveries: &[&Delivery], log: &Timelines) {
     let (Some(job), Some(last)) = (watch.job, deliveries.last()) else {
         return;
     };
     let Some(log) = log.states(facts.id(job)) else { return };
-    // Of the entry last delivered from, some changes may still be on their way.
+    // Some changes from the entry of the last delivery may still be in flight.
     let upto = if last.change.is_none() {
         last.index
     } else {

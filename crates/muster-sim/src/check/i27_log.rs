@@ -10,7 +10,7 @@ use crate::check::Findings;
 use crate::facts::{Facts, Fast, Line};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    // What a node is told of its leader may be a moment old: only the first word of each counts.
+    // A node's view of the leader may be slightly stale, so only the first record of each leader in a term counts.
     let mut seen: BTreeSet<(u64, u64)> = BTreeSet::new();
     let mut leaders: BTreeMap<u64, (u64, Line)> = BTreeMap::new();
     for (line, leader) in &facts.leaders {

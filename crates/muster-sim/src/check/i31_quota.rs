@@ -7,7 +7,7 @@ use crate::check::Findings;
 use crate::facts::{Facts, Fast};
 use crate::history::{Effect, Id, JobState, Name, OnConflict, Origin, Quota, RateLimit};
 
-/// What a tenant has, and what it may have.
+/// A tenant's quota and its current usage.
 #[derive(Default)]
 struct Tenant {
     quota: Quota,
@@ -16,12 +16,12 @@ struct Tenant {
     window: Option<Window>,
 }
 
-/// All windows of an enqueue rate that end now, at once.
+/// Checks an enqueue rate over all windows that end at the current time, in constant space.
 struct Window {
     rate: RateLimit,
-    /// Jobs accepted under this rate.
+    /// The number of jobs accepted under this rate.
     accepted: i128,
-    /// Least of `jobs before × period − count × time` over the jobs accepted.
+    /// The minimum, over all accepted jobs, of `earlier jobs × period − count × time`.
     least: i128,
 }
 
@@ -34,7 +34,8 @@ impl Window {
         }
     }
 
-    /// One more at `now`: true if no window that ends with it holds more than `burst + count × length / period`.
+    /// Counts a job accepted at `now`. Returns `true` if no window that ends with this job contains more than
+    /// `burst + count × length / period` jobs.
     fn accept(&mut self, now: u64) -> bool {
         let (count, period) = (i128::from(self.rate.count), i128::from(self.rate.period));
         let passed = count * i128::from(now);
@@ -56,7 +57,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 Effect::Quota { tenant, quota } => {
                     let tenant = tenants.entry(tenant.clone()).or_default();
                     if tenant.quota.enqueue_rate != quota.enqueue_rate {
-                        // What was used of the old rate may leave less for the new one, never more.
+                        // Usage under the old rate can only reduce what the new rate allows, so an empty window is a
+                        // safe bound.
                         tenant.window = quota.enqueue_rate.map(Window::new);
                     }
                     tenant.quota = *quota;
@@ -74,14 +76,15 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     if job.redrives.is_some_and(|dead| strict.remove(&dead)) {
                         continue;
                     }
-                    // It was promised when its batch was opened or the cancelled job was accepted. Alerts are exempt too.
+                    // These jobs were promised when the batch was opened or the cancelled job was accepted. Alerts are
+                    // exempt too.
                     if matches!(job.origin, Origin::Callback | Origin::Cancel | Origin::Alert) && job.redrives.is_none()
                     {
                         continue;
                     }
                     let quota = &tenant.quota;
                     let in_time = tenant.window.as_mut().is_none_or(|window| window.accept(entry.now));
-                    // One with a unique key may take the place of another, whose end the log tells afterwards.
+                    // A job with a unique key may displace another job, whose `Ended` effect is recorded afterwards.
                     if *quota == Quota::default()
                         || displaces_replay
                         || job

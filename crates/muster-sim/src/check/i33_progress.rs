@@ -7,7 +7,8 @@ use crate::check::Findings;
 use crate::facts::{End, Facts};
 use crate::history::{FaultKind, OperationKind};
 
-/// A fault may miss by chance, because what it is aimed at is down just then; all of so many do not.
+/// The number of injections after which a kind of fault must have taken effect. A single fault can miss because its
+/// target happens to be down.
 const MISSES: u64 = 3;
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
@@ -27,7 +28,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             });
         }
     }
-    // By kind: injected, took effect.
+    // For each kind of fault: the number injected and the number that took effect.
     let mut faults: BTreeMap<FaultKind, [u64; 2]> = BTreeMap::new();
     for kind in &facts.header.demands.faults {
         faults.insert(*kind, [MISSES, 0]);

@@ -48,20 +48,21 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// A job that has a time, and of which no attempt had a result yet.
+/// A job that has an expiry time and no attempt with a result yet.
 struct Fresh {
-    /// When its time is over, and where that was said.
+    /// The time at which the job expires. `line` is the record that set it.
     over: u64,
     line: Line,
     runs: bool,
-    /// A worker had it. Then it may be put off beyond its time, and expires when it could start again.
+    /// Whether the job returned from a worker without a result. It can then be postponed past its expiry time, and
+    /// expires when it could start again.
     returned: bool,
 }
 
 #[derive(Default)]
 struct Waiting {
     jobs: HashMap<Id, Fresh, Fast>,
-    /// Those that no worker has.
+    /// The jobs that are not running, ordered by expiry time.
     by_time: BTreeSet<(u64, Id)>,
 }
 
@@ -121,7 +122,7 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
     let clock = Clock::of(facts);
     let mut waiting = Waiting::default();
     let mut deadlines = Deadlines::default();
-    // The time of a job with parents begins when they let it go.
+    // The expiry period of a job with parents starts when they release it.
     let mut dependants: HashMap<Id, u64, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
@@ -221,7 +222,7 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
 mod tests {
     use crate::check::by_hand::*;
 
-    /// Accepted at `NOW`.
+    /// Returns the acceptance of a job that expires after `expires_in` milliseconds.
     fn expiring(job: Id, expires_in: u64) -> Effect {
         let mut effect = accepted(job, 0);
         if let Effect::Accepted(job) = &mut effect {
@@ -245,21 +246,21 @@ mod tests {
         prove(
             super::check,
             &[
-                // A millisecond early.
+                // The job expires a millisecond early.
                 &|history| {
                     history.push(applied(20, vec![expiring(id(9), 10)]));
                     history.push(later(21, 9, vec![expired(id(9))]));
                 },
-                // One that was never to expire.
+                // The job has no expiry time.
                 &|history| history.push(applied(20, vec![accepted(id(9), 0), expired(id(9))])),
-                // One that had been started.
+                // The job has already started.
                 &|history| {
                     let runs = entered(id(9), JobState::Running);
                     let waits = entered(id(9), JobState::Available);
                     history.push(applied(20, vec![expiring(id(9), 10), runs, waits]));
                     history.push(later(21, 10, vec![expired(id(9))]));
                 },
-                // One whose attempt failed.
+                // An attempt of the job has already failed.
                 &|history| {
                     let runs = entered(id(9), JobState::Running);
                     let failed = Effect::Revoked {
@@ -270,24 +271,24 @@ mod tests {
                     history.push(applied(20, vec![expiring(id(9), 10), runs, failed]));
                     history.push(later(21, 10, vec![expired(id(9))]));
                 },
-                // Another one's time was over before.
+                // Another job should have expired first.
                 &|history| {
                     history.push(applied(20, vec![expiring(id(9), 10), expiring(id(10), 11)]));
                     history.push(later(21, 11, vec![expired(id(10))]));
                 },
-                // It starts instead, and everybody had known for longer than the slack of 1 ms.
+                // The job starts although its expiry time passed more than the 1 ms tolerance ago.
                 &|history| {
                     history.push(applied(20, vec![expiring(id(9), 10)]));
                     history.push(later(21, 10, vec![]));
                     history.push(later(22, 12, vec![entered(id(9), JobState::Running)]));
                 },
-                // It neither starts nor expires.
+                // The job neither starts nor expires.
                 &|history| {
                     history.push(applied(20, vec![expiring(id(9), 10)]));
                     history.push(later(21, 10, vec![]));
                     history.push(later(22, 12, vec![]));
                 },
-                // In the last scan, of a job without a time.
+                // The final scan shows an expired job that has no expiry time.
                 &|history| change_job(history, C, |row| row.state = JobState::Expired),
             ],
         );

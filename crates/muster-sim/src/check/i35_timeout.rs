@@ -53,9 +53,9 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
 
 #[derive(Default)]
 struct Running {
-    /// Longest run of each live job.
+    /// The attempt timeout of each live job.
     timeouts: HashMap<Id, u64, Fast>,
-    /// When the attempt in progress runs out of time, and where it began.
+    /// The time at which each running attempt times out, and the line of its start.
     over: HashMap<Id, (u64, Line), Fast>,
     by_time: BTreeSet<(u64, Id)>,
 }
@@ -158,7 +158,7 @@ fn ended(job: Id, (index, entry): (u64, &Entry), running: &mut Running, clock: &
 mod tests {
     use crate::check::by_hand::*;
 
-    /// Begins at `NOW`.
+    /// Returns the effects that accept a job and start its first attempt.
     fn runs(job: Id, attempt_timeout: u64, fence: u64) -> Vec<Effect> {
         let mut effect = accepted(job, 0);
         if let Effect::Accepted(job) = &mut effect {
@@ -181,35 +181,35 @@ mod tests {
         prove(
             super::check,
             &[
-                // A millisecond early.
+                // The attempt times out a millisecond early.
                 &|history| {
                     history.push(applied(20, runs(id(9), 10, 20 << 24)));
                     history.push(later(21, 9, out_of_time(id(9), 20 << 24)));
                 },
-                // An attempt without a timeout.
+                // The attempt has no timeout.
                 &|history| {
                     history.push(applied(20, runs(id(9), 0, 20 << 24)));
                     history.push(later(21, 9, out_of_time(id(9), 20 << 24)));
                 },
-                // Another one's time was over before.
+                // Another attempt should have timed out first.
                 &|history| {
                     history.push(applied(20, runs(id(9), 10, 20 << 24)));
                     history.push(applied(21, runs(id(10), 11, 21 << 24)));
                     history.push(later(22, 11, out_of_time(id(10), 21 << 24)));
                 },
-                // Its report is taken when everybody had known for longer than the slack of 1 ms.
+                // The report is accepted although the timeout passed more than the 1 ms tolerance ago.
                 &|history| {
                     history.push(applied(20, runs(id(9), 10, 20 << 24)));
                     history.push(later(21, 10, vec![]));
                     history.push(later(22, 12, vec![ended(id(9), JobState::Succeeded)]));
                 },
-                // It runs on.
+                // The attempt continues past its timeout.
                 &|history| {
                     history.push(applied(20, runs(id(9), 10, 20 << 24)));
                     history.push(later(21, 10, vec![]));
                     history.push(later(22, 12, vec![]));
                 },
-                // From outside: 20 ms are taken for good, 10 are allowed.
+                // Externally: a report is accepted after 20 ms, but the timeout is 10 ms.
                 &|history| {
                     let args = JobArgs {
                         attempt_timeout: 10,

@@ -19,7 +19,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         return;
     }
     let mut sessions: HashMap<Id, Session, Fast> = HashMap::default();
-    // Jobs that take more than one.
+    // The slot counts of jobs that use more than one slot.
     let mut wide: HashMap<Id, u32, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
@@ -43,7 +43,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 Effect::SessionClosed { session } => {
                     sessions.remove(session);
                 }
-                // Older nodes do not tell the session.
+                // Older nodes do not record the session.
                 Effect::Granted { job, session, .. } if *session != Id::default() => {
                     findings.judge(1);
                     let Some(known) = sessions.get_mut(session) else {
@@ -80,13 +80,13 @@ mod tests {
         prove(
             super::check,
             &[
-                // The good history has room for four.
+                // The session in the valid history has four credits, and three are already used.
                 &|history| {
                     let grants = vec![granted(id(9), 20 << 24, 1), granted(id(10), 20 << 24 | 1, 1)];
                     history.push(applied(20, grants));
                 },
                 &|history| {
-                    // One job that takes both.
+                    // A single job needs more slots than remain.
                     let Effect::Accepted(mut wide) = accepted(id(9), 0) else {
                         return;
                     };
@@ -108,7 +108,7 @@ mod tests {
                     ));
                 },
                 &|history| {
-                    // A number that was not raised.
+                    // The session repeats its credit total without increasing it.
                     let (session, total) = (SESSION, 4);
                     let grants = vec![
                         Effect::Credits { session, total },

@@ -45,7 +45,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// What of the job such a worker does not accept.
+/// Returns the property of the job that the worker does not accept, or `None` if the worker matches.
 pub(super) fn refuses(accepts: &WorkerClass, job: &AcceptedJob) -> Option<&'static str> {
     let is_of = |pattern: &Name, name: &Name| match pattern.strip_suffix('*') {
         Some(beginning) => name.starts_with(beginning),

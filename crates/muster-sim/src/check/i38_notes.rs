@@ -9,20 +9,20 @@ use crate::history::{Effect, Given, Id, Noted, ReportVerdict};
 
 #[derive(Default)]
 struct Job {
-    /// Fence of the lease in force.
+    /// The fencing token of the active lease.
     held: Option<u64>,
-    /// When this attempt last told its progress.
+    /// The time of the current attempt's latest progress report.
     said_at: u64,
-    /// The least and the most progress that may be shown.
+    /// The minimum and maximum progress that the job may show.
     done: (u64, u64),
-    /// What was shown from which log index on.
+    /// Each log index at which the visible progress changed, with the new value.
     shown: Vec<(u64, u64)>,
-    /// The latest checkpoint: its fence, when it was said, its digest.
+    /// The fencing token, report time and digest of the latest checkpoint.
     checkpoint: (u64, u64, u64),
     /// The other checkpoints that the job may have, because a node without memory does not store a larger one.
     fallbacks: Vec<u64>,
     steps: Vec<(u64, u64)>,
-    /// It may have steps of the job that it revives.
+    /// Whether the job is a redrive, and so may have inherited the steps of the original job.
     revives: bool,
 }
 
@@ -33,12 +33,12 @@ impl Job {
         }
         if let Some(done) = note.done {
             self.done.1 = self.done.1.max(done);
-            // One that others have overtaken need not count.
+            // A note that newer notes have overtaken may be ignored.
             if note.said_at >= self.said_at {
                 (self.said_at, self.done.0) = (note.said_at, self.done.0.max(done));
             }
         }
-        // Attempts speak through different nodes, so clocks do not say which one is later.
+        // Attempts report through different nodes, so timestamps alone cannot order their checkpoints.
         if let Some(digest) = note.checkpoint
             && (note.fence, note.said_at) >= (self.checkpoint.0, self.checkpoint.1)
         {
@@ -198,7 +198,7 @@ mod tests {
         ]
     }
 
-    /// An attempt has done 5 parts and a step.
+    /// Adds an attempt that has reported a progress of 5 and one step, followed by the effects in `then`.
     fn after(history: &mut Vec<Record>, then: Vec<Effect>) {
         history.push(applied(
             20,

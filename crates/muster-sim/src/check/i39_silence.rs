@@ -9,11 +9,11 @@ use crate::check::i49_suspects::Unconfirmed;
 use crate::facts::Facts;
 use crate::history::{Effect, Id, ReportVerdict};
 
-/// The silence of a lease that needs no signs of life.
+/// The heartbeat timeout of a lease that requires no heartbeats.
 const ANY: u64 = u64::MAX;
 
 struct Lease {
-    /// `None` once it has outlived it.
+    /// The lease's session, or `None` once the lease has been detached from it.
     session: Option<Id>,
     silence: u64,
     heard_at: u64,
@@ -104,7 +104,8 @@ mod tests {
     const JOB: Id = id(9);
     const SILENT: Effect = Effect::Silent { job: JOB };
 
-    /// A job that may be silent for a second starts; then something happens at each of these times.
+    /// Starts a job with a heartbeat timeout of one second. Each effect in `then` occurs after the given number of
+    /// milliseconds.
     fn runs<const N: usize>(history: &mut Vec<Record>, then: [(u64, Effect); N]) {
         let job = accepted_as(JOB, |job| job.heartbeat_timeout = 1_000);
         history.push(applied(20, vec![job, granted(JOB, 20 << 24, 1)]));

@@ -10,9 +10,9 @@ use crate::check::Findings;
 use crate::facts::{Facts, Fast};
 use crate::history::{Effect, EventRule, Id, JobState, Name, OperationKind, Published};
 
-/// A job that waits.
+/// A job that is waiting for an event.
 struct Waiter<'f> {
-    /// Tenant, name and key.
+    /// The tenant, and the event's name and key.
     topic: (&'f Name, &'f (Name, Name)),
     until: u64,
 }
@@ -34,7 +34,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let mut published: BTreeSet<(&Name, &Name)> = BTreeSet::new();
     let mut waiters: BTreeMap<Id, Waiter> = BTreeMap::new();
     for (index, entry) in &facts.entries {
-        // Jobs that are to come or to go on in this entry, with their event.
+        // The jobs that this entry must create or release, each with the id of its event.
         let mut owed: BTreeMap<Id, &Name> = BTreeMap::new();
         for effect in &entry.effects {
             match effect {
@@ -114,7 +114,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 mod tests {
     use crate::check::by_hand::*;
 
-    /// A rule fits events and job 9 waits for one; then this happens.
+    /// Adds a rule for the event `paid` and a job that waits for it, followed by `effects`.
     fn then(history: &mut Vec<Record>, effects: Vec<Effect>) {
         let rule = Some(Box::new(EventRule {
             event: "paid".into(),

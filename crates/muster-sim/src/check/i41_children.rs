@@ -12,15 +12,15 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     if !findings.needs_server(facts) {
         return;
     }
-    // Of all accepted jobs; `None`: it is in none.
+    // The batch of every accepted job, or `None` for a job outside any batch.
     let mut batch_of: HashMap<Id, Option<Id>, Fast> = HashMap::default();
     let mut cancelled: HashSet<Id, Fast> = HashSet::default();
-    // These may have lost their place in a batch.
+    // Redriven jobs, which may no longer belong to their batch.
     let mut revived: HashSet<Id, Fast> = HashSet::default();
     let mut tenant_of: HashMap<Id, &Name, Fast> = HashMap::default();
     let mut has_quota: HashMap<&Name, bool, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
-        // By parent: its children, and whether they are to come.
+        // For each parent: its children, and whether they must be accepted.
         let mut asked: BTreeMap<Id, (&[Id], bool)> = BTreeMap::new();
         for effect in &entry.effects {
             match effect {
@@ -82,7 +82,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 mod tests {
     use crate::check::by_hand::*;
 
-    /// A job of a batch asks for two children and ends so; children are accepted into these batches.
+    /// Adds a job in a batch that requests two children and finishes in `state`. One child is accepted into each of
+    /// `batches`.
     fn ends(history: &mut Vec<Record>, state: JobState, batches: &[Option<Id>]) {
         let asks = Effect::Children {
             job: id(9),

@@ -11,7 +11,8 @@ use crate::history::{Effect, How, Id, JobState, Origin, ReportVerdict};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let mut followers: HashMap<Id, Id, Fast> = HashMap::default();
-    // Replays of which no attempt is known to have reached a worker, and those of them whose lease was returned in doubt.
+    // Replays with no attempt that is known to have reached a worker, and the subset whose lease was revoked while its
+    // delivery was in doubt.
     let mut unstarted: HashSet<Id, Fast> = HashSet::default();
     let mut doubtful: HashSet<Id, Fast> = HashSet::default();
     for (index, entry) in &facts.entries {

@@ -3,7 +3,7 @@
 use crate::history::JobState;
 use crate::history::JobState::{Available, Blocked, Cancelled, Dead, Expired, Retrying, Running, Scheduled, Succeeded};
 
-/// Whether a job may go from one state straight to another.
+/// Returns whether a job may go directly from one state to another.
 pub(super) fn legal(from: JobState, to: JobState) -> bool {
     match from {
         Scheduled => matches!(to, Blocked | Available | Cancelled),
@@ -16,7 +16,7 @@ pub(super) fn legal(from: JobState, to: JobState) -> bool {
     }
 }
 
-/// Whether a job may come from one state to another by one edge or more.
+/// Returns whether a job can reach `to` from `from` in one or more transitions.
 pub(super) fn reachable(from: JobState, to: JobState) -> bool {
     const ALL: [JobState; 9] = [
         Scheduled, Blocked, Available, Running, Retrying, Succeeded, Dead, Cancelled, Expired,
@@ -36,7 +36,7 @@ pub(super) fn reachable(from: JobState, to: JobState) -> bool {
     false
 }
 
-/// States in which a job may be accepted.
+/// Returns whether a job may be accepted in this state.
 pub(super) fn first(state: JobState) -> bool {
     matches!(state, Scheduled | Blocked | Available)
 }

@@ -69,14 +69,14 @@ mod by_hand;
 pub use crate::check::findings::{Findings, Verdict, Violation};
 use crate::facts::Facts;
 
-/// A checker.
+/// The checker of one invariant.
 #[derive(Clone, Copy)]
 pub struct Checker {
-    /// Id of the invariant.
+    /// The id of the invariant, such as `I7`.
     pub id: &'static str,
-    /// What holds.
+    /// A short statement of the invariant.
     pub title: &'static str,
-    /// Judges.
+    /// The function that checks a history.
     pub check: fn(&Facts, &mut Findings),
 }
 
@@ -84,7 +84,7 @@ const fn checker(id: &'static str, title: &'static str, check: fn(&Facts, &mut F
     Checker { id, title, check }
 }
 
-/// All of them.
+/// All checkers.
 pub const ALL: &[Checker] = &[
     checker("I1", "an acknowledged job is never lost", i01_nothing_lost::check),
     checker("I2", "nothing comes from nowhere", i02_nothing_from_nowhere::check),
@@ -145,7 +145,7 @@ pub const ALL: &[Checker] = &[
     checker("I51", "a rollout falls back in time", i51_fallback::check),
 ];
 
-/// Judges a history by all checkers.
+/// Runs all checkers on a history.
 pub fn judge(facts: &Facts) -> Vec<Verdict> {
     ALL.iter()
         .map(|checker| {

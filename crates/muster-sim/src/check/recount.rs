@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use crate::facts::Fast;
 use crate::history::{Counts, Effect, Id, JobState, Name};
 
-/// How many there are after the effects seen so far.
+/// The job counts that result from the effects seen so far.
 #[derive(Default)]
 pub(super) struct Recount {
     jobs: HashMap<Id, (Name, Name, JobState), Fast>,
@@ -54,7 +54,7 @@ impl Recount {
     }
 }
 
-/// Where jobs of a state are counted; `None`: it is not a live one.
+/// Returns the counter for `state`, or `None` if the state is final.
 pub(super) fn place(counts: &mut Counts, state: JobState) -> Option<&mut u64> {
     match state {
         JobState::Scheduled => Some(&mut counts.scheduled),

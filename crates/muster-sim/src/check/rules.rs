@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use crate::facts::{Ask, Attempt, End, Facts, Fast, NameNo, Stamp};
 use crate::history::{AcceptedJob, Effect, LimitLevel, LimitRule, LimitSelector, Name};
 
-/// How well a pattern fits a name: the better, the more.
+/// Returns how specifically a pattern matches a name, or `None` if it does not match. Higher is more specific.
 fn rank(pattern: &str, name: &str) -> Option<usize> {
     match pattern.split_once('*') {
         Some((start, _)) => name.starts_with(start).then_some(start.len()),
@@ -20,7 +20,7 @@ fn rank_of(selector: &LimitSelector, level: LimitLevel, tenant: &str, name: &str
     rank(&selector.tenants, tenant).zip(rank(&selector.names, name))
 }
 
-/// The limiter of one name, seen from inside.
+/// Identifies a limiter in checks against the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Limiter {
     pub(super) level: LimitLevel,
@@ -28,7 +28,7 @@ pub(super) struct Limiter {
     pub(super) name: Name,
 }
 
-/// The limiters that a start of this job passes, with what it takes of their rates.
+/// Returns the limiters that apply to a job, each with the number of tokens that a start costs.
 pub(super) fn limiters(job: &AcceptedJob) -> Vec<(Limiter, u32)> {
     let none: Name = "".into();
     let at = |level, tenant: &Name, name: &Name| Limiter {
@@ -48,12 +48,12 @@ pub(super) fn limiters(job: &AcceptedJob) -> Vec<(Limiter, u32)> {
     all
 }
 
-/// Rules in force, followed from inside.
+/// The active limit rules, reconstructed from the log.
 #[derive(Default)]
 pub(super) struct Rules(Vec<LimitRule>);
 
 impl Rules {
-    /// True if the effect changed the rules.
+    /// Applies an effect. Returns `true` if the effect sets or deletes a rule.
     pub(super) fn follow(&mut self, effect: &Effect) -> bool {
         let selector = match effect {
             Effect::Limit(rule) => &rule.selector,
@@ -67,19 +67,18 @@ impl Rules {
         true
     }
 
-    /// There are none.
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The rule that applies.
+    /// Returns the most specific rule that matches the limiter.
     pub(super) fn of(&self, limiter: &Limiter) -> Option<&LimitRule> {
         let rank = |rule: &&LimitRule| rank_of(&rule.selector, limiter.level, &limiter.tenant, &limiter.name);
         self.0.iter().filter(|rule| rank(rule).is_some()).max_by_key(rank)
     }
 }
 
-/// The limiter of one name, seen from outside.
+/// Identifies a limiter in external checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Outside {
     pub(super) level: LimitLevel,
@@ -87,12 +86,12 @@ pub(super) struct Outside {
     pub(super) name: NameNo,
 }
 
-/// Since when a rule is in force for certain.
+/// The point from which a rule is definitely active.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Since {
-    /// Its setting was acknowledged.
+    /// When the call that set the rule was acknowledged.
     at: Stamp,
-    /// The log index of that, if the answer named it.
+    /// The log index of that call, if the response contained one.
     index: Option<u64>,
 }
 
@@ -105,8 +104,11 @@ impl Since {
         }
     }
 
-    /// Whether the attempt was granted later than that. Its beginning does not tell: a worker may hear late of a lease that was granted
-    /// earlier. The fence has the log index of the grant; without one for the rule, a job that was asked for later tells.
+    /// Returns whether the rule was active before the attempt was granted.
+    ///
+    /// The attempt's start time cannot decide this, because a worker may receive a lease long after it was granted. The
+    /// fencing token contains the log index of the grant. If the rule's index is unknown, the job must have been
+    /// submitted after the rule was acknowledged.
     pub(super) fn before(self, facts: &Facts, attempt: &Attempt, ask: &Ask) -> bool {
         match self.index {
             Some(index) => attempt.fence >> 24 > index,
@@ -115,7 +117,7 @@ impl Since {
     }
 }
 
-/// Rules that certainly applied from some time on, seen from outside.
+/// Finds the rules that, according to the clients' calls, were definitely active from some point on.
 pub(super) struct Settled<'f> {
     facts: &'f Facts,
     none: NameNo,
@@ -131,7 +133,7 @@ impl<'f> Settled<'f> {
         }
     }
 
-    /// The limiters of a job, with what a start takes.
+    /// Returns the limiters that apply to a job, each with the number of tokens that a start costs.
     pub(super) fn limiters(&self, ask: &Ask) -> Vec<(Outside, u32)> {
         let at = |level, tenant, name| Outside { level, tenant, name };
         let none = self.none;
@@ -150,8 +152,8 @@ impl<'f> Settled<'f> {
         all
     }
 
-    /// The rule that applied to this name from a time on until the end, if every rule that matches the name was set to
-    /// one and the same all along.
+    /// Returns the rule that applied to the limiter from some point until the end of the run. Returns `None` if any
+    /// matching rule was changed or deleted, or was never acknowledged.
     pub(super) fn of(&mut self, limiter: Outside) -> Option<(&'f LimitRule, Since)> {
         if let Some(known) = self.known.get(&limiter) {
             return *known;

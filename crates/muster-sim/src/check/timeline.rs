@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use crate::facts::{Facts, Fast};
 use crate::history::{Effect, Id, JobState};
 
-/// By job, in the order of the log. Empty without server records.
+/// The states of each job, in log order. Empty if the history has no server records.
 pub(super) struct Timelines(HashMap<Id, Vec<(u64, JobState)>, Fast>);
 
 impl Timelines {
@@ -24,18 +24,18 @@ impl Timelines {
         Self(states)
     }
 
-    /// Nothing, for histories in which nobody asks.
+    /// Returns empty timelines, for a history with no reads or watches to check.
     pub(super) fn empty() -> Self {
         Self(HashMap::default())
     }
 
-    /// The states of a job; `None`: the log does not know it.
+    /// Returns the states of a job, or `None` if the job is not in the log.
     pub(super) fn states(&self, job: Id) -> Option<&[(u64, JobState)]> {
         self.0.get(&job).map(Vec::as_slice)
     }
 
-    /// Whether the job was in this state at the end of the entry with this index; else in which. A job that the log does
-    /// not know agrees with everything.
+    /// Checks that the job was in `state` after the entry at `index`, and otherwise returns its actual state as the
+    /// error. A job that is not in the log always passes.
     pub(super) fn agrees(&self, job: Id, state: JobState, index: u64) -> Result<(), Option<JobState>> {
         let Some(states) = self.states(job) else { return Ok(()) };
         let upto = states.partition_point(|(at, _)| *at <= index);

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use crate::args::{Args, Command};
 
-/// Runs the subcommand asked for.
+/// Runs the requested subcommand.
 pub fn run(args: Args) -> anyhow::Result<ExitCode> {
     match args.command {
         Command::Judge(args) => judge::judge(&args),

@@ -13,11 +13,11 @@ use muster_sim::workload::Coverage;
 
 use crate::args::Run;
 
-/// From one word about the progress to the next, on a terminal and in a file.
+/// The intervals between progress reports on a terminal and in a file.
 const SAID_EVERY: Duration = Duration::from_millis(200);
 const WRITTEN_EVERY: Duration = Duration::from_secs(30);
 
-/// Sums over all seeds.
+/// Totals over all seeds.
 #[derive(Default)]
 struct Totals {
     seeds: u64,
@@ -26,7 +26,7 @@ struct Totals {
     stats: Stats,
     coverage: Coverage,
     failed: Vec<(u64, Outcome)>,
-    /// When it was said how it goes.
+    /// When progress was last reported.
     said: Option<Instant>,
 }
 
@@ -104,7 +104,7 @@ fn work(args: &Run, next: &AtomicU64, totals: &Mutex<Totals>, began: Instant) {
 }
 
 impl Totals {
-    /// Says how it goes: often and in one place on a terminal, seldom and line by line in a file.
+    /// Reports progress. On a terminal it frequently overwrites one line, and in a file it occasionally appends a line.
     fn progress(&mut self, began: Instant) {
         let mut out = std::io::stderr();
         let terminal = out.is_terminal();

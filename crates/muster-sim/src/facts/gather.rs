@@ -4,7 +4,7 @@ use crate::facts::*;
 use crate::history::*;
 
 impl Facts {
-    /// Takes in a record that stands on this line.
+    /// Adds the record at line `line` of the history.
     pub fn see(&mut self, line: Line, record: Record) {
         self.records += 1;
         match record {
@@ -237,7 +237,7 @@ impl Facts {
         ) {
             for ask in &mut self.asks[rows.clone()] {
                 ask.end = end;
-                // All of them are there; whether they were before is not told.
+                // All jobs were accepted, but the response does not show whether they already existed.
                 if complete.outcome == Outcome::Ok(Answer::Done) {
                     ask.answer = Some((ask.job, true, None));
                 }
@@ -356,7 +356,7 @@ impl Facts {
             self.share_names(effect);
             self.apply_rejection(effect);
         }
-        // Records come node by node, so the first may be that of a node that caught up much later.
+        // Records are grouped by node, so the first record of an entry may come from a node that applied it much later.
         if let Some(entry) = self.entries.get_mut(&applied.index) {
             entry.at = entry.at.min(applied.at);
         }
@@ -403,7 +403,7 @@ impl Facts {
         }
     }
 
-    /// Every line has its own copies of names; one of each is enough.
+    /// Replaces the names in an effect with interned copies, because parsing allocates separate names for every line.
     fn share_names(&mut self, effect: &mut Effect) {
         let mut share = |name: &mut Name| {
             let number = self.name_numbers.number(name);

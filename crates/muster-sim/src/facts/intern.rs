@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 
-/// A hasher for ids and short names of trusted files.
+/// A fast hasher for ids and short names. It is suitable only for trusted input.
 #[derive(Default)]
 pub struct Fold(u64);
 
@@ -43,7 +43,7 @@ impl Hasher for Fold {
     }
 }
 
-/// Things numbered in the order in which they were first seen.
+/// Assigns consecutive numbers to values in the order in which they are first seen.
 pub struct Numbers<T> {
     of: HashMap<T, u32, Fast>,
     all: Vec<T>,
@@ -59,7 +59,7 @@ impl<T> Default for Numbers<T> {
 }
 
 impl<T: Eq + Hash + Clone> Numbers<T> {
-    /// Its number; the next one if it is new.
+    /// Returns the number of a value, assigning the next number if the value is new.
     pub fn number(&mut self, what: &T) -> u32 {
         if let Some(number) = self.of.get(what) {
             return *number;
@@ -70,7 +70,7 @@ impl<T: Eq + Hash + Clone> Numbers<T> {
         number
     }
 
-    /// Its number, if it has one.
+    /// Returns the number of a value, if it has one.
     pub fn find<Q: Eq + Hash + ?Sized>(&self, what: &Q) -> Option<u32>
     where
         T: Borrow<Q>,
@@ -78,17 +78,17 @@ impl<T: Eq + Hash + Clone> Numbers<T> {
         self.of.get(what).copied()
     }
 
-    /// What has this number.
+    /// Returns the value that has this number.
     pub fn get(&self, number: u32) -> Option<&T> {
         self.all.get(number as usize)
     }
 
-    /// How many there are.
+    /// Returns the number of distinct values.
     pub fn len(&self) -> usize {
         self.all.len()
     }
 
-    /// There are none.
+    /// Returns `true` if no value has been interned.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }

@@ -13,65 +13,65 @@ pub use crate::facts::intern::{Fast, Numbers};
 pub use crate::facts::tables::*;
 use crate::history::{Applied, Effect, Fault, FaultKind, Header, How, Id, Leader, Micros, Name, OperationKind, Record};
 
-/// Clocks that nobody moved on purpose agree to a quarter of a second.
+/// The maximum difference between clocks that no fault has moved: a quarter of a second.
 const EARLINESS: Micros = 250_000;
 
-/// Everything a history says.
+/// The contents of a history, organised into tables.
 pub struct Facts {
-    /// What the run was.
+    /// The description of the run.
     pub header: Header,
-    /// Records read.
+    /// The number of records read.
     pub records: u64,
     pub(crate) job_numbers: Numbers<Id>,
     pub(crate) name_numbers: Numbers<Name>,
     /// Calls in the order of their invocations.
     pub calls: Vec<Call>,
-    /// Jobs asked for, by any call.
+    /// The jobs that clients submitted, through any kind of call.
     pub asks: Vec<Ask>,
-    /// Jobs looked at.
+    /// Reads of individual jobs.
     pub reads: Vec<Read>,
-    /// Counts of jobs that were asked for.
+    /// Reads of job counts.
     pub count_reads: Vec<CountRead>,
-    /// Cancels.
+    /// Calls that cancel a job.
     pub cancels: Vec<Cancel>,
-    /// Queues and kinds stopped or resumed.
+    /// Calls that pause or resume a queue or kind.
     pub pauses: Vec<Pause>,
-    /// Changes of the rule book of limits.
+    /// Calls that set or delete a limit rule.
     pub rules: Vec<RuleChange>,
-    /// Calls whose arguments the log tells, with what they name.
+    /// Calls whose arguments appear only in the log, each with the name of its target.
     others: Vec<(u32, Name)>,
-    /// Limit keys of jobs asked for, and what a start takes of each.
+    /// The limit keys of submitted jobs, each with the number of tokens that a start costs.
     pub limit_keys: Vec<(NameNo, u32)>,
-    /// Attempts as workers saw them.
+    /// Attempts, as observed by workers.
     pub attempts: Vec<Attempt>,
-    /// Uses of the fenced resource.
+    /// Writes to the fenced resource.
     pub writes: Vec<Write>,
-    /// Watches.
+    /// Calls that open a watch.
     pub watches: Vec<Watch>,
-    /// Deliveries of watches.
+    /// The changes and progress markers that watches delivered.
     pub watched: Vec<Delivery>,
-    /// Takeovers of the lead.
+    /// Leader changes.
     pub leaders: Vec<(Line, Leader)>,
-    /// What nodes applied, without effects.
+    /// The entries that each node applied, without their effects.
     pub applied: Vec<(Line, Applied)>,
-    /// Effects by log index, each index once. Empty: the history has no server side.
+    /// The effects of each log index. Empty if the history has no server records.
     pub entries: BTreeMap<u64, Entry>,
-    /// Effects of a second node that differ from the first's: both lines.
+    /// The lines of each pair of records in which two nodes report different effects for the same entry.
     pub disputed: Vec<(Line, Line)>,
-    /// Faults.
+    /// The injected faults.
     pub faults: Vec<(Line, Fault)>,
-    /// When the last fault was over, if the run said so.
+    /// When the last fault was healed, if the run recorded it.
     pub healed: Option<Micros>,
-    /// The last scan.
+    /// The final scan.
     pub last: Last,
     open: HashMap<(u32, u32), u32, Fast>,
     attempt_of: HashMap<(u64, u32), u32, Fast>,
-    /// How attempts ended whose children were rejected, by job and fencing token.
+    /// The actual outcomes of attempts whose children were rejected, by job and fencing token.
     rejected: HashMap<(Id, u64), How, Fast>,
 }
 
 impl Facts {
-    /// Nothing yet.
+    /// Creates empty tables.
     pub fn new(header: Header) -> Self {
         Self {
             header,
@@ -104,7 +104,7 @@ impl Facts {
         }
     }
 
-    /// The facts of records in memory; the first stands on line 2.
+    /// Builds the tables from records in memory. Line numbers start at 2, as in a file with a header.
     pub fn of(header: Header, records: impl IntoIterator<Item = Record>) -> Self {
         let mut facts = Self::new(header);
         for (at, record) in records.into_iter().enumerate() {
@@ -113,27 +113,28 @@ impl Facts {
         facts
     }
 
-    /// How many jobs the history knows; they are numbered from 0.
+    /// Returns the number of jobs in the history. Jobs are numbered from 0.
     pub fn jobs(&self) -> usize {
         self.job_numbers.len()
     }
 
-    /// Id of a job by its number.
+    /// Returns the id of the job with this number.
     pub fn id(&self, job: JobNo) -> Id {
         self.job_numbers.get(job).copied().unwrap_or_default()
     }
 
-    /// Number of a job, if the history knows it.
+    /// Returns the number of a job, if it appears in the history.
     pub fn job(&self, id: Id) -> Option<JobNo> {
         self.job_numbers.find(&id)
     }
 
-    /// A name by its number.
+    /// Returns the name with this number.
     pub fn name(&self, name: NameNo) -> &str {
         self.name_numbers.get(name).map_or("", |name| name)
     }
 
-    /// What was asked of each job, by its number. One that revives a dead job is what that one was.
+    /// Returns the first request for each job, indexed by job number. A redriven job maps to the request for the
+    /// original job.
     pub fn ask_of_jobs(&self) -> Vec<Option<&Ask>> {
         let mut of: Vec<Option<&Ask>> = vec![None; self.jobs()];
         for ask in &self.asks {
@@ -142,7 +143,7 @@ impl Facts {
                 *first = Some(ask);
             }
         }
-        // A revived job may die and be revived again; a chain has no more links than there are asks.
+        // A redriven job can die and be redriven again. The number of requests bounds the length of the chain.
         for job in 0..of.len() {
             let mut ask = of[job];
             for _ in 0..self.asks.len() {
@@ -156,24 +157,25 @@ impl Facts {
         of
     }
 
-    /// The call a row belongs to.
+    /// Returns the call with this number.
     pub fn call(&self, call: u32) -> &Call {
         &self.calls[call as usize]
     }
 
-    /// What the calls of this kind name that went well, and where they stand.
+    /// Returns the target and the line of each acknowledged call of this kind.
     pub fn acknowledged(&self, kind: OperationKind) -> impl Iterator<Item = (&Name, Line)> {
         let calls = self.acknowledged_calls(kind);
         calls.map(|(what, call)| (what, call.invoked.line))
     }
 
-    /// The acknowledged calls of this kind, each with the name of its target.
+    /// Returns the acknowledged calls of this kind, each with the name of its target.
     pub fn acknowledged_calls(&self, kind: OperationKind) -> impl Iterator<Item = (&Name, &Call)> {
         let calls = self.others.iter().map(|(call, what)| (what, self.call(*call)));
         calls.filter(move |(_, call)| (call.kind, call.end) == (kind, End::Ok))
     }
 
-    /// Jobs whose payload a later enqueue replaced. That restarts their attempts and time limits, which only the log shows.
+    /// Returns the jobs whose payload a later enqueue replaced. A replacement resets the attempts and time limits,
+    /// which only the log shows.
     pub fn replaced(&self) -> HashSet<Id, Fast> {
         self.jobs_with(|effect| match effect {
             Effect::Replaced { job, .. } => Some(*job),
@@ -181,7 +183,7 @@ impl Facts {
         })
     }
 
-    /// Jobs whose delay or backoff an operator ended.
+    /// Returns the jobs whose delay or backoff an operator cut short.
     pub fn ran_now(&self) -> HashSet<Id, Fast> {
         self.jobs_with(|effect| match effect {
             Effect::RanNow { job, .. } => Some(*job),
@@ -189,7 +191,7 @@ impl Facts {
         })
     }
 
-    /// Jobs that had a deadline at any time.
+    /// Returns the jobs that had a deadline at any time.
     pub fn with_deadline(&self) -> HashSet<Id, Fast> {
         self.jobs_with(|effect| match effect {
             Effect::Deadline { job, .. } => Some(*job),
@@ -197,7 +199,7 @@ impl Facts {
         })
     }
 
-    /// The jobs that `select` returns for the effects in the log.
+    /// Returns the jobs that `select` extracts from the effects in the log.
     pub fn jobs_with(&self, select: impl Fn(&Effect) -> Option<Id>) -> HashSet<Id, Fast> {
         self.entries
             .values()
@@ -206,19 +208,20 @@ impl Facts {
             .collect()
     }
 
-    /// Clocks of nodes were moved: replicated time says nothing about the recording clock.
+    /// Returns whether a fault moved a node's clock, in which case replicated time cannot be compared with the
+    /// recording clock.
     pub fn clocks_moved(&self) -> bool {
         let moved = |fault: &Fault| matches!(fault.kind, FaultKind::ClockJump | FaultKind::Days);
         self.faults.iter().any(|(_, fault)| moved(fault))
     }
 
-    /// By how much something may seem to be too early, in microseconds, if nobody moved a clock. Deliveries may be late for long;
-    /// that excuses nothing that came early.
+    /// Returns how many microseconds early an event may appear to be if no clock was moved. This is stricter than the
+    /// general tolerance, because slow deliveries can make an event late but never early.
     pub fn earliness(&self) -> Micros {
         self.header.slack_us.min(EARLINESS)
     }
 
-    /// Number of the row of an attempt.
+    /// Returns the attempt with this job and fencing token.
     pub fn attempt(&self, job: JobNo, fence: u64) -> Option<&Attempt> {
         self.attempt_of
             .get(&(fence, job))

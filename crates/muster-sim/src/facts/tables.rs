@@ -2,278 +2,278 @@
 
 use crate::history::*;
 
-/// Line of a record in its file.
+/// The line number of a record in its history file.
 pub type Line = u64;
-/// Number of a job within a history.
+/// The interned number of a job within a history.
 pub type JobNo = u32;
-/// Number of a name within a history.
+/// The interned number of a name within a history.
 pub type NameNo = u32;
 
-/// When something was recorded, and where.
+/// The time and line of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stamp {
-    /// Recording clock.
+    /// The time on the recording clock.
     pub at: Micros,
-    /// Line.
+    /// The line of the record.
     pub line: Line,
 }
 
-/// How a call ended.
+/// The outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// Done.
+    /// The call succeeded.
     Ok,
-    /// Certainly without effect.
+    /// The call definitely had no effect.
     Fail,
-    /// Nobody knows.
+    /// The call may or may not have taken effect.
     Unknown,
 }
 
-/// A call.
+/// A client call and its outcome.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// Client.
+    /// The client that made the call.
     pub process: u32,
-    /// What.
+    /// The kind of operation.
     pub kind: OperationKind,
-    /// When it was made.
+    /// When the call was made.
     pub invoked: Stamp,
-    /// When it came back.
+    /// When the call returned.
     pub completed: Option<Stamp>,
-    /// How.
+    /// The outcome of the call.
     pub end: End,
-    /// Log index of its effect or of what it saw.
+    /// The log index at which the call took effect or read the state.
     pub index: Option<u64>,
-    /// First row of its kind of table, and how many.
+    /// The index of the call's first row in the table for its kind, and the number of rows.
     pub(crate) rows: (u32, u32),
 }
 
-/// A job asked for.
+/// A job that a client submitted.
 #[derive(Clone, Copy, Debug)]
 pub struct Ask {
-    /// The call.
+    /// The call that submitted the job.
     pub call: u32,
-    /// The id asked for.
+    /// The requested job id.
     pub job: JobNo,
-    /// Owner.
+    /// The job's tenant.
     pub tenant: NameNo,
-    /// Queue and kind; those of the dead job for one that revives it.
+    /// The job's queue. A redrive inherits the queue and kind of the dead job, so both are empty here.
     pub queue: NameNo,
-    /// Handler.
+    /// The job's kind.
     pub kind: NameNo,
-    /// Tokens that a start takes of the rates of cluster, tenant, queue and kind.
+    /// The number of tokens that a start takes from the rate limits of the cluster, tenant, queue and kind.
     pub cost: u32,
-    /// First of its limit keys among all, and how many.
+    /// The index of the job's first key in `Facts::limit_keys`, and the number of keys.
     pub(crate) limit_keys: (u32, u32),
-    /// Ordering key.
+    /// The ordering key.
     pub ordering: Option<NameNo>,
-    /// Idempotency key.
+    /// The idempotency key.
     pub key: Option<NameNo>,
-    /// Not to start before, in milliseconds since the epoch; 0 = at once.
+    /// The earliest start time in milliseconds since the epoch, or 0 to start immediately.
     pub due: u64,
-    /// Least wait after a failed attempt.
+    /// The minimum delay after a failed attempt, in milliseconds.
     pub wait_min: u64,
-    /// Longest run of an attempt in milliseconds; 0 = no limit, or not recorded.
+    /// The attempt timeout in milliseconds, or 0 if there is none or it was not recorded.
     pub attempt_timeout: u64,
-    /// Expires when not started so many milliseconds after it could; 0 = never.
+    /// The job expires if it has not started this many milliseconds after it could have. 0 means never.
     pub expires_in: u64,
-    /// The dead job that it revives.
+    /// The dead job that this request redrives.
     pub redrives: Option<JobNo>,
-    /// One of many that are to be accepted together or not at all.
+    /// Whether the job is part of an all-or-nothing call.
     pub whole: bool,
-    /// How it ended for this job.
+    /// The outcome of the call for this job.
     pub end: End,
-    /// The answer, when it went well: job, whether it had existed, its state.
+    /// The response, if the call succeeded: the job, whether it already existed, and its state.
     pub answer: Option<(JobNo, bool, Option<JobState>)>,
 }
 
-/// A job looked at.
+/// A read of one job.
 #[derive(Clone, Copy, Debug)]
 pub struct Read {
-    /// The call: a `Get`, `Wait`, `List` or one whose reply tells a state.
+    /// The call: a `Get`, `Wait`, `List` or any other call whose response contains a job's state.
     pub call: u32,
-    /// The job.
+    /// The job that was read.
     pub job: JobNo,
-    /// State, attempts, version; `None` = not there.
+    /// The job's state, attempt count and version, or `None` if the job was not found.
     pub seen: Option<(JobState, u32, u64)>,
-    /// Its progress, if that was recorded.
+    /// The job's progress, if it was recorded.
     pub done: Option<u64>,
 }
 
-/// Jobs counted by a node for a client.
+/// A read of the job counts of a tenant or queue.
 #[derive(Clone, Debug)]
 pub struct CountRead {
     /// The call.
     pub call: u32,
-    /// Owner.
+    /// The tenant whose jobs were counted.
     pub tenant: Name,
-    /// Of one queue only.
+    /// The queue, or `None` for the whole tenant.
     pub queue: Option<Name>,
-    /// What it told, when it went well.
+    /// The counts, if the call succeeded.
     pub seen: Option<Counts>,
 }
 
-/// A cancel.
+/// A call that cancels a job.
 #[derive(Clone, Copy, Debug)]
 pub struct Cancel {
     /// The call.
     pub call: u32,
-    /// The job.
+    /// The job to cancel.
     pub job: JobNo,
-    /// State after it, when it went well.
+    /// The job's resulting state, if the call succeeded.
     pub state: Option<JobState>,
 }
 
-/// A queue or a kind stopped or resumed.
+/// A call that pauses or resumes a queue or kind.
 #[derive(Clone, Copy, Debug)]
 pub struct Pause {
     /// The call.
     pub call: u32,
-    /// It is a kind.
+    /// Whether the target is a kind rather than a queue.
     pub of_kind: bool,
-    /// Owner and name.
+    /// The tenant and name of the target.
     pub what: (NameNo, NameNo),
-    /// Stopped.
+    /// `true` for a pause and `false` for a resume.
     pub paused: bool,
 }
 
-/// A watch.
+/// A call that opens a watch.
 #[derive(Clone, Copy, Debug)]
 pub struct Watch {
     /// The call.
     pub call: u32,
-    /// Client and number of the call.
+    /// The client and its call number, which identify the stream.
     pub stream: (u32, u32),
-    /// Of one job only.
+    /// The watched job, or `None` for the whole tenant.
     pub job: Option<JobNo>,
-    /// Changes after this log index.
+    /// The watch delivers the changes after this log index.
     pub after: u64,
-    /// Only the latest of changes that follow each other fast is promised.
+    /// Whether the watch may skip intermediate changes and deliver only the latest state.
     pub latest: bool,
 }
 
-/// A change of the rule book.
+/// A call that sets or deletes a limit rule.
 #[derive(Clone, Debug)]
 pub struct RuleChange {
     /// The call.
     pub call: u32,
-    /// What the rule is for.
+    /// The limiters to which the rule applies.
     pub selector: LimitSelector,
-    /// The rule; `None` = deleted.
+    /// The new rule, or `None` for a deletion.
     pub rule: Option<LimitRule>,
 }
 
-/// An attempt as its worker saw it.
+/// An attempt, as observed by its worker.
 #[derive(Clone, Copy, Debug)]
 pub struct Attempt {
     /// The job.
     pub job: JobNo,
-    /// Fencing token.
+    /// The fencing token.
     pub fence: u64,
-    /// The worker that began it first.
+    /// The first worker that recorded the attempt.
     pub worker: NameNo,
-    /// Attempt number.
+    /// The attempt number.
     pub number: u32,
-    /// First beginning.
+    /// The first start.
     pub started: Option<Stamp>,
-    /// A second beginning under the same fence.
+    /// A second start with the same fencing token, which is a violation.
     pub started_again: Option<Stamp>,
-    /// First sending of its report, and what it said.
+    /// When the report was first sent, and the reported outcome.
     pub ended: Option<(Stamp, How)>,
-    /// First answer that took it.
+    /// The first response that accepted the report.
     pub accepted: Option<Stamp>,
-    /// First answer that did not.
+    /// The first response that rejected the report because the lease was lost.
     pub lost: Option<Stamp>,
 }
 
 impl Attempt {
-    /// Its report was taken, and said this.
+    /// Returns whether the report was accepted and its outcome satisfies `what`.
     pub fn accepted_as(&self, what: impl Fn(How) -> bool) -> bool {
         self.accepted.is_some() && self.ended.is_some_and(|(_, how)| what(how))
     }
 }
 
-/// A use of the fenced resource.
+/// A write to the fenced resource.
 #[derive(Clone, Copy, Debug)]
 pub struct Write {
-    /// When.
+    /// The time and line of the write.
     pub stamp: Stamp,
     /// The job.
     pub job: JobNo,
-    /// Fencing token.
+    /// The writer's fencing token.
     pub fence: u64,
-    /// The resource took it.
+    /// Whether the resource accepted the write.
     pub accepted: bool,
 }
 
-/// A delivery of a watch.
+/// A message that a watch delivered.
 #[derive(Clone, Copy, Debug)]
 pub struct Delivery {
-    /// When.
+    /// The time and line of the delivery.
     pub stamp: Stamp,
-    /// The watch.
+    /// The stream of the watch.
     pub stream: (u32, u32),
-    /// The change; `None` = progress.
+    /// The job and its new state, or `None` for a progress marker.
     pub change: Option<(JobNo, JobState)>,
-    /// Log index.
+    /// The log index of the change or marker.
     pub index: u64,
 }
 
 /// A log entry and its effects.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// Where it was recorded.
+    /// The line at which the entry was recorded.
     pub line: Line,
-    /// When the first node had applied it, microseconds of the history.
+    /// When the first node applied the entry, in microseconds on the recording clock.
     pub at: u64,
-    /// Replicated time after it.
+    /// The replicated time after the entry.
     pub now: u64,
-    /// In order.
+    /// The effects, in order.
     pub effects: Vec<Effect>,
 }
 
-/// A job in the last scan.
+/// A job in the final scan.
 #[derive(Clone, Copy, Debug)]
 pub struct LastJob {
-    /// Where.
+    /// The line of the record.
     pub line: Line,
     /// The job.
     pub job: JobNo,
-    /// Owner.
+    /// The job's tenant.
     pub tenant: NameNo,
-    /// Queue.
+    /// The job's queue.
     pub queue: NameNo,
-    /// Idempotency key.
+    /// The idempotency key.
     pub key: Option<NameNo>,
-    /// State.
+    /// The job's state.
     pub state: JobState,
-    /// Attempts, failures, crashes.
+    /// The numbers of attempts, failures and crashes.
     pub counts: [u32; 3],
-    /// Failures and crashes allowed.
+    /// The maximum numbers of failures and crashes.
     pub budgets: [u32; 2],
-    /// The dead job it revives.
+    /// The dead job from which this job was redriven.
     pub redriven_from: Option<JobNo>,
 }
 
-/// The last scan.
+/// The final scan of the cluster's state.
 #[derive(Default)]
 pub struct Last {
-    /// Jobs.
+    /// The jobs that the scan found.
     pub jobs: Vec<LastJob>,
-    /// Tenants.
+    /// The counts of each tenant.
     pub tenants: Vec<(Line, FinalTenant)>,
-    /// Queues.
+    /// The counts of each queue.
     pub queues: Vec<(Line, FinalQueue)>,
-    /// Nodes.
+    /// The applied index and state hash of each node.
     pub nodes: Vec<(Line, FinalNode)>,
     /// Metered usage.
     pub usage: Vec<(Line, FinalUsage)>,
-    /// It is over: when, and whether it saw every job.
+    /// When the scan finished, and whether it covered every job.
     pub scanned: Option<(Stamp, bool)>,
 }
 
 impl Last {
-    /// It saw every job.
+    /// Returns whether the scan finished and covered every job.
     pub fn complete(&self) -> bool {
         self.scanned.is_some_and(|(_, complete)| complete)
     }

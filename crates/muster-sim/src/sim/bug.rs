@@ -1,31 +1,31 @@
 //! Deliberate bugs in the simulated log, which models the guarantees of the store and Raft. A checker must detect each
 //! one.
 
-/// A bug of the replicated log, of reads or of restarts.
+/// A bug in the replicated log, in reads or in restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogBug {
     /// An entry counts as committed when one node has it.
     AckBeforeQuorum,
-    /// A node votes also for one that lacks entries it has itself.
+    /// A node votes for a candidate whose log is behind its own.
     VoteIgnoresLog,
-    /// A node answers reads from what it has applied, without asking the leader.
+    /// A node serves reads from its own state without contacting the leader.
     ReadAtFollower,
-    /// What a node wrote last is gone after a crash.
+    /// A crash loses the entries that a node wrote most recently.
     SyncSkipped,
-    /// A follower leaves out an entry now and then.
+    /// A follower occasionally skips an entry.
     EntrySkipped,
     /// The first entry after a restart is applied twice.
     AppliedTwice,
-    /// A snapshot does not hold the jobs that ended lately.
+    /// A snapshot omits the recently finished jobs.
     SnapshotWithoutEnded,
-    /// A new leader does not begin a new term.
+    /// A new leader does not increment the term.
     TermNotRaised,
-    /// Two callers of one entry get each other's replies.
+    /// Two callers whose commands share an entry receive each other's replies.
     RepliesSwapped,
 }
 
 impl LogBug {
-    /// All of them.
+    /// All bugs.
     pub const ALL: [Self; 9] = [
         Self::AckBeforeQuorum,
         Self::VoteIgnoresLog,

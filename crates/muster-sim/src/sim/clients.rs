@@ -19,18 +19,18 @@ use crate::sim::world::{Origin, What, World};
 use crate::workload::{Action, Rng, mix};
 
 const PATIENCE: Micros = 250_000;
-/// Most repeats of a call of unknown outcome.
+/// The maximum number of retries of a call whose outcome is unknown.
 const REPEATS: u32 = 5;
 
 /// A call in progress.
 #[derive(Clone)]
 struct Current {
     operation: Operation,
-    /// What is proposed; `None` = a read.
+    /// The command to propose, or `None` for a read.
     command: Option<Command>,
     repeats: u32,
     under_way: bool,
-    /// A second copy is on its way, which may yet do what the first was refused.
+    /// Whether a duplicate of the request was sent. The duplicate may succeed even if the original is rejected.
     copied: bool,
 }
 
@@ -58,13 +58,13 @@ impl Client {
     }
 }
 
-/// The history records a replay without its job.
+/// Returns whether the command is a replay. The history records a replay without its job.
 fn is_replay(command: &Command) -> bool {
     matches!(command, Command::Redrive { spec, .. } if spec.origin == JobOrigin::Replay)
 }
 
 impl World<'_> {
-    /// The client begins its next call or repeats the last one.
+    /// Starts the client's next call, or retries the current one.
     pub(crate) fn client_turn(&mut self, number: u32) {
         let client = &mut self.clients[number as usize];
         if client.current.as_ref().is_some_and(|current| current.under_way) {
@@ -85,7 +85,7 @@ impl World<'_> {
         self.make_call(number);
     }
 
-    /// Settings carry the id of their request: a late copy must not undo what another client did in between.
+    /// Wraps an administrative command with a request id, so that a late duplicate cannot undo another client's change.
     fn once(&self, client: u32, kind: OperationKind, command: Command) -> Command {
         let has_own_id = matches!(
             kind,
@@ -146,7 +146,7 @@ impl World<'_> {
         self.after(trip, what);
     }
 
-    /// An answer reaches the client, or its patience is over.
+    /// Handles the response to a call, or its timeout.
     pub(crate) fn replied(&mut self, number: u32, call: u32, outcome: Outcome, index: Option<LogIndex>) {
         let client = &mut self.clients[number as usize];
         let Some(current) = client
@@ -243,7 +243,8 @@ impl World<'_> {
         )
     }
 
-    /// The API's search of ended jobs before a proposal. `None`: it is answered from there.
+    /// Searches the finished jobs before a proposal, as the API does. Returns `None` if the search already answered the
+    /// call.
     pub(crate) fn search_history(
         &mut self,
         leader: usize,
@@ -309,14 +310,14 @@ impl World<'_> {
         None
     }
 
-    /// A job that ended, as far as the leader has applied.
+    /// Returns a finished job, if the leader has applied the entry that finished it.
     fn in_history(&self, leader: usize, id: JobId) -> Option<&JobRow> {
         let applied = self.nodes[leader].applied();
         let row = self.ended.get(&id).filter(|row| row.changed_index <= applied);
         row.map(|row| &**row)
     }
 
-    /// Answers from what the leader has applied, if it can be sure to lead and to have all that is committed.
+    /// Responds from the leader's state, provided that the leader has a quorum and has applied all committed entries.
     fn answer_read(&mut self, leader: usize, origin: Origin, outcome: Outcome) {
         let applied = self.nodes[leader].applied();
         if self.able_leader() == Some(leader) && applied >= self.ready_from && applied >= self.commit {
@@ -333,7 +334,7 @@ impl World<'_> {
         }
     }
 
-    /// The leader answers a proposal.
+    /// Sends the leader's reply to a proposed command to the client.
     pub(crate) fn answer_call(
         &mut self,
         leader: usize,
@@ -343,7 +344,7 @@ impl World<'_> {
         command: &Command,
     ) {
         let outcome = match reply {
-            // A workflow whose steps are rejected is answered like `EnqueueMany`.
+            // A workflow whose steps are rejected gets the same reply as `EnqueueMany`.
             Reply::EnqueuedMany(_) if !matches!(command, Command::EnqueueMany { .. }) => {
                 Outcome::Fail("a step was rejected".to_owned())
             }
@@ -369,7 +370,7 @@ impl World<'_> {
         self.reply_call(Origin::Call { client, number }, outcome, Some(index));
     }
 
-    /// A read reaches the leader.
+    /// Forwards a read to the leader and serves it there.
     pub(crate) fn serve_read(&mut self, via: usize, client: u32, number: u32) {
         if self.bug == Some(LogBug::ReadAtFollower) {
             self.serve_read_alone(via, client, number);
@@ -385,7 +386,7 @@ impl World<'_> {
         }
     }
 
-    /// Wrongly: a node answers by itself.
+    /// Serves a read from the node's own state, which is the bug `ReadAtFollower`.
     fn serve_read_alone(&mut self, node: usize, client: u32, number: u32) {
         let current = self.clients[client as usize].current.clone();
         if let Some(current) = current.filter(|current| current.under_way && self.nodes[node].works()) {
@@ -426,7 +427,7 @@ impl World<'_> {
     }
 }
 
-/// The job that a command cancels.
+/// Returns the job that a command cancels.
 fn cancelled(command: &Command) -> Option<JobId> {
     match command {
         Command::Cancel { job, .. } => Some(*job),

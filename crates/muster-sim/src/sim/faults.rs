@@ -10,14 +10,14 @@ const OUTAGE: Micros = 2_500_000;
 const DAY_MS: u64 = 86_400_000;
 
 impl World<'_> {
-    /// Faults of this kind in force were seen to do something.
+    /// Records that the active faults of this kind have taken effect.
     pub(crate) fn effect(&mut self, kind: FaultKind) {
         for (number, fault) in &mut self.in_force {
             fault.done |= self.script.faults[*number].kind == kind;
         }
     }
 
-    /// The node or worker that a fault is aimed at: every other time the leader.
+    /// Chooses the node or worker that a fault targets. A node fault targets the leader at least half of the time.
     fn target(&self, number: usize, count: usize) -> usize {
         let mut rng = Rng::new(self.script.faults[number].seed);
         match self.leader {
@@ -31,7 +31,7 @@ impl World<'_> {
         let fault = self.script.faults[number];
         let mut node = self.target(number, self.nodes.len());
         if fault.kind == FaultKind::Snapshot && self.leader == Some(node) {
-            // A leader is sent none.
+            // A leader never receives a snapshot.
             node = (node + 1) % self.nodes.len();
         }
         let worker = Rng::new(fault.seed ^ 1).below(self.workers.len() as u64) as usize;
@@ -91,7 +91,7 @@ impl World<'_> {
         self.after(length, What::FaultOver(number));
     }
 
-    /// How far a clock jumps, in milliseconds.
+    /// Returns the size of a clock jump, in milliseconds.
     fn jump(&self, number: usize) -> i64 {
         let mut rng = Rng::new(self.script.faults[number].seed ^ 2);
         let far = match (self.options.mode, rng.below(10)) {
@@ -132,7 +132,7 @@ impl World<'_> {
         true
     }
 
-    /// Does something that may find the node's data wanting.
+    /// Runs an operation on a node's data, and records its error as a failure of the run.
     fn check(&mut self, what: &str, node: usize, act: impl FnOnce(&mut Self) -> Result<(), String>) {
         if let Err(fault) = act(self) {
             self.failures.push(format!("{what}: node {node}: {fault}"));
@@ -164,7 +164,7 @@ impl World<'_> {
         let (all, effective) = self.stats.faults.entry(kind).or_default();
         *all += 1;
         *effective += u64::from(done);
-        // One that did nothing is counted, and is no part of the history.
+        // A fault that had no effect is counted, but omitted from the history.
         if done {
             self.note(|end| {
                 Record::Fault(Fault {

@@ -15,7 +15,7 @@ impl World<'_> {
         forgotten.any(|row| row.spec.idempotency_key == call.idempotency_key)
     }
 
-    /// Whether the node of this core shows an ended job.
+    /// Returns whether a finished job is still visible on the node with this core.
     pub(super) fn is_kept(&self, core: &Core, row: &JobRow) -> bool {
         let mut leaves_at = row.leaves_at;
         for removal in self

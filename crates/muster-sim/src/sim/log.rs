@@ -18,16 +18,16 @@ use crate::workload::mix;
 const BEAT: Micros = 10_000;
 const FLUSH_AFTER: Micros = 1_500;
 const ELECTION_AFTER: Micros = 150_000;
-/// Entries between recounts, on average.
+/// The average number of entries between recounts.
 const RECOUNT_EVERY: u64 = 211;
-/// Silence after which a session is lost, in milliseconds.
+/// The time after which a silent session is considered lost, in milliseconds.
 pub(crate) const TTL_MS: u64 = 1_500;
 
-/// An entry of the log.
+/// A log entry.
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) term: u64,
-    /// Leader that made it.
+    /// The leader that created the entry.
     by: usize,
     pub(crate) batch: CommandBatch,
     origins: Vec<Origin>,
@@ -35,7 +35,7 @@ pub(crate) struct Entry {
 }
 
 impl World<'_> {
-    /// Whether both nodes work and can reach each other. During an outage, no node can be reached.
+    /// Returns whether both nodes are running and can reach each other. During an outage, no node can be reached.
     pub(crate) fn linked(&self, one: usize, other: usize) -> bool {
         if self.outages > 0 {
             return false;
@@ -49,7 +49,7 @@ impl World<'_> {
         side * 2 > self.nodes.len()
     }
 
-    /// The leader if it works and has a majority with it.
+    /// Returns the leader if it is running and can reach a majority.
     pub(crate) fn able_leader(&self) -> Option<usize> {
         self.leader.filter(|leader| self.has_quorum(*leader))
     }
@@ -94,7 +94,7 @@ impl World<'_> {
         }
     }
 
-    /// Elects a node that may win, other than `not`. False if there is none.
+    /// Elects an eligible node other than `not`. Returns `false` if there is none.
     pub(crate) fn vote(&mut self, not: Option<usize>) -> bool {
         let quorum = self.nodes.len() / 2 + 1;
         let mut able: Vec<usize> = Vec::new();
@@ -114,7 +114,7 @@ impl World<'_> {
         true
     }
 
-    /// A node takes the lead.
+    /// Makes a node the leader.
     pub(crate) fn elect(&mut self, node: usize) {
         self.term += u64::from(self.term == 0 || self.bug != Some(LogBug::TermNotRaised));
         let term = self.term;
@@ -134,7 +134,7 @@ impl World<'_> {
                 term,
             })
         });
-        // A new cluster begins with all that its members understand.
+        // A new cluster starts at the highest feature level that its members support.
         let level = Command::SetLevel { level: LEVEL_MAX };
         let mut first = Vec::new();
         if self.log.is_empty() {
@@ -147,7 +147,7 @@ impl World<'_> {
         self.ready_from = self.log.len() as LogIndex;
     }
 
-    /// Commands arrive at the leader, if there is a way there.
+    /// Forwards commands from the node `via` to the leader, if it is reachable.
     pub(crate) fn deliver(&mut self, via: usize, commands: Vec<(Command, Origin)>) {
         let Some(leader) = self.leader.filter(|leader| self.linked(via, *leader)) else {
             if self.nodes[via].works() {
@@ -177,7 +177,7 @@ impl World<'_> {
         }
     }
 
-    /// The leader adds an entry and sends it out.
+    /// Appends an entry to the leader's log and replicates it.
     pub(crate) fn append(&mut self, commands: Vec<(Command, Origin)>) {
         let Some(leader) = self.leader else { return };
         let (commands, origins): (Vec<_>, Vec<_>) = commands.into_iter().unzip();
@@ -216,7 +216,7 @@ impl World<'_> {
         }
     }
 
-    /// The leader hears that a node has the log up to here.
+    /// Handles a follower's acknowledgement that it has the log up to index `upto`.
     pub(crate) fn acknowledged(&mut self, node: usize, upto: LogIndex, term: u64) {
         let Some(leader) = self.leader.filter(|_| term == self.term) else {
             return;
@@ -266,7 +266,7 @@ impl World<'_> {
         self.apply(node);
     }
 
-    /// A node applies what it knows to be committed.
+    /// Applies the entries that a node knows to be committed.
     pub(crate) fn apply(&mut self, node: usize) {
         loop {
             let index = self.nodes[node].applied() + 1;
@@ -306,7 +306,7 @@ impl World<'_> {
             let core = &self.nodes[node].core;
             let now = core.meta().now;
             let counted = index.is_multiple_of(64);
-            // Told by the place where each was first, not by what the core makes of it.
+            // Duplicates are detected by the position of each request's first occurrence, independently of the core.
             let requests = &mut self.requests;
             for (position, command) in entry.batch.commands.iter().enumerate() {
                 if let Command::Once { request, .. } = command {
@@ -314,7 +314,7 @@ impl World<'_> {
                 }
             }
             let repeat = |position, request| requests.get(&request) != Some(&(index, position));
-            // In some runs of all nodes, to be compared; it costs time.
+            // Recording effects is slow, so only some runs record them on all nodes for comparison.
             let effects = if first || self.options.seed % 4 == 1 {
                 effects(core, &entry.batch.commands, &applied, repeat, counted)
             } else {
@@ -352,9 +352,9 @@ impl World<'_> {
         self.look_after(node, index);
     }
 
-    /// Checkpoints and recounts now and then.
+    /// Periodically writes a checkpoint and recounts the node's state.
     fn look_after(&mut self, node: usize, index: LogIndex) {
-        // Often in some runs, seldom in others, and never on all nodes at once.
+        // The interval varies by seed, and by node so that the nodes write their checkpoints at different indexes.
         let every = (12 << (self.options.seed % 5)) + 7 * node as u64;
         let recounts = self.options.judged && self.options.recounts;
         if index.is_multiple_of(every) {
@@ -373,7 +373,7 @@ impl World<'_> {
         }
     }
 
-    /// Sends events where they belong.
+    /// Delivers an event of the core to its worker or to the simulated history.
     fn route(&mut self, node: usize, index: LogIndex, first: bool, event: Event) {
         match event {
             Event::Assigned(assignment) => {
@@ -433,7 +433,7 @@ impl World<'_> {
         }
     }
 
-    /// Faults over, everything in the log committed and applied everywhere.
+    /// Heals all nodes, commits the whole log and applies it on every node.
     pub(crate) fn settle(&mut self) {
         for node in 0..self.nodes.len() {
             if !self.nodes[node].up
@@ -459,7 +459,7 @@ impl World<'_> {
     }
 }
 
-/// Swaps the answers to the first two jobs that were accepted.
+/// Swaps the replies to the first two accepted jobs.
 fn swap_replies(replies: &mut [Reply]) {
     let accepted = replies
         .iter()
@@ -471,7 +471,7 @@ fn swap_replies(replies: &mut [Reply]) {
     }
 }
 
-/// Digest of an entry as it stands in the log.
+/// Returns the digest of an entry's contents.
 fn digest(batch: &CommandBatch) -> u64 {
     xxh3_64_with_seed(format!("{:?}", batch.commands).as_bytes(), batch.stamped_at)
 }

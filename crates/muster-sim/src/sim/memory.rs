@@ -8,7 +8,7 @@ const BUDGET: u64 = 100_000;
 const LIMIT: u64 = BUDGET / 4 * 5;
 
 impl World<'_> {
-    /// The memory for live jobs, or 0 in the four fifths of all runs that have no limit.
+    /// Returns the memory available to live jobs, or 0 in the four fifths of all runs that have no limit.
     pub(super) fn memory_budget(&self) -> u64 {
         if self.options.limits_memory() { BUDGET } else { 0 }
     }

@@ -33,30 +33,30 @@ pub use crate::sim::script::{Mode, Options};
 pub use crate::sim::shrink::{Shrunk, shrink};
 pub use crate::sim::world::Stats;
 
-/// Simulated time from the last fault on after which a run is given up.
+/// The simulated time after the last fault at which a run is abandoned.
 const GIVE_UP: Micros = 3 * DRAIN_BOUND;
-/// Beats between two looks at whether everything is drained.
+/// The number of beats between checks of whether the cluster has drained.
 const LOOK_EVERY: u64 = 20;
 
-/// What came of a run.
+/// The result of a run.
 pub struct Outcome {
-    /// What was done.
+    /// The statistics of the run.
     pub stats: Stats,
-    /// The verdicts, if the run was judged.
+    /// The verdicts, if the checkers were run.
     pub tally: Option<Tally>,
-    /// What the simulator itself found: states that differ, recounts that do not add up, panics.
+    /// The failures that the simulator itself detected: diverging states, incorrect counts and panics.
     pub failures: Vec<String>,
-    /// Hash of everything that happened, in order: equal for equal seeds.
+    /// A hash of all events in order. The same seed always produces the same hash.
     pub trace: u64,
 }
 
 impl Outcome {
-    /// Nothing is wrong.
+    /// Returns whether the run had no failures and no violations.
     pub fn good(&self) -> bool {
         self.failures.is_empty() && self.tally.as_ref().is_none_or(|tally| tally.violations() == 0)
     }
 
-    /// Who found something: ids of invariants and names of the simulator's own checks.
+    /// Returns the ids of the violated invariants and the names of the simulator's own checks that failed.
     pub fn found_by(&self) -> Vec<String> {
         let mut found: Vec<String> = Vec::new();
         if let Some(tally) = &self.tally {
@@ -87,7 +87,7 @@ pub fn record(options: Options, bug: Option<LogBug>, history: &mut dyn Write) ->
     follow(options, Script::draw(&options), bug, Some(history))
 }
 
-/// Runs a script; a panic of the core is a failure like any other.
+/// Runs a script, and reports a panic in the core as an ordinary failure.
 fn follow(options: Options, script: Script, bug: Option<LogBug>, copy: Option<&mut dyn Write>) -> Outcome {
     let run = std::panic::AssertUnwindSafe(|| live(options, script, bug, copy));
     std::panic::catch_unwind(run).unwrap_or_else(|panic| {
@@ -109,7 +109,7 @@ fn live(options: Options, script: Script, bug: Option<LogBug>, copy: Option<&mut
     let healed_at = script.healed_at();
     let mut world = World::new(options, script, bug, copy);
     let calls_over = |world: &World<'_>| world.clients_done() && world.in_force.is_empty() && world.now >= healed_at;
-    // A run that has failed goes on for nothing.
+    // There is no point in continuing a run that has failed.
     while !calls_over(&world) && world.failures.is_empty() && world.now < healed_at + GIVE_UP {
         world.step();
     }
@@ -135,7 +135,8 @@ fn live(options: Options, script: Script, bug: Option<LogBug>, copy: Option<&mut
 }
 
 impl World<'_> {
-    /// No faults any more: queues and kinds are resumed, and all work gets done or the bound is over.
+    /// Resumes all queues and kinds after the last fault, and runs until all work has finished or the time limit has
+    /// passed.
     fn drain(&mut self) {
         self.note(|at| Record::Healed { at });
         self.resume_all();
@@ -143,7 +144,8 @@ impl World<'_> {
         let mut looked = self.beats;
         while self.now < bound && self.failures.is_empty() {
             self.step();
-            // Once in that many beats, not at every step until the next beat: a look makes steps of its own.
+            // Check only once per interval, and not at every step until the next beat, because the check itself
+            // schedules steps.
             if self.beats < looked + LOOK_EVERY {
                 continue;
             }

@@ -7,32 +7,32 @@ use muster_core::{Core, LogIndex, Row, RowKey, StatsRow, StatsScope};
 use crate::facts::Fast;
 use crate::sim::bug::LogBug;
 
-/// Entries that a node loses in a crash if it does not sync.
+/// The number of entries that a node loses in a crash if it does not sync.
 const UNSYNCED: LogIndex = 8;
 
 type Rows = HashMap<RowKey, Row, Fast>;
 
 pub(crate) struct Node {
-    /// Its process runs.
+    /// Whether the node's process is running.
     pub(crate) up: bool,
-    /// Its process runs and does nothing.
+    /// Whether the process is frozen.
     pub(crate) frozen: bool,
-    /// Side of the network; nodes reach each other on the same side.
+    /// The node's side of a network partition. Only nodes on the same side can reach each other.
     pub(crate) side: u8,
-    /// Its clock is ahead by this, in milliseconds.
+    /// How far the node's clock is ahead, in milliseconds.
     pub(crate) skew: i64,
-    /// Lives of the process so far.
+    /// The number of times that the process has started.
     pub(crate) life: u32,
-    /// Entries of the log on its disk.
+    /// The last log index on the node's disk.
     pub(crate) held: LogIndex,
-    /// Entries that it knows to be committed.
+    /// The highest log index that the node knows to be committed.
     pub(crate) committed: LogIndex,
     pub(crate) core: Core,
-    /// As on its disk.
+    /// The rows on the node's disk.
     rows: Rows,
-    /// The statistics of the closed minutes on its disk, oldest first.
+    /// The statistics of the closed minutes on the node's disk, oldest first.
     minutes: Vec<StatsRow>,
-    /// Applied index at which its process began.
+    /// The applied index when the process started.
     pub(crate) began_at: LogIndex,
     bug: Option<LogBug>,
 }
@@ -63,7 +63,7 @@ impl Node {
         self.core.meta().applied
     }
 
-    /// Writes what changed. `compare`: afterwards the rows must be the state.
+    /// Writes the changed rows. If `compare` is set, also verifies that the stored rows equal the state.
     pub(crate) fn checkpoint(&mut self, compare: bool) -> Result<(), String> {
         let changes = self.core.take_changes();
         for minute in &changes.minutes {
@@ -97,14 +97,14 @@ impl Node {
         ))
     }
 
-    /// The statistics of all minutes, including the open one, oldest first.
+    /// Returns the statistics of all minutes, including the open one, oldest first.
     pub(crate) fn statistics(&self) -> Vec<StatsRow> {
         let stored = self.minutes.last().map_or(0, |row| row.minute);
         let recent = self.core.recent_stats(StatsScope::EveryTenant).after(stored);
         self.minutes.iter().cloned().chain(recent).collect()
     }
 
-    /// The process begins again with what is on its disk.
+    /// Restarts the process from the rows on its disk.
     pub(crate) fn restart(&mut self) -> Result<(), String> {
         self.core = Core::restore(self.rows.values().cloned()).map_err(|fault| fault.to_string())?;
         self.up = true;
@@ -114,7 +114,7 @@ impl Node {
         Ok(())
     }
 
-    /// The process ends, and what is not on its disk is lost.
+    /// Crashes the process, which loses everything that is not on its disk.
     pub(crate) fn crash(&mut self) {
         self.core = Core::new();
         if self.bug == Some(LogBug::SyncSkipped) {
@@ -122,7 +122,7 @@ impl Node {
         }
     }
 
-    /// Applied index of the last checkpoint.
+    /// Returns the applied index of the last checkpoint.
     fn written(&self) -> LogIndex {
         match self.rows.get(&RowKey::Meta) {
             Some(Row::Meta(meta)) => meta.applied,
@@ -130,7 +130,7 @@ impl Node {
         }
     }
 
-    /// Replaces everything by another node's state.
+    /// Replaces the node's state with a snapshot from another node.
     pub(crate) fn install(&mut self, rows: Vec<Row>, statistics: Vec<StatsRow>) -> Result<(), String> {
         let open = rows.iter().find_map(|row| match row {
             Row::Stats(row) => Some(row.minute),

@@ -5,7 +5,8 @@ use muster_core::{Command, JobId, LeaseId, Name, Note, Progress, Step, StepRepor
 
 use crate::workload::Rng;
 
-/// The next words of an attempt that has done about so many parts. Some say less than before, or give a step another result.
+/// Returns the next note or step of an attempt whose progress is about `parts`. Some notes report less progress than
+/// before, and some steps are repeated with a different result.
 pub(super) fn words(tenant: &Name, (job, lease): (JobId, LeaseId), parts: u64, said_at: u64, rng: &mut Rng) -> Command {
     let data = Bytes::copy_from_slice(&rng.word().to_le_bytes());
     if rng.percent(20) {

@@ -1,4 +1,5 @@
-//! The API's part of redrives, replays and retries, which read finished jobs from the history. The chaos test covers the real code.
+//! Simulates the API's part of redrives, replays and retries, which read finished jobs from the history. The chaos test
+//! covers the real code.
 
 use std::sync::Arc;
 
@@ -66,7 +67,7 @@ impl World<'_> {
 
     pub(super) fn replay(&self, tenant: &Name, choice: u64) -> Option<Command> {
         let own = self.ended.values().filter(|row| row.spec.tenant == *tenant);
-        // Few jobs have the options for which replays have rules of their own, so three in four replays prefer them.
+        // Few jobs have the options that replays treat specially, so three in four replays prefer such jobs.
         let lacks = |spec: &JobSpec| {
             let on_cancel = spec.extras.as_ref().is_some_and(|extras| extras.on_cancel.is_some());
             match choice % 4 {

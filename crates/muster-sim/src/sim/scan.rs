@@ -47,7 +47,7 @@ fn usage(number: u64, node: &Node) -> impl Iterator<Item = Record> {
 }
 
 impl World<'_> {
-    /// Writes down what is there.
+    /// Records the final state of the jobs, queues, tenants and nodes in the history.
     pub(crate) fn scan(&mut self) {
         let Some(leader) = self.leader.filter(|_| self.facts.is_some()) else {
             return;
@@ -55,7 +55,7 @@ impl World<'_> {
         let mut records = Vec::new();
         let core = &self.nodes[leader].core;
         let mut ended: Vec<_> = self.ended.values().filter(|row| self.is_kept(core, row)).collect();
-        // A revived job may have the place of the dead one.
+        // A redriven job may have the same sequence number as the dead job.
         ended.sort_unstable_by_key(|row| (row.sequence, row.spec.id));
         records.extend(ended.into_iter().map(|row| job(row)));
         for tenant in core.tenants() {

@@ -7,7 +7,7 @@ use muster_core::{CatchUp, Command, JobId, Name, Overlap, ScheduleCommand, Sched
 use crate::sim::profile::{PROFILE, TENANTS};
 use crate::sim::world::{Origin, World};
 
-/// The shortest period there is: most runs take a few seconds.
+/// The shortest period allowed, because most runs last only a few seconds.
 pub(super) const PERIOD_MS: u64 = 1_000;
 const SCHEDULES: [(&str, Overlap, u64); 3] = [
     ("skips", Overlap::Skip, 0),
@@ -33,7 +33,7 @@ fn nobody(command: ScheduleCommand) -> (Command, Origin) {
     (command.into(), Origin::Nobody)
 }
 
-/// What a new cluster begins with.
+/// Returns the commands that create the schedules in a new cluster.
 pub(super) fn first() -> impl Iterator<Item = (Command, Origin)> {
     SCHEDULES.into_iter().map(|(schedule, overlap, jitter)| {
         let spec = Arc::new(spec(overlap, jitter));
@@ -47,7 +47,7 @@ pub(super) fn first() -> impl Iterator<Item = (Command, Origin)> {
 }
 
 impl World<'_> {
-    /// The leader says what has come. Sometimes it does not know whether it was heard, and says it again.
+    /// Proposes the ticks that are due. The proposal is sometimes duplicated, as if its outcome had been unknown.
     pub(super) fn tick_schedules(&mut self, leader: usize) {
         let core = &self.nodes[leader].core;
         let now = self.clock(leader).max(core.meta().now);
@@ -62,7 +62,7 @@ impl World<'_> {
         }
     }
 
-    /// Before a run may drain: nothing comes by itself any more.
+    /// Deletes the schedules, so that no new jobs appear and the run can drain.
     pub(super) fn end_schedules(&mut self, leader: usize) {
         if self.nodes[leader].core.schedules() == 0 {
             return;

@@ -5,43 +5,43 @@ use crate::history::{FaultKind, Micros};
 use crate::sim::schedules::PERIOD_MS;
 use crate::workload::Rng;
 
-/// How hard the run is.
+/// The kind of run, which determines when faults are injected and whether the cluster must drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Faults until the end, then a look at what is there.
+    /// Faults continue until the end, and then the state is scanned.
     Safety,
-    /// Faults stop after half of the calls; then everything must drain.
+    /// Faults stop after half of the calls, and then the cluster must drain.
     Liveness,
-    /// No calls: for each of them the leader is killed on a tick of the schedules. Then everything must drain.
+    /// Instead of each call, the leader is killed at a schedule tick. The cluster must then drain.
     Ticks,
 }
 
-/// A run.
+/// The parameters of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Decides everything.
+    /// The seed, which determines the whole run.
     pub seed: u64,
-    /// Calls of clients.
+    /// The number of client calls.
     pub calls: u64,
-    /// How hard.
+    /// The kind of run.
     pub mode: Mode,
-    /// Record and judge the history. Else only hashes are compared.
+    /// Whether to record and check the history. Otherwise only the state hashes are compared.
     pub judged: bool,
-    /// In a judged run: let the core recount itself and compare it with its written rows now and then.
+    /// Whether a checked run also periodically recounts the core's state and compares it with the stored rows.
     pub recounts: bool,
 }
 
 impl Options {
-    /// Whether the nodes have a memory limit.
+    /// Returns whether the nodes have a memory limit.
     pub(crate) fn limits_memory(&self) -> bool {
         self.seed % 5 == 3 && self.mode != Mode::Ticks
     }
 }
 
-/// A call to be made.
+/// A call that a client will make.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PlannedCall {
-    /// Not before.
+    /// The earliest time of the call.
     pub(crate) at: Micros,
     pub(crate) client: u32,
     pub(crate) seed: u64,
@@ -56,19 +56,19 @@ pub(crate) struct PlannedFault {
     pub(crate) seed: u64,
 }
 
-/// Everything that will be done.
+/// All calls and faults of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Script {
     pub(crate) calls: Vec<PlannedCall>,
     pub(crate) faults: Vec<PlannedFault>,
 }
 
-/// Clients besides the one that sets up tenants.
+/// The number of clients, excluding the client that sets up the tenants.
 pub(crate) const CLIENTS: u32 = 16;
-/// Time between two calls, on average.
+/// The average time between two calls.
 const CALL_EVERY: Micros = 1_500;
 
-/// Faults that are injected, repeated by how often.
+/// The faults to choose from. A fault that is listed twice is twice as likely.
 const FAULTS: &[FaultKind] = &[
     FaultKind::Kill,
     FaultKind::Kill,
@@ -132,7 +132,8 @@ impl Script {
         Self { calls, faults }
     }
 
-    /// Kills that fall before a tick is proposed, while it is replicated, or before all nodes know it committed.
+    /// Plans one kill per tick. Each occurs before the tick is proposed, during its replication, or before all nodes
+    /// know that it is committed.
     fn on_ticks(kills: u64, rng: &mut Rng) -> Self {
         let faults = (1..=kills).map(|tick| PlannedFault {
             at: tick * PERIOD_MS * 1_000 - 300 + rng.below(1_500),
@@ -146,7 +147,7 @@ impl Script {
         }
     }
 
-    /// When the last fault is over.
+    /// Returns the time at which the last fault ends.
     pub(crate) fn healed_at(&self) -> Micros {
         self.faults
             .iter()

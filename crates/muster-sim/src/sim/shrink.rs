@@ -4,22 +4,22 @@ use crate::sim::bug::LogBug;
 use crate::sim::script::{Options, Script};
 use crate::sim::{Outcome, follow};
 
-/// Runs spent on one shrink.
+/// The maximum number of runs used to shrink one script.
 const RUNS_MAX: u32 = 300;
 
-/// What is left of a failing run.
+/// The result of shrinking a failing run.
 pub struct Shrunk {
-    /// Runs it took.
+    /// The number of runs that shrinking took.
     pub runs: u32,
-    /// Calls and faults before and after.
+    /// The numbers of calls and faults, before and after shrinking.
     pub sizes: [(usize, usize); 2],
-    /// The faults that are needed, as text.
+    /// Descriptions of the faults that are needed to reproduce the failure.
     pub faults: Vec<String>,
-    /// What the smallest run came to.
+    /// The outcome of the smallest failing run.
     pub outcome: Outcome,
 }
 
-/// Shrinks a seed that fails; `None` if it does not.
+/// Shrinks the script of a failing seed. Returns `None` if the seed does not fail.
 pub fn shrink(options: Options, bug: Option<LogBug>) -> Option<Shrunk> {
     let whole = Script::draw(&options);
     let outcome = follow(options, whole.clone(), bug, None);
@@ -50,7 +50,7 @@ pub fn shrink(options: Options, bug: Option<LogBug>) -> Option<Shrunk> {
     })
 }
 
-/// Leaves out pieces of one list, smaller and smaller ones.
+/// Removes successively smaller chunks from one list of the script, and keeps each removal that preserves the failure.
 fn halve<T: Clone>(
     best: &mut (Script, Outcome),
     fails: &mut impl FnMut(&Script) -> (bool, bool, Outcome),

@@ -20,16 +20,16 @@ const WORKERS: usize = 6;
 const REPORT_PATIENCE: Micros = 300_000;
 const REPORTS_MAX: u32 = 8;
 
-/// An attempt that runs, or whose report is not answered yet.
+/// An attempt that is running, or whose report has not been acknowledged yet.
 struct Run {
     job: JobId,
     tenant: Name,
-    /// Its limit keys.
+    /// The job's limit keys.
     keys: Vec<Name>,
-    /// Slots that it takes.
+    /// The number of slots that the attempt uses.
     slots: u64,
     began: Micros,
-    /// Its end; `None` while it runs.
+    /// The outcome, or `None` while the attempt is running.
     outcome: Option<AttemptOutcome>,
     reports: u32,
 }
@@ -38,13 +38,13 @@ pub(crate) struct Worker {
     name: Name,
     class: WorkerClass,
     capacity: u64,
-    /// Its process runs.
+    /// Whether the worker's process is running.
     up: bool,
-    /// Frozen until then.
+    /// The time until which the worker is frozen.
     frozen_until: Micros,
-    /// Lives of the process so far: acts of an earlier one come to nothing.
+    /// The number of times that the process has been killed. Events of an earlier incarnation are ignored.
     life: u64,
-    /// Connections so far.
+    /// The number of sessions that the worker has tried to open.
     connections: u64,
     gateway: usize,
     session: Option<SessionId>,
@@ -55,33 +55,33 @@ pub(crate) struct Worker {
     suspects: BTreeMap<u64, Box<Assignment>>,
 }
 
-/// What a worker does, or what reaches it.
+/// An action of a worker, or a message that it receives.
 #[derive(Clone, Debug)]
 pub(crate) enum Act {
-    /// It connects, in this life.
+    /// The given incarnation of the worker connects.
     Connect(u64),
-    /// The session is open or refused.
+    /// The session was opened or rejected.
     Opened(SessionId, bool),
-    /// A job is handed over.
+    /// The worker receives a job.
     Start(Box<Assignment>),
     /// The worker sends or resends the confirmation of a suspect's start.
     Confirm(u64),
     /// The confirmation was accepted or rejected.
     Confirmed(u64, bool),
-    /// The handler says something, and again after so long.
+    /// The handler with this fencing token sends a note, and repeats that at the given interval.
     Say(u64, Micros),
-    /// The handler returns, in this life.
+    /// A handler returns. The fields are the incarnation and the fencing token.
     Done(u64, u64),
-    /// The report is sent, or sent again, in this life.
+    /// The worker sends or resends a report. The fields are the incarnation and the fencing token.
     Send(u64, u64),
-    /// The report was answered.
+    /// The worker receives the response to a report.
     Told { job: JobId, fence: u64, accepted: bool },
-    /// The attempt is to stop; true: because a cancel was asked for.
+    /// The attempt must stop. The flag is set if the reason is a cancellation.
     Stop(u64, bool),
 }
 
 impl World<'_> {
-    /// Makes the workers and lets them connect.
+    /// Creates the workers and schedules their first connections.
     pub(crate) fn hire(&mut self) {
         for number in 0..WORKERS {
             let capacity = 4 + 4 * (number as u64 % 3);
@@ -113,14 +113,14 @@ impl World<'_> {
         }
     }
 
-    /// The worker whose live stream this node holds for the session.
+    /// Returns the worker of a session, if its stream is connected to this node.
     pub(crate) fn worker_at(&self, node: usize, session: SessionId) -> Option<usize> {
         let number = *self.worker_of.get(&session)?;
         let worker = &self.workers[number];
         (worker.up && worker.session == Some(session) && worker.gateway == node).then_some(number)
     }
 
-    /// The session of the worker that `choice` selects, if it has one.
+    /// Returns the session of the worker that `choice` selects, if it has one.
     pub(crate) fn some_session(&self, choice: u64) -> Option<SessionId> {
         self.workers[choice as usize % WORKERS].session
     }
@@ -195,7 +195,7 @@ impl World<'_> {
         self.after(300_000, What::Work(number, Act::Opened(session, false)));
     }
 
-    /// Sends a command on its way to the leader.
+    /// Sends a command to the leader through the node `via`.
     fn propose(&mut self, via: usize, command: Command, origin: Origin) {
         if let Some(trip) = self.trip() {
             self.after(trip, What::Deliver(via, vec![(command, origin)]));
@@ -208,12 +208,12 @@ impl World<'_> {
             return;
         }
         if !open {
-            // Not in time or refused: with a new session from the start.
+            // The request timed out or was rejected, so start again with a new session.
             self.disconnect(number);
             return;
         }
         worker.opened = true;
-        // What still runs from an earlier session takes room until it ends.
+        // Attempts from an earlier session occupy their slots until they finish.
         let running = worker.runs.values().filter(|run| run.outcome.is_none());
         let taken = running.map(|run| run.slots).sum();
         worker.credit_total = worker.capacity.saturating_sub(taken);
@@ -231,7 +231,7 @@ impl World<'_> {
         self.propose(worker.gateway, command, Origin::Nobody);
     }
 
-    /// The stream is gone; the worker connects anew, what it runs goes on.
+    /// Drops the worker's stream and schedules a reconnection. Its attempts keep running.
     pub(crate) fn disconnect(&mut self, number: usize) {
         let worker = &mut self.workers[number];
         worker.session = None;
@@ -316,7 +316,8 @@ impl World<'_> {
             rng.between(500, 30_000)
         };
         self.after(time, What::Work(number, Act::Done(life, fence)));
-        // Of some jobs all attempts talk, so that they find what the earlier ones left.
+        // For some jobs every attempt sends notes, so that later attempts receive the checkpoints and steps of earlier
+        // ones.
         if mix(job.0 as u64 ^ 0x5a1d).is_multiple_of(4) {
             self.after(time / 4, What::Work(number, Act::Say(fence, time / 3)));
         }
@@ -334,7 +335,7 @@ impl World<'_> {
         self.after(every, What::Work(number, Act::Say(fence, every)));
     }
 
-    /// The handler returns, with the end that the fence decides if no other is given.
+    /// Finishes an attempt with the outcome `given`, or else with an outcome derived from the fencing token.
     fn done(&mut self, number: usize, fence: u64, given: Option<AttemptOutcome>) {
         let Some(run) = self.workers[number]
             .runs
@@ -371,7 +372,7 @@ impl World<'_> {
         }
     }
 
-    /// What an attempt took is free again.
+    /// Returns an attempt's slots to the session as credits.
     fn free_slots(&mut self, number: usize, slots: u64) {
         let worker = &mut self.workers[number];
         if worker.opened {
@@ -468,7 +469,8 @@ impl World<'_> {
         }
     }
 
-    /// The leader looks after sessions: those silent too long are lost, workers without one connect anew.
+    /// Performs the leader's session checks. Sessions that have been silent for too long are declared lost, and their
+    /// workers reconnect.
     pub(crate) fn watch_sessions(&mut self, leader: usize) {
         let mut lost = Vec::new();
         let mut vouched = Vec::new();
@@ -508,7 +510,7 @@ impl World<'_> {
         }
     }
 
-    /// Workers whose session is closed hear of it.
+    /// Disconnects the workers whose sessions the cluster has closed.
     fn greet(&mut self, leader: usize) {
         let open: Vec<SessionId> = self.nodes[leader]
             .core
@@ -525,7 +527,7 @@ impl World<'_> {
         }
     }
 
-    /// A node's process is gone, and with it the streams it held.
+    /// Drops the worker streams of a node that was killed.
     pub(crate) fn drop_streams(&mut self, node: usize) {
         for number in 0..self.workers.len() {
             let worker = &self.workers[number];
@@ -533,7 +535,8 @@ impl World<'_> {
                 && worker.gateway == node
                 && let Some(session) = worker.session
             {
-                // A modelled leader counts silence from its election, and here none leads for long enough.
+                // A simulated leader measures silence from its election, and in this mode no leader lasts long enough
+                // to time the session out.
                 if self.options.mode == Mode::Ticks {
                     let lost = vec![(Command::LoseSession { session }, Origin::Nobody)];
                     self.after(700_000, What::Deliver(node, lost));
@@ -543,7 +546,7 @@ impl World<'_> {
         }
     }
 
-    /// False if it was not running.
+    /// Kills a worker. Returns `false` if it was not running.
     pub(crate) fn kill_worker(&mut self, number: usize) -> bool {
         let worker = &mut self.workers[number];
         worker.session = None;
@@ -567,7 +570,8 @@ impl World<'_> {
         worker.frozen_until = worker.frozen_until.max(until);
     }
 
-    /// The worker says goodbye in order, goes on with its leases like one that fetched them, or its stream breaks. False if it had none.
+    /// Ends a worker's stream in one of three ways: the worker closes its session cleanly, it detaches and keeps its
+    /// leases like a polling worker, or the stream breaks. Returns `false` if the worker had no stream.
     pub(crate) fn lose_stream(&mut self, number: usize, seed: u64) -> bool {
         let worker = &self.workers[number];
         let Some(session) = worker.session.filter(|_| worker.up && worker.opened) else {
@@ -593,19 +597,19 @@ impl World<'_> {
         true
     }
 
-    /// Attempts under way, for the liveness of a run that is over: none is older than this.
+    /// Returns the start time of the oldest attempt in progress, or `None` if all workers are idle.
     pub(crate) fn oldest_run(&self) -> Option<Micros> {
         let runs = self.workers.iter().flat_map(|worker| worker.runs.values());
         runs.map(|run| run.began).min()
     }
 }
 
-/// Whether a worker confirms the starts of suspects. The others model clients of release 0.3.
+/// Returns whether a worker confirms the starts of suspects. The other workers model clients of release 0.3.
 fn confirms_starts(number: usize) -> bool {
     number % 3 != 2
 }
 
-/// What each worker takes: most take all, some a part.
+/// Returns the class of a worker. Most workers accept all jobs, and some accept only one tenant or queue.
 fn class(number: usize) -> WorkerClass {
     let name = |text: &str| Name::from(text);
     let mut kinds: Vec<KindVersions> = KINDS

@@ -19,16 +19,17 @@ use crate::sim::script::{CLIENTS, Mode, Options, Script};
 use crate::sim::workers::Worker;
 use crate::workload::{Rng, Workload, mix};
 
-/// Wall clock at time 0, in milliseconds since the Unix epoch.
+/// The wall-clock time at the start of a run, in milliseconds since the Unix epoch.
 pub(crate) const EPOCH_MS: u64 = 1_700_000_000_000;
-/// Longest time from the last fault until everything is done.
+/// The maximum time from the last fault until all work has finished.
 pub(crate) const DRAIN_BOUND: Micros = 600_000_000;
 
-/// Steps after which a run is given up: so many, and more for each call. A run that never drains stays far below.
+/// A run is abandoned after `STEPS_MAX` steps plus `STEPS_PER_CALL_MAX` for each call. A run that merely fails to drain
+/// stays far below this limit.
 const STEPS_MAX: u64 = 20_000_000;
 const STEPS_PER_CALL_MAX: u64 = 1_000;
 
-/// Who waits for the answer to a command.
+/// The recipient of the reply to a command.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Origin {
     /// A client's call.
@@ -39,36 +40,36 @@ pub(crate) enum Origin {
     Open { worker: usize, session: SessionId },
     /// A worker's confirmation that a suspect starts.
     Confirm { worker: usize, fence: u64 },
-    /// Nobody.
+    /// The reply is discarded.
     Nobody,
 }
 
-/// Something that is to happen.
+/// An event in the simulator's queue.
 #[derive(Debug)]
 pub(crate) enum What {
-    /// Periodic: health of the lead, lagging nodes, timers, silent sessions.
+    /// The periodic check of the leader's quorum, lagging nodes, timers and silent sessions.
     Beat,
-    /// A client's turn.
+    /// A client makes its next call.
     Client(u32),
     /// Commands reach the leader through this node.
     Deliver(usize, Vec<(Command, Origin)>),
     /// A client's read reaches the leader through a node.
     Read(usize, u32, u32),
-    /// The leader makes an entry of what it has.
+    /// The leader combines its pending commands into an entry.
     Flush,
-    /// A node has the log up to here on its disk, in this term.
+    /// A node acknowledges that it has stored the log up to this index, in this term.
     Ack(usize, LogIndex, u64),
-    /// A node hears that the log is committed up to here, in this term.
+    /// A node learns that the log is committed up to this index, in this term.
     Learn(usize, LogIndex, u64),
-    /// A client is answered.
+    /// A client receives a response.
     Reply(u32, u32, Outcome, Option<LogIndex>),
-    /// A client waits no longer.
+    /// A client's call times out.
     Deadline(u32, u32),
-    /// A worker's next act.
+    /// An event for a worker.
     Work(usize, crate::sim::workers::Act),
-    /// A fault begins.
+    /// A fault starts.
     Fault(usize),
-    /// It is over.
+    /// A fault ends.
     FaultOver(usize),
 }
 
@@ -93,13 +94,13 @@ impl PartialOrd for Due {
 }
 
 impl Ord for Due {
-    /// The earliest is the greatest.
+    /// Reverses the order, so that the max-heap yields the earliest event.
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         (other.at, other.sequence).cmp(&(self.at, self.sequence))
     }
 }
 
-/// Disturbances in force, each counted as often as it was begun and is not over.
+/// The number of active faults of each kind that affects messages or reports.
 #[derive(Default)]
 pub(crate) struct ActiveFaults {
     pub(crate) delay: u32,
@@ -109,29 +110,29 @@ pub(crate) struct ActiveFaults {
     pub(crate) late_report: u32,
 }
 
-/// A fault that is not over.
+/// A fault that has started and not yet ended.
 pub(crate) struct InForce {
-    /// The node or worker that it is aimed at.
+    /// The node or worker that the fault targets.
     pub(crate) target: usize,
     pub(crate) since: Micros,
-    /// It was seen to do something.
+    /// Whether the fault has had an observable effect.
     pub(crate) done: bool,
 }
 
-/// What was done, for the totals.
+/// The statistics of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Stats {
-    /// Commands in the log.
+    /// The number of commands appended to the log.
     pub commands: u64,
-    /// Commands applied, by all nodes together.
+    /// The number of commands applied, summed over all nodes.
     pub applied: u64,
-    /// Calls of clients.
+    /// The number of client calls.
     pub calls: u64,
-    /// Faults by kind: injected, and of these took effect.
+    /// For each kind of fault: the number injected and the number that took effect.
     pub faults: BTreeMap<FaultKind, (u64, u64)>,
     /// Restarts and snapshot installations of nodes that were close to their memory limit.
     pub restarts_near_memory_limit: u64,
-    /// Simulated time.
+    /// The simulated duration of the run.
     pub micros: Micros,
 }
 
@@ -148,15 +149,15 @@ pub(crate) struct World<'w> {
     pub(crate) log: Vec<Rc<Entry>>,
     pub(crate) term: u64,
     pub(crate) leader: Option<usize>,
-    /// Index of the first entry of the leader's term: reads wait until it is applied.
+    /// The index of the first entry of the leader's term. Reads wait until it has been applied.
     pub(crate) ready_from: LogIndex,
     pub(crate) commit: LogIndex,
     pub(crate) pending: Vec<(Command, Origin)>,
     pub(crate) flush_due: bool,
-    /// Since when nobody leads who can.
+    /// The time since which there has been no leader with a quorum.
     pub(crate) leaderless: Option<Micros>,
     pub(crate) beats: u64,
-    /// When the leader last heard of a session.
+    /// When the leader last saw each session.
     pub(crate) heard: BTreeMap<SessionId, Micros>,
     pub(crate) clients: Vec<Client>,
     pub(crate) workers: Vec<Worker>,
@@ -166,28 +167,28 @@ pub(crate) struct World<'w> {
     pub(crate) skipped: u64,
     /// The number of outages in progress.
     pub(crate) outages: u32,
-    /// History of ended jobs, as of the node that is furthest.
+    /// The history of finished jobs, as of the most advanced node.
     pub(crate) ended: HashMap<JobId, Arc<JobRow>, Fast>,
     pub(crate) ended_keys: HashMap<(Name, Name), JobId, Fast>,
-    /// Calls that changed another job, or that it stands for.
+    /// The enqueues that were merged into an existing job instead of creating one.
     pub(crate) merged: HashMap<JobId, Arc<JobRow>, Fast>,
     pub(crate) dead: Vec<JobId>,
-    /// What was taken out of the history, or may leave it now.
+    /// The purges and retention changes that remove jobs from the history.
     pub(crate) removals: Vec<Arc<Removal>>,
-    /// Where administrative requests stand in the log for the first time: index, position in the entry.
+    /// The first occurrence of each administrative request in the log: its index and its position in the entry.
     pub(crate) requests: BTreeMap<RequestId, (LogIndex, usize)>,
-    /// State hash after each index, from the node that came there first.
+    /// The state hash after each index, from the first node that applied the entry.
     pub(crate) hashes: Vec<u64>,
-    /// Highest fence the fenced resource has seen of each job.
+    /// The highest fencing token that the fenced resource has seen for each job.
     pub(crate) resource: HashMap<JobId, u64, Fast>,
     pub(crate) weather: ActiveFaults,
     pub(crate) in_force: BTreeMap<usize, InForce>,
     pub(crate) facts: Option<Facts>,
-    /// Where the history goes besides.
+    /// An optional writer that receives a copy of the history.
     copy: Option<&'w mut dyn Write>,
     line: Line,
     pub(crate) stats: Stats,
-    /// What the simulator itself found wrong.
+    /// The failures that the simulator itself detected.
     pub(crate) failures: Vec<String>,
     pub(crate) trace: u64,
 }
@@ -265,7 +266,7 @@ impl<'w> World<'w> {
         }
     }
 
-    /// Puts something on the queue for this time.
+    /// Schedules an event for the time `at`.
     pub(crate) fn at(&mut self, at: Micros, what: What) {
         self.sequence += 1;
         self.queue.push(Due {
@@ -275,12 +276,12 @@ impl<'w> World<'w> {
         });
     }
 
-    /// Puts something on the queue for later.
+    /// Schedules an event after a delay.
     pub(crate) fn after(&mut self, wait: Micros, what: What) {
         self.at(self.now + wait, what);
     }
 
-    /// Lets the next thing happen. False if the world has stopped.
+    /// Processes the next event. Returns `false` if the queue is empty.
     pub(crate) fn step(&mut self) -> bool {
         let Some(due) = self.queue.pop() else {
             return false;
@@ -308,7 +309,7 @@ impl<'w> World<'w> {
         true
     }
 
-    /// Writes into the history, if there is one.
+    /// Adds a record to the history, if the run records one.
     pub(crate) fn note(&mut self, record: impl FnOnce(Micros) -> Record) {
         if self.facts.is_none() {
             return;
@@ -331,17 +332,17 @@ impl<'w> World<'w> {
         }
     }
 
-    /// The correct wall-clock time.
+    /// Returns the correct wall-clock time.
     pub(crate) fn time(&self) -> u64 {
         EPOCH_MS + self.now / 1000 + self.skipped
     }
 
-    /// Wall clock of a node.
+    /// Returns the time on a node's wall clock.
     pub(crate) fn clock(&self, node: usize) -> u64 {
         self.time().saturating_add_signed(self.nodes[node].skew)
     }
 
-    /// Time a message takes; `None` = it is lost.
+    /// Returns the latency of a message, or `None` if the message is lost.
     pub(crate) fn trip(&mut self) -> Option<Micros> {
         if self.weather.drop > 0 && self.rng.percent(15) {
             self.effect(FaultKind::Drop);
@@ -355,7 +356,7 @@ impl<'w> World<'w> {
         Some(time)
     }
 
-    /// All clients have made all their calls.
+    /// Returns whether all clients have completed all their calls.
     pub(crate) fn clients_done(&self) -> bool {
         self.clients.iter().all(Client::done)
     }

@@ -175,7 +175,7 @@ impl Profile {
 }
 
 impl Workload {
-    /// Returns a job that no other job can stand in for, as batches and atomic enqueues need.
+    /// Returns a job without an idempotency key or unique key, as batches and atomic enqueues require.
     pub(super) fn keyless_job(&mut self, tenant: &Name, rng: &mut Rng) -> JobSpec {
         let profile = self.profile;
         let mut spec = profile.job(tenant, self.now, rng);
@@ -216,7 +216,7 @@ impl Workload {
         spec
     }
 
-    /// Most jobs with the same key are duplicates, and the others conflict.
+    /// Adds an idempotency key. Most jobs with the same key are duplicates, and the others conflict.
     fn add_idempotency_key(&self, spec: &mut JobSpec, rng: &mut Rng) {
         let key = (self.jobs_created / 8).saturating_sub(rng.below(20));
         spec.idempotency_key = Some(format!("key-{}-{key}", self.number).into());

@@ -86,7 +86,7 @@ fn enqueue_many(load: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Acti
     Some(Action::EnqueueMany { jobs, all_or_nothing })
 }
 
-/// Few keys of one tenant are debounced, so that calls meet while the job waits.
+/// Enqueues a debounced job. Only a few keys of one tenant are used, so that calls collide while the job is waiting.
 fn debounce(load: &mut Workload, _: Name, rng: &mut Rng) -> Option<Action> {
     let profile = load.profile;
     let mut spec = profile.plain(profile.tenants[0], new_id(load.now, rng));
@@ -111,7 +111,7 @@ fn stats(load: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Action> {
     Some(Action::Stats { tenant, queue })
 }
 
-/// Some handlers ignore a cancellation, so that the grace period ends.
+/// Returns an optional grace period. Some handlers ignore a cancellation, so some grace periods expire.
 fn grace(load: &Workload, rng: &mut Rng) -> Option<Millis> {
     rng.percent(50).then(|| load.profile.time(0, 300, rng))
 }
@@ -214,7 +214,7 @@ fn cancel_workflow(load: &mut Workload, _: Name, rng: &mut Rng) -> Option<Action
     ))
 }
 
-/// Few batches are open at a time, so that enqueues race with seals and cancellations.
+/// Opens, fills or closes a batch. Few batches are open at a time, so that enqueues race with seals and cancellations.
 fn use_batch(load: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Action> {
     if load.open_batches.len() < 2 {
         return Some(open_batch(load, tenant, None, rng));
@@ -258,7 +258,7 @@ fn open_batch(load: &mut Workload, tenant: Name, parent: Option<JobId>, rng: &mu
     })
 }
 
-/// Events use two tenants, so that they meet rules and waiting jobs in a short run.
+/// Picks one of only two tenants, so that events match rules and waiting jobs even in a short run.
 fn event_tenant(load: &Workload, rng: &mut Rng) -> &'static str {
     rng.pick(&load.profile.tenants[1..3])
 }

@@ -8,7 +8,7 @@ use crate::workload::{Action, Profile, Rng};
 pub const BUILDS: [&str; 3] = ["v1", "v2", "v3"];
 
 impl Profile {
-    /// The targets are few and they overlap, so that changes meet active rollouts and precedence matters.
+    /// Returns a few overlapping targets, so that changes hit active rollouts and precedence matters.
     fn rollout_targets(&self) -> [(Option<&'static str>, LimitLevel, &'static str); 3] {
         [
             (None, LimitLevel::Kind, self.kinds[0].name),

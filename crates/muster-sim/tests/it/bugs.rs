@@ -19,7 +19,7 @@ fn options(seed: u64) -> Options {
     }
 }
 
-/// The first seed with which a bug is found.
+/// Returns the first seed that detects the bug.
 fn finds(bug: LogBug) -> Option<u64> {
     (0..SEEDS).find(|seed| !sim::run(options(*seed), Some(bug)).good())
 }

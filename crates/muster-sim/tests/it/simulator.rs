@@ -58,8 +58,9 @@ fn fixed_seeds_pass_and_use_every_feature() {
     );
 }
 
-/// 6206: a session gathered slots for lanes that a limit had stopped, and nodes that had not tried them yet went on longer than
-/// one that was restored in between. The others: the judge took a leader's clock that had jumped for lateness.
+/// Seed 6206 covers a session that reserves slots for lanes that a limit has stopped. Nodes that have not tried those
+/// lanes yet must not keep reserving for longer than a node that was restored in the meantime. The other seeds cover
+/// jumps of the leader's clock, which the checkers must not mistake for late timers.
 #[test]
 fn seeds_that_found_bugs_pass() {
     for seed in [5450, 5956, 6206, 6491, 718_518_773_936, 931_000_000_417] {
@@ -106,7 +107,7 @@ fn a_written_history_says_the_same() {
 #[test]
 fn each_tick_fires_once_through_a_thousand_leader_kills() {
     let options = Options {
-        // The schedules are deleted while their last ticks may still wait.
+        // Two extra kills, because the schedules are deleted while their last ticks may still be pending.
         calls: 1_002,
         mode: Mode::Ticks,
         ..options(2)
@@ -132,7 +133,7 @@ fn each_tick_fires_once_through_a_thousand_leader_kills() {
             };
             let second = (first - epoch) / 1_000;
             seconds.entry(schedule).or_default().push(second);
-            // The leader of term N dies in second N.
+            // The leader of term N is killed in second N.
             if entry.term == second && job != Id::default() {
                 by_the_killed.insert(second);
             }

@@ -57,7 +57,7 @@ impl Kind {
         }
     }
 
-    /// What an acknowledgement means.
+    /// Describes the durability of an acknowledged job.
     pub fn durability(self) -> &'static str {
         match self {
             Self::Muster => "3 nodes; synced on a majority and applied",
@@ -72,7 +72,7 @@ impl Kind {
         }
     }
 
-    /// Its acknowledged jobs are on so many nodes, or on a majority of them.
+    /// Returns the number of nodes that store each job. An acknowledged job is on at least a majority of them.
     pub fn replicas(self) -> usize {
         match self {
             Self::Redis => 1,
@@ -81,11 +81,11 @@ impl Kind {
     }
 }
 
-/// A running system. Dropping it ends it.
+/// A running system. Dropping it stops its servers.
 #[async_trait]
 pub trait System: Send + Sync {
     fn version(&self) -> String;
-    /// Of the processes that hold its data.
+    /// Returns the IDs of the server processes that store the system's data.
     fn pids(&self) -> Vec<u32>;
     /// Returns the same process IDs, grouped by node.
     fn pids_by_node(&self) -> Vec<Vec<u32>> {
@@ -101,7 +101,7 @@ pub trait System: Send + Sync {
     }
     /// Returns the data directory.
     fn path(&self) -> &Path;
-    /// Makes a queue and connects to where it is served best.
+    /// Creates a queue and connects to the node that serves it best.
     async fn queue(&self, name: &str) -> Result<Arc<dyn Queue>>;
 }
 
@@ -116,19 +116,20 @@ pub trait Queue: Send + Sync {
     async fn prepare_drain(&self) -> Result<()> {
         Ok(())
     }
-    /// Starts the workers, each with a connection of its own.
+    /// Starts the workers. Each has its own connection.
     async fn work(&self, seen: Seen) -> Result<Crew>;
-    /// Waits until the system itself counts every job as done; for systems that do not answer acknowledgements of workers.
+    /// Waits until the system counts every job as done. Needed for systems that do not confirm a worker's
+    /// acknowledgements.
     async fn settled(&self) -> Result<()> {
         Ok(())
     }
-    /// Removes it with what is left in it, where a system can do so at once.
+    /// Deletes the queue and its remaining jobs, if the system can do so in one operation.
     async fn remove(&self) -> Result<()> {
         Ok(())
     }
 }
 
-/// Starts a system and waits until it can take jobs.
+/// Starts a system and waits until it accepts jobs.
 pub async fn start(kind: Kind, args: &Args) -> Result<Box<dyn System>> {
     Ok(match kind {
         Kind::Muster => Box::new(muster::Muster::start(args).await?),

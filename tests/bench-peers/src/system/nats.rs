@@ -24,7 +24,7 @@ use crate::servers::{START_TIME, Servers, command};
 
 const NODES: usize = 3;
 const CONSUMER: &str = "workers";
-/// Until the last acknowledgements have been counted.
+/// How long to wait for the server to process the last acknowledgements.
 const SETTLE_TIME: Duration = Duration::from_secs(20);
 
 pub struct Nats {
@@ -127,7 +127,8 @@ async fn connect(port: u16) -> Result<Context> {
     Ok(jetstream::new(client.context("connecting to NATS")?))
 }
 
-/// Servers that have just started refuse until they know each other.
+/// Creates a stream. Retries on errors, because newly started servers reject the request until they have formed a
+/// cluster.
 async fn make_stream(context: &Context, name: &str) -> Result<jetstream::stream::Stream> {
     let deadline = Instant::now() + START_TIME;
     loop {
@@ -147,7 +148,7 @@ async fn make_stream(context: &Context, name: &str) -> Result<jetstream::stream:
     }
 }
 
-/// Position of the server with this name.
+/// Returns the index of the server with the given name, which a stream or consumer reported as its leader.
 fn leader_of(name: Option<&str>) -> Result<usize> {
     let position = name.and_then(|name| name.strip_prefix("node-"));
     position
@@ -160,7 +161,7 @@ struct Lane {
     context: Context,
     worker_port: u16,
     name: String,
-    /// Workers wait for an answer to each of their acknowledgements, as those of Muster do.
+    /// Whether workers wait for the server to confirm each acknowledgement, as Muster's workers do.
     confirmed: bool,
 }
 
@@ -172,7 +173,7 @@ impl Queue for Lane {
         Ok(())
     }
 
-    /// There is no call for a batch: all are sent, then all are awaited.
+    /// NATS has no batch call, so this sends all jobs and then awaits all acknowledgements.
     async fn enqueue_batch(&self, payloads: Vec<Vec<u8>>) -> Result<()> {
         try_join_all(payloads.into_iter().map(|payload| self.enqueue(payload))).await?;
         Ok(())

@@ -26,9 +26,10 @@ use crate::crew::{Crew, Seen};
 use crate::servers::{Servers, command};
 
 const NODES: usize = 3;
-/// Of the producers. The server gives each a process of its own.
+/// The number of producer channels. The server runs each channel in its own Erlang process.
 const CHANNELS: usize = 8;
-/// Delivery mode: on disk. Quorum queues know no other, and say so to nobody who asks for it.
+/// The AMQP delivery mode for messages that are stored on disk. Quorum queues silently use this mode regardless of the
+/// requested one.
 const PERSISTENT: u8 = 2;
 
 pub struct RabbitMq {
@@ -46,7 +47,8 @@ impl RabbitMq {
         let ports = free_ports(2 * NODES + 1)?;
         let (epmd, ports) = ports.split_first().context("no ports")?;
         write_config(servers.path())?;
-        // Erlang's port mapper, which the first node would else leave behind as a daemon.
+        // Start Erlang's port mapper explicitly. Otherwise the first node would start it as a daemon that outlives the
+        // benchmark.
         let mut mapper = command(&args.packages.join("usr/bin/epmd"), &args.packages, servers.path());
         mapper.args(["-port", &epmd.to_string(), "-address", "127.0.0.1"]);
         servers.start("epmd", &mut mapper)?;
@@ -55,7 +57,8 @@ impl RabbitMq {
         for (id, pair) in (1..).zip(ports.chunks_exact(2)) {
             let mut node = node(&home, args, &servers, id, pair, *epmd)?;
             servers.start(&format!("node-{id}"), &mut node)?;
-            // The others find a cluster to join; three that start at once wait for each other much longer.
+            // Let the first node form the cluster before the others join. Three nodes that start simultaneously take
+            // much longer to find each other.
             if id == 1 {
                 servers.until_listening(pair[0]).await?;
             }
@@ -68,7 +71,7 @@ impl RabbitMq {
     }
 }
 
-/// Folder of the server's own files.
+/// Returns the server's installation directory.
 fn installed(packages: &Path) -> Result<PathBuf> {
     let lib = packages.join("usr/lib/rabbitmq/lib");
     let entries = fs::read_dir(&lib).with_context(|| format!("reading {}", lib.display()))?;
@@ -96,7 +99,7 @@ fn node(home: &Path, args: &Args, servers: &Servers, id: usize, ports: &[u16], e
     let file = |name: &str| servers.path().join(name);
     let mut node = command(&home.join("sbin/rabbitmq-server"), &args.packages, servers.path());
     node.arg("-noinput")
-        // The script then becomes the node instead of starting it, so that its process id is the node's.
+        // Makes the script `exec` the node instead of spawning it, so that the child's process id is the node's.
         .env("RABBITMQ_ALLOW_INPUT", "1")
         .env("RABBITMQ_NODENAME", format!("peer{id}@localhost"))
         .env("RABBITMQ_NODE_IP_ADDRESS", "127.0.0.1")
@@ -109,7 +112,7 @@ fn node(home: &Path, args: &Args, servers: &Servers, id: usize, ports: &[u16], e
         .env("ERL_EPMD_PORT", epmd.to_string())
         .env("ERL_EPMD_ADDRESS", "127.0.0.1")
         .env("RABBITMQ_CONFIG_FILE", file("rabbitmq.conf"))
-        // Neither the packages' nor the machine's own settings.
+        // Ignore the settings of both the package and the machine.
         .env("RABBITMQ_CONF_ENV_FILE", file("none"))
         .env("RABBITMQ_ENABLED_PLUGINS_FILE", file("none"))
         .env("RABBITMQ_MNESIA_BASE", &data)
@@ -189,13 +192,13 @@ impl Queue for Lane {
         }
     }
 
-    /// There is no call for a batch: all are sent, then all are awaited.
+    /// RabbitMQ has no batch call, so this sends all jobs and then awaits all confirmations.
     async fn enqueue_batch(&self, payloads: Vec<Vec<u8>>) -> Result<()> {
         try_join_all(payloads.into_iter().map(|payload| self.enqueue(payload))).await?;
         Ok(())
     }
 
-    /// Acknowledgements are not answered; they count as done when they are sent.
+    /// The server does not confirm acknowledgements, so a job counts as done when its acknowledgement is sent.
     async fn work(&self, seen: Seen) -> Result<Crew> {
         let done = Arc::new(AtomicU64::new(0));
         let mut tasks = JoinSet::new();

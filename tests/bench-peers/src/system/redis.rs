@@ -58,13 +58,13 @@ impl Redis {
 fn configure(node: &mut Command, port: u16, data: &Path) {
     node.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--daemonize", "no"])
         .args(["--appendonly", "yes", "--appendfsync", "always"])
-        // No rewriting of files while it is measured.
+        // Disable snapshots and log rewrites, which would disturb the measurement.
         .args(["--save", "", "--auto-aof-rewrite-percentage", "0"])
         .arg("--dir")
         .arg(data);
 }
 
-/// From "Redis server v=7.0.15 sha=...".
+/// Extracts the version from output such as `Redis server v=7.0.15 sha=...`.
 fn version_of(text: &str) -> String {
     let mut words = text.split_whitespace();
     words.find_map(|word| word.strip_prefix("v=")).unwrap_or("?").to_owned()
@@ -150,7 +150,7 @@ impl Queue for Lane {
     }
 }
 
-/// Fetches up to [`PREFETCH`] jobs, runs them, acknowledges and deletes them in one round trip.
+/// Repeatedly fetches up to [`PREFETCH`] jobs, runs them, and then acknowledges and deletes them in one round trip.
 async fn work(
     mut connection: MultiplexedConnection,
     queue: String,

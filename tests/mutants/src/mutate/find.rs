@@ -10,12 +10,12 @@ use syn::{Attribute, BinOp, Block, Expr, Meta, ReturnType, Signature, Stmt, UnOp
 
 use crate::mutate::{Kind, Mutant, Part, Site, values};
 
-/// Calls that change how fast something is, not what it does.
+/// Functions that affect only performance. Calls to them are not mutated.
 const SPEED_ONLY: &[&str] = &["reserve", "shrink_to_fit", "shrink_to", "with_capacity"];
-/// Traits whose implementations are for people.
+/// Traits that only produce human-readable output. Their implementations are not mutated.
 const FOR_PEOPLE: &[&str] = &["Debug", "Display", "Error"];
 
-/// All mutants of a source file, numbered from `next`, and where they are.
+/// Returns the mutants of a source file, with ids starting at `next`, and their sites.
 pub fn find(file: &str, source: &str, next: u32) -> anyhow::Result<(Vec<Mutant>, Vec<Site>)> {
     let tree = syn::parse_file(source).with_context(|| file.to_owned())?;
     let mut finder = Finder {
@@ -30,7 +30,8 @@ pub fn find(file: &str, source: &str, next: u32) -> anyhow::Result<(Vec<Mutant>,
     };
     finder.visit_file(&tree);
     let mut sites = finder.sites;
-    // Outer ones first; of those with the same range, the one found first is the outer one.
+    // Sort outer sites before the sites that they contain. For equal ranges, the site that was found first is the outer
+    // one.
     sites.sort_by_key(|site| (site.range.start, std::cmp::Reverse(site.range.end)));
     Ok((finder.mutants, sites))
 }
@@ -39,10 +40,10 @@ struct Finder<'a> {
     file: &'a str,
     source: &'a str,
     next: u32,
-    /// The type whose functions are visited, with `::` behind it.
+    /// The type whose methods are being visited, followed by `::`.
     owner: String,
     function: String,
-    /// How often each name came.
+    /// How often each mutant name has occurred, so that duplicates can be numbered.
     names: BTreeMap<String, u32>,
     mutants: Vec<Mutant>,
     sites: Vec<Site>,
@@ -59,7 +60,7 @@ fn without_parentheses(expr: &Expr) -> &Expr {
     }
 }
 
-/// Tests.
+/// Returns whether an item has a `#[test]` or `#[cfg(...)]` attribute. Such items are not mutated.
 fn is_left_out(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|attribute| match &attribute.meta {
         Meta::List(list) => list.path.is_ident("cfg"),
@@ -76,7 +77,7 @@ fn has_let(expr: &Expr) -> bool {
 }
 
 impl Finder<'_> {
-    /// The source of a range on one line, not too long.
+    /// Returns the source text of a range on a single line, truncated to 90 characters.
     fn text(&self, range: &Range<usize>) -> String {
         let text = self.source[range.clone()]
             .split_whitespace()
@@ -114,7 +115,7 @@ impl Finder<'_> {
         self.sites.push(Site { range, parts });
     }
 
-    /// `condition` becomes `condition != on(id)`.
+    /// Adds a mutant that negates a condition, by rewriting it to `condition != on(id)`.
     fn negation(&mut self, condition: Range<usize>, change: String) {
         let id = self.mutant(condition.start, Kind::Negation, change);
         let parts = vec![
@@ -127,7 +128,8 @@ impl Finder<'_> {
         self.site(condition, parts);
     }
 
-    /// A part of a condition that can be left out, unless it is a part of the same sort, whose own parts can.
+    /// Adds a mutant that removes an operand of `&&` or `||`. An operand that uses the same operator is skipped,
+    /// because its own operands are mutated instead.
     fn operand(&mut self, operand: &Expr, and: bool) {
         let same = match operand {
             Expr::Binary(binary) => matches!((&binary.op, and), (BinOp::And(_), true) | (BinOp::Or(_), false)),
@@ -175,7 +177,8 @@ impl Finder<'_> {
         self.operand(right, and);
     }
 
-    /// Both sides are taken once, then one of the operators is used.
+    /// Adds mutants that replace a binary operator. The generated code evaluates both operands once, then applies the
+    /// selected operator.
     fn operator(&mut self, kind: Kind, whole: Range<usize>, [left, right]: [Range<usize>; 2], operators: [&str; 3]) {
         let [before, others @ ..] = operators;
         let by_reference = kind == Kind::Comparison;
@@ -214,7 +217,8 @@ impl Finder<'_> {
         self.site(whole, parts);
     }
 
-    /// `a += b`; the place is written twice, so nothing in it is changed.
+    /// Adds a mutant that swaps `+=` and `-=`. The left-hand side appears twice in the generated code, so it is not
+    /// mutated itself.
     fn assignment(&mut self, whole: Range<usize>, place: &Range<usize>, right: &Expr, [before, other]: [&str; 2]) {
         let [value, place] = [range(right), place.clone()];
         let text = self.source[place.clone()].to_owned();
@@ -271,7 +275,7 @@ impl Finder<'_> {
     }
 }
 
-/// Whether leaving the statement out says something.
+/// Returns whether removing this statement is a meaningful mutation.
 fn is_telling(expr: &Expr) -> bool {
     match expr {
         Expr::Try(inner) => is_telling(&inner.expr),
@@ -299,7 +303,7 @@ fn is_assignment(operator: &BinOp) -> bool {
     )
 }
 
-/// The operator and its opposite.
+/// Returns a compound assignment operator and its inverse.
 fn compound(operator: &BinOp) -> Option<[&'static str; 2]> {
     match operator {
         BinOp::AddAssign(_) => Some(["+=", "-="]),
@@ -309,7 +313,7 @@ fn compound(operator: &BinOp) -> Option<[&'static str; 2]> {
 }
 
 impl<'ast> Visit<'ast> for Finder<'_> {
-    // Constant expressions cannot ask which mutant is on.
+    // Constant expressions cannot check at run time which mutant is active.
     fn visit_item_const(&mut self, _: &'ast syn::ItemConst) {}
     fn visit_item_static(&mut self, _: &'ast syn::ItemStatic) {}
     fn visit_item_enum(&mut self, _: &'ast syn::ItemEnum) {}
@@ -379,7 +383,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_expr_if(&mut self, branch: &'ast syn::ExprIf) {
-        // Operators in a condition have mutants of their own.
+        // Conditions with an operator are skipped, because the operator has its own mutants.
         if !matches!(
             without_parentheses(&branch.cond),
             Expr::Binary(_) | Expr::Unary(_) | Expr::Let(_) | Expr::Lit(_)

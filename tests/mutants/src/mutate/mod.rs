@@ -14,30 +14,30 @@ use serde::{Deserialize, Serialize};
 pub use self::find::find;
 pub use self::write::{Segment, write};
 
-/// What sort of change a mutant is.
+/// The kind of change that a mutant makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// A function returns at once.
+    /// A function returns immediately.
     Body,
-    /// A comparison is another one, with its boundary or its direction changed.
+    /// A comparison has its boundary or its direction changed.
     Comparison,
-    /// A condition is its opposite.
+    /// A condition is negated.
     Negation,
-    /// `&&` for `||`, or the other way round.
+    /// `&&` and `||` are swapped.
     Connective,
-    /// A part of a condition is not asked.
+    /// An operand of `&&` or `||` is removed.
     Operand,
     /// The guard of a `match` arm is always true, or always false.
     Guard,
-    /// `+` for `-`, `*` for `/`, or the other way round.
+    /// `+` and `-`, or `*` and `/`, are swapped.
     Arithmetic,
-    /// A call or an assignment is left out.
+    /// A call or an assignment is removed.
     Statement,
 }
 
 impl Kind {
-    /// For people.
+    /// Returns a human-readable description.
     pub fn what(self) -> &'static str {
         match self {
             Self::Body => "function returns at once",
@@ -52,45 +52,46 @@ impl Kind {
     }
 }
 
-/// One change.
+/// A single change to the source code.
 #[derive(Clone, Debug)]
 pub struct Mutant {
-    /// From 1; 0 is none.
+    /// The mutant's id, starting at 1. The id 0 selects no mutant.
     pub id: u32,
-    /// From the root of the crate.
+    /// The path of the source file, relative to the crate's root.
     pub file: String,
-    /// Counted from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// The function that it is in.
+    /// The name of the enclosing function.
     pub function: String,
-    /// What sort.
+    /// The kind of change.
     pub kind: Kind,
-    /// What is changed, for people; with file and function it is the mutant's name, which stays when lines move.
+    /// A human-readable description of the change. Together with the file and function it forms the mutant's name,
+    /// which does not depend on line numbers.
     pub change: String,
 }
 
 impl Mutant {
-    /// Its name.
+    /// Returns a name that identifies the mutant across runs.
     pub fn name(&self) -> String {
         format!("{} {}: {}", self.file, self.function, self.change)
     }
 }
 
-/// A place with mutants.
+/// A range of source code that contains mutants.
 #[derive(Debug)]
 pub struct Site {
-    /// What is written anew.
+    /// The byte range that `parts` replaces.
     range: Range<usize>,
     parts: Vec<Part>,
 }
 
-/// What is written for a site, in turn.
+/// One piece of the code that is generated for a site.
 #[derive(Debug)]
 enum Part {
     Text(&'static str),
-    /// Source, with the sites in it.
+    /// A range of the original source, including any nested sites.
     Source(Range<usize>),
-    /// What is there for one mutant; without it the rest must be right as well.
+    /// The code for one mutant. The site must remain valid without it, because the mutant may be dropped.
     Mutant(u32, String),
 }
 

@@ -2,7 +2,7 @@
 
 use super::{Kind, find, write};
 
-/// The changes found in a function's body.
+/// Returns the descriptions of the mutants in a function body, except for those that replace the whole body.
 fn changes(body: &str) -> Vec<String> {
     let source = format!("fn f(&self) {{ {body} }}");
     let (mutants, _) = find("src/file.rs", &source, 1).expect("it parses");
@@ -10,7 +10,7 @@ fn changes(body: &str) -> Vec<String> {
     inner.map(|mutant| mutant.change).collect()
 }
 
-/// The source with all mutants but some.
+/// Returns the generated source, with all mutants except `dropped`.
 fn written(source: &str, dropped: &[u32]) -> String {
     let (_, sites) = find("src/file.rs", source, 1).expect("it parses");
     let (text, _) = write(source, &sites, &dropped.iter().copied().collect());
@@ -71,7 +71,7 @@ fn the_source_stands_between_its_mutants() {
          if crate::mutant::on(4) { *__left >= *__right } else { *__left < *__right } }) }"
     );
     assert_eq!(written(source, &[1, 2, 3, 4]), source, "without any, nothing changes");
-    // Dropped around others, and inside others.
+    // Drop every combination of outer and nested mutants.
     let source = "fn f() { if a < b + 1 && !c { d += e - 1; } }";
     let (mutants, _) = find("src/file.rs", source, 1).expect("it parses");
     for dropped in 0..1_u32 << mutants.len() {

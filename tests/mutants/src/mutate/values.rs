@@ -2,7 +2,8 @@
 
 use syn::{GenericArgument, PathArguments, ReturnType, Type, TypePath};
 
-/// Expressions of the type; none if nothing plausible is known. Some do not compile, and are dropped then.
+/// Returns expressions that a function with this return type could return, or none if no plausible value is known.
+/// Expressions that do not compile are dropped later.
 pub fn of(output: &ReturnType) -> Vec<String> {
     match output {
         ReturnType::Default => vec!["()".to_owned()],

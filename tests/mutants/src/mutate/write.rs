@@ -5,16 +5,16 @@ use std::ops::Range;
 
 use crate::mutate::{Part, Site};
 
-/// What was written for mutants, to know who is to blame when it does not compile.
+/// A range of generated code and its mutants, used to attribute compiler errors to mutants.
 #[derive(Debug)]
 pub struct Segment {
-    /// In the written file.
+    /// The byte range in the generated file.
     pub range: Range<usize>,
-    /// Whose it is.
+    /// The ids of the mutants that the range was generated for.
     pub mutants: Vec<u32>,
 }
 
-/// The source with all mutants but the dropped ones.
+/// Returns the source with all mutants except `dropped`, and the segments that were generated.
 pub fn write(source: &str, sites: &[Site], dropped: &BTreeSet<u32>) -> (String, Vec<Segment>) {
     let mut writer = Writer {
         source,
@@ -29,7 +29,7 @@ pub fn write(source: &str, sites: &[Site], dropped: &BTreeSet<u32>) -> (String, 
 
 struct Writer<'a> {
     source: &'a str,
-    /// In the order of the source, outer ones first.
+    /// Sorted in source order, with outer sites first.
     sites: &'a [Site],
     dropped: &'a BTreeSet<u32>,
     text: String,
@@ -37,7 +37,8 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    /// Copies source and writes the sites in it, of which `next` is the first; returns the first one behind it.
+    /// Copies a range of the source and expands its sites, starting with the site at index `next`. Returns the index of
+    /// the first site after the range.
     fn copy(&mut self, range: Range<usize>, mut next: usize) -> usize {
         let mut at = range.start;
         while let Some(site) = self.sites.get(next).filter(|site| site.range.end <= range.end) {

@@ -13,26 +13,26 @@ use super::trial::{self, Tried};
 use crate::chaos::Options;
 use crate::chaos::run::Running;
 
-/// A cluster is ended and judged after this, so that what is found is near its cause.
+/// After this time, a cluster is stopped and its history is checked, so that a violation can be traced to a few trials.
 const LIFE: Duration = Duration::from_mins(4);
 
-/// What a campaign is to do.
+/// The settings of a failpoint campaign.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Points whose names contain this.
+    /// Only failpoints whose names contain this text are tested.
     pub only: String,
-    /// No new trial is begun after this.
+    /// The time after which no new trial starts.
     pub time: Option<Duration>,
-    /// Decides the load.
+    /// The seed that determines the load.
     pub seed: u64,
-    /// Calls per second of all clients together.
+    /// The total calls per second of all clients.
     pub rate: u32,
-    /// Where everything is kept; `None`: only if something is wrong.
+    /// The directory in which to keep the files of all clusters. With `None`, only those of failed runs are kept.
     pub keep: Option<PathBuf>,
 }
 
 impl Settings {
-    /// What repeats a campaign.
+    /// Returns the command line that repeats the campaign.
     pub fn command(&self) -> String {
         let mut command = format!("scripts/failpoints --seed {} --rate {}", self.seed, self.rate);
         // Writing to a string cannot fail.
@@ -45,10 +45,11 @@ impl Settings {
         command
     }
 
-    /// Of one of its clusters.
+    /// Returns the chaos options for the campaign's cluster with the given number.
     fn life(&self, number: u64) -> Options {
         Options {
-            // What is demanded of the load; a life with few trials is short.
+            // This only sets the minimum load that the checkers require. A cluster with few trials runs for a short
+            // time.
             time: Duration::from_secs(10),
             nodes: 3,
             seed: self.seed + number,
@@ -61,7 +62,7 @@ impl Settings {
     }
 }
 
-/// Makes all trials and has what was seen judged.
+/// Runs all trials and checks the recorded histories.
 pub async fn run(settings: &Settings) -> Outcome {
     let begun = Instant::now();
     let mut all = points();
@@ -112,7 +113,7 @@ fn say(trial: &Trial, tried: &Tried, number: usize, of: usize) {
         tried.took.as_secs_f64()
     );
     let mut out = std::io::stderr();
-    // What was not hit stays to be read.
+    // Keep the lines of missed failpoints visible instead of overwriting them.
     let _ = if out.is_terminal() && hit > 0 {
         write!(out, "\r\x1b[K{line}")
     } else {

@@ -13,8 +13,8 @@ pub use campaign::{Settings, run};
 pub use outcome::Outcome;
 pub use points::{Point, list, points};
 
-/// What `cluster.toml` has besides, so that much happens in little time: the log is purged soon, mostly read from the disk,
-/// and archived.
+/// Returns additional settings for `cluster.toml` that exercise many code paths quickly: the log is purged early, read
+/// mostly from disk, and archived.
 pub(super) fn tables(path: &Path) -> String {
     format!(
         "log_keep_bytes = \"1MiB\"\n\n[store]\nlog_tail = \"64KiB\"\nflush_interval = \"2s\"\n\n[backup]\nurl = \

@@ -8,25 +8,25 @@ use super::plan::{Action, OUT_OF_REACH, Role};
 use super::points::Point;
 use crate::chaos::Report;
 
-/// What came of a campaign.
+/// The results of a campaign.
 pub struct Outcome {
     pub(super) points: Vec<Point>,
-    /// By name, action and role: how often the point acted, and whether the process ended.
+    /// For each failpoint name, action and role: how often the failpoint fired, and whether the process exited.
     pub(super) tried: BTreeMap<(String, Action, Role), (u64, bool)>,
-    /// Trials that there was no time for.
+    /// The number of trials that were skipped because time ran out.
     pub(super) left: usize,
-    /// Of each life of a cluster.
+    /// The report of each cluster that the campaign ran.
     pub(super) lives: Vec<Report>,
     pub(super) time: Duration,
 }
 
 impl Outcome {
-    /// All points that were tried were hit, or are known to be out of reach, and nothing is wrong.
+    /// Returns whether all runs passed, and every tested failpoint was hit or is known to be unreachable.
     pub fn is_good(&self) -> bool {
         self.never().is_empty() && self.lives.iter().all(Report::is_good)
     }
 
-    /// Where logs, data and histories of lives lie in which something was wrong.
+    /// Returns the directories in which logs, data and histories were kept.
     pub fn kept(&self) -> impl Iterator<Item = &std::path::Path> {
         self.lives.iter().filter_map(|life| life.kept.as_deref())
     }
@@ -41,7 +41,7 @@ impl Outcome {
         ours.map(|((_, action, role), tried)| ((*action, *role), *tried))
     }
 
-    /// Points that were tried, never hit, and should have been.
+    /// Returns the failpoints that were tested and expected to be reachable, but were never hit.
     fn never(&self) -> Vec<&Point> {
         let reached = |point: &&Point| self.hits(point) > 0 || self.tries(point).next().is_none();
         let known = |point: &&Point| OUT_OF_REACH.iter().any(|(name, _)| *name == point.name);
@@ -49,7 +49,7 @@ impl Outcome {
         all.filter(|point| !reached(point) && !known(point)).collect()
     }
 
-    /// In words: what an action did to a point on each node.
+    /// Formats a table cell that describes the result of one action at a failpoint, for each role.
     fn cell(&self, point: &Point, wanted: Action) -> String {
         let tries = self.tries(point).filter(|((action, _), _)| *action == wanted);
         let words = tries.map(|((_, role), tried)| {

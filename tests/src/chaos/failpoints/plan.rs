@@ -4,20 +4,20 @@ use std::fmt;
 
 use super::points::Point;
 
-/// Points that the campaign does not reach, and why.
+/// The failpoints that the campaign cannot reach, with the reason.
 pub(super) const OUT_OF_REACH: &[(&str, &str)] = &[(
     "checkpoint.take.between_parts",
     "more than 2,000 jobs would have to change between two checkpoints",
 )];
 
-/// What an armed point does.
+/// The action of an armed failpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Action {
-    /// The process ends at once.
+    /// The process exits immediately.
     Die,
-    /// An error is returned.
+    /// The failpoint returns an error.
     Fail,
-    /// The thread stands still for 100 ms, a few times.
+    /// The thread sleeps for 100 ms, a few times.
     Pause,
 }
 
@@ -32,7 +32,8 @@ impl Action {
         }
     }
 
-    /// As a point is armed with it. Errors and pauses end by themselves, so that the cluster goes on.
+    /// Returns the action in the syntax that arms a failpoint. Errors and pauses occur a limited number of times, so
+    /// that the cluster can recover.
     pub(super) fn armed(self) -> &'static str {
         match self {
             Self::Die => "return(die)",
@@ -41,7 +42,7 @@ impl Action {
         }
     }
 
-    /// How often it acts at most, before it is disarmed.
+    /// Returns how often the action fires before it disarms itself.
     pub(super) fn times(self) -> u64 {
         match self {
             Self::Die => 1,
@@ -50,7 +51,7 @@ impl Action {
         }
     }
 
-    /// Points that are armed at once. A pause ends nothing, so many can be tried together.
+    /// Returns how many failpoints one trial may arm. Pauses do not stop the node, so many can be tested together.
     fn together(self) -> usize {
         match self {
             Self::Die | Self::Fail => 1,
@@ -59,12 +60,12 @@ impl Action {
     }
 }
 
-/// The node on which a point is armed.
+/// The role of the node on which a failpoint is armed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Role {
     Leader,
     Follower,
-    /// One that joins, and is removed after.
+    /// A node that joins the cluster and is removed afterwards.
     Newcomer,
 }
 
@@ -78,36 +79,36 @@ impl Role {
     }
 }
 
-/// What brings a node to pass a point.
+/// An activity that makes a node reach a failpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Trigger {
-    /// Clients and workers alone.
+    /// The normal load of clients and workers.
     Load,
-    /// Jobs with large payloads, until the log is purged.
+    /// Jobs with large payloads are enqueued until the log is purged.
     Purge,
-    /// It is started again.
+    /// The node is restarted.
     Start,
-    /// It is started again with a damaged log, and refills itself.
+    /// The node is restarted with a corrupt log, and is refilled.
     Refill,
-    /// Another node does, and gets its snapshot from here.
+    /// Another node is refilled, and receives its snapshot from this node.
     Feed,
-    /// The lead is handed to it and from it.
+    /// Leadership is transferred to and from the node.
     HandOver,
     /// The leader is killed.
     Fall,
-    /// Another follower is down for longer than its sessions live.
+    /// Another follower is down until its sessions expire.
     Down,
-    /// It leads, is cut off, and comes back to another leader.
+    /// The node is partitioned while it is the leader, and reconnects after a new leader has been elected.
     CutOff,
     /// Another node joins and is removed.
     Members,
-    /// It joins and is removed.
+    /// The node joins and is removed.
     Join,
-    /// It is drained.
+    /// The node is drained.
     Drain,
     /// Workers lose their connections.
     Workers,
-    /// A backup is made.
+    /// A backup is created.
     Backup,
 }
 
@@ -115,7 +116,8 @@ use Role::{Follower, Leader, Newcomer};
 
 const BOTH: &[Role] = &[Leader, Follower];
 
-/// By the beginning of names, the first that fits: what brings a node to pass the point, and which nodes pass it.
+/// Maps a prefix of failpoint names to the trigger and the roles that reach those failpoints. The first matching prefix
+/// applies.
 const WAYS: &[(&str, Trigger, &[Role])] = &[
     ("apply.entry.after_answer", Trigger::Load, &[Leader]),
     ("apply.", Trigger::Load, BOTH),
@@ -126,7 +128,7 @@ const WAYS: &[(&str, Trigger, &[Role])] = &[
     ("hand_over.", Trigger::HandOver, &[Leader]),
     ("identity.", Trigger::Join, &[Newcomer]),
     ("join.", Trigger::Join, &[Newcomer]),
-    // All workers may have gone to one node, and drift with every connection that is lost.
+    // All workers may be connected to one node. Dropping their connections moves them between nodes.
     ("lease.", Trigger::Workers, BOTH),
     ("level.", Trigger::Refill, &[Follower]),
     ("log.make.", Trigger::Refill, &[Follower]),
@@ -190,7 +192,7 @@ const WAYS: &[(&str, Trigger, &[Role])] = &[
     ("", Trigger::Load, BOTH),
 ];
 
-/// Some points, armed with one action on one node at the same time.
+/// A set of failpoints that are armed together on one node, with the same action.
 #[derive(Clone, Debug)]
 pub(super) struct Trial {
     pub(super) points: Vec<Point>,
@@ -209,14 +211,14 @@ impl fmt::Display for Trial {
     }
 }
 
-/// What brings nodes to pass a point, and which.
+/// Returns the trigger of a failpoint, and the roles that reach it.
 fn way(point: &Point) -> (Trigger, &'static [Role]) {
     let fits = |(prefix, ..): &&(&str, Trigger, &[Role])| point.name.starts_with(prefix);
     let (_, way, roles) = WAYS.iter().find(fits).expect("the last fits all");
     (*way, roles)
 }
 
-/// All trials of these points: pauses first, which disturb least.
+/// Plans all trials for the given failpoints. Pauses come first, because they are the least disruptive.
 pub(super) fn trials(points: &[Point]) -> Vec<Trial> {
     let mut trials: Vec<Trial> = Vec::new();
     for action in [Action::Pause, Action::Fail, Action::Die] {

@@ -7,21 +7,21 @@ use std::path::{Path, PathBuf};
 /// A failpoint.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Point {
-    /// Its name.
+    /// The failpoint's name.
     pub name: String,
-    /// The file it is in, from the root of the repository.
+    /// The source file that contains the failpoint, relative to the repository's root.
     pub file: String,
-    /// It can return an error.
+    /// Whether the failpoint can return an error.
     pub fails: bool,
 }
 
-/// All points of all crates, by name. One that is there twice comes twice.
+/// Returns the failpoints of all crates, sorted by name. Duplicate names are retained.
 pub fn points() -> Vec<Point> {
-    // The repository that this program was built from.
+    // Scan the repository from which this binary was built.
     let root = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
     let mut files = Vec::new();
     for crate_dir in entries(&root.join("crates")) {
-        // Its own documentation and tests have examples.
+        // The documentation and tests of `muster-failpoint` contain example failpoints.
         if !crate_dir.ends_with("muster-failpoint") {
             sources(&crate_dir.join("src"), &mut files);
         }
@@ -40,7 +40,7 @@ pub fn points() -> Vec<Point> {
     points
 }
 
-/// Names of points in a source text, and whether they can return an error.
+/// Returns the name of each failpoint in a source file, and whether it can return an error.
 fn found(text: &str) -> impl Iterator<Item = (&str, bool)> {
     text.split("failpoint!(").skip(1).filter_map(|call| {
         let (name, rest) = call.trim_start().strip_prefix('"')?.split_once('"')?;
@@ -67,7 +67,7 @@ fn sources(dir: &Path, files: &mut Vec<PathBuf>) {
     }
 }
 
-/// The list for people, as Markdown.
+/// Formats the failpoints as a Markdown table.
 pub fn list(points: &[Point]) -> String {
     let mut list = "| Point | In | Can |\n|---|---|---|\n".to_owned();
     for point in points {

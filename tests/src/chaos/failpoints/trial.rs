@@ -14,40 +14,41 @@ use super::plan::{Action, Role, Trial, Trigger};
 use super::triggers::Pusher;
 use crate::chaos::faults::{BACK, Injector, REFUSED};
 
-/// Exit code of a node that met damage, or another failure, while it ran.
+/// The exit code of a node that encountered corruption or another failure while it was running.
 const FAILED_RUNNING: i32 = 5;
-/// Between two looks at what a node says.
+/// The interval at which the node's log is read.
 const LOOK: Duration = Duration::from_millis(20);
-/// Enqueues that are acknowledged between two trials, at least.
+/// The minimum number of acknowledged enqueues between two trials.
 const PROGRESS: u64 = 20;
-/// A node that failed is gone within a second; one that is there after this goes on.
+/// How long to wait for a node to exit after an injected error. A node exits within a second of a fatal error, so one
+/// that is still running has tolerated it.
 const FAILED: Duration = Duration::from_millis(1_200);
 
-/// What came of a trial.
+/// The result of a trial.
 pub(super) struct Tried {
-    /// How often each point acted, in their order.
+    /// How often each failpoint fired, in the order of the trial's failpoints.
     pub(super) hits: Vec<u64>,
-    /// The process ended.
+    /// Whether the process exited.
     pub(super) ended: bool,
-    /// The node.
+    /// The node on which the failpoints were armed.
     pub(super) node: u64,
     pub(super) took: Duration,
 }
 
-/// How long it is waited for a node to pass a point.
+/// Returns how long to wait for a node to reach a failpoint.
 fn budget(way: Trigger) -> Duration {
     let seconds = match way {
         Trigger::Load | Trigger::Drain => 6,
         Trigger::HandOver | Trigger::Workers => 10,
         Trigger::Fall | Trigger::Down | Trigger::Backup => 15,
         Trigger::Purge | Trigger::Feed | Trigger::CutOff => 25,
-        // As long as it takes: these are done once.
+        // These triggers run only once, so they get enough time to complete.
         Trigger::Start | Trigger::Refill | Trigger::Members | Trigger::Join => 150,
     };
     Duration::from_secs(seconds)
 }
 
-/// Makes one trial.
+/// Runs one trial.
 pub(super) async fn make(injector: &Injector, trial: &Trial, number: u64) -> Tried {
     let begun = Instant::now();
     settle(injector, trial).await;
@@ -108,7 +109,7 @@ pub(super) async fn make(injector: &Injector, trial: &Trial, number: u64) -> Tri
     tried
 }
 
-/// Not the same one each time.
+/// Chooses a follower, alternating between trials.
 fn follower(injector: &Injector, number: u64) -> u64 {
     let leader = injector.observer.leader();
     let mut ids = injector.net.ids();
@@ -116,7 +117,7 @@ fn follower(injector: &Injector, number: u64) -> u64 {
     ids[number as usize % ids.len()]
 }
 
-/// Waits until all nodes answer and follow one leader, and enqueues are acknowledged.
+/// Waits until all nodes respond and follow the same leader, and enqueues are being acknowledged.
 async fn settle(injector: &Injector, trial: &Trial) {
     let acknowledged = || {
         let calls = injector.world.calls.by_kind();
@@ -139,18 +140,18 @@ async fn settle(injector: &Injector, trial: &Trial) {
     injector.world.complaints.add(complaint);
 }
 
-/// A node with armed points, looked after.
+/// Monitors a node with armed failpoints.
 struct Armed<'a> {
     injector: &'a Injector,
     trial: &'a Trial,
     node: u64,
     log: PathBuf,
-    /// Where its log file ended before.
+    /// The length of the node's log file before the trial.
     from: u64,
-    /// What it has said since.
+    /// The node's log output since the start of the trial.
     said: String,
     hits: Vec<u64>,
-    /// When a point acted first.
+    /// When a failpoint first fired.
     hit_at: Option<Instant>,
     active: bool,
     ended: Option<ExitStatus>,
@@ -184,13 +185,13 @@ impl<'a> Armed<'a> {
             self.active = false;
             self.injector.cluster().arm(self.node, []);
             if self.trial.role == Role::Newcomer {
-                // From here on it is looked after as any node that is removed.
+                // From now on, supervise the node like any other node that is being removed.
                 self.injector.start(self.node);
             }
         }
     }
 
-    /// Looks what the node has said. One that ended is started again, without the points.
+    /// Reads the node's new log output. If the node has exited, disarms the failpoints and restarts it.
     fn look(&mut self) {
         let (injector, node) = (self.injector, self.node);
         let exited = {
@@ -204,7 +205,8 @@ impl<'a> Armed<'a> {
             return self.disarm();
         }
         injector.cluster().ended(node);
-        // Damage that is met late ends a node that is to refill itself.
+        // A node that needs a refill also exits if it detects the corruption after startup. That exit is not caused by
+        // the failpoint.
         let for_point = self.last_word().is_some_and(|word| word.contains("failpoint "));
         if self.trial.way != Trigger::Refill || status.code() != Some(FAILED_RUNNING) || for_point {
             if self.active {
@@ -231,7 +233,7 @@ impl<'a> Armed<'a> {
             .seek(SeekFrom::Start(self.from + self.said.len() as u64))
             .and_then(|_| file.read_to_string(&mut new));
         if read.is_err() {
-            // Half a letter; it is whole with the next look.
+            // The log ends with an incomplete UTF-8 character. The next poll reads all of it.
             return;
         }
         self.said.push_str(&new);
@@ -244,21 +246,22 @@ impl<'a> Armed<'a> {
         }
     }
 
-    /// Nothing more is to be expected.
+    /// Returns whether the trial has observed everything that the action can cause.
     fn is_done(&self) -> bool {
         if self.ended.is_some() {
             return true;
         }
         let Some(hit_at) = self.hit_at else { return false };
         match self.trial.action {
-            // Its end is about to be seen.
+            // The node is about to exit, which ends the trial.
             Action::Die => false,
             Action::Fail => hit_at.elapsed() > FAILED,
             Action::Pause => self.hits.iter().all(|hits| *hits >= self.trial.action.times()),
         }
     }
 
-    /// A node that ended must have ended for this, and have said so.
+    /// Checks that the node did not panic, and that it exited only because of the failpoint. After an injected error,
+    /// its message must name the failpoint.
     fn judge(&self) {
         if let Some(line) = self.said.lines().find(|line| line.contains("panicked at")) {
             self.complain(&format!("panicked: {line}"));
@@ -277,7 +280,8 @@ impl<'a> Armed<'a> {
         }
     }
 
-    /// What the node said when it first ended after its point had acted, or at all.
+    /// Returns the node's first fatal error message after the failpoint fired, or since the start of the trial if it
+    /// has not fired.
     fn last_word(&self) -> Option<&str> {
         let acted = self.said.find(&format!("failpoint {}: ", self.trial.points[0].name));
         let mut lines = self.said[acted.unwrap_or_default()..].lines();
@@ -290,7 +294,7 @@ impl<'a> Armed<'a> {
     }
 }
 
-/// What a point says that it does.
+/// Returns the word that a failpoint logs when it performs the action.
 fn argument(action: Action) -> &'static str {
     match action {
         Action::Die => "die",

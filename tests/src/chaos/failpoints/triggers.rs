@@ -14,30 +14,30 @@ use crate::chaos::load;
 use crate::chaos::net::{Mode, Net};
 use crate::damage;
 
-/// Between two rounds.
+/// The delay between two repetitions of a trigger.
 const PAUSE: Duration = Duration::from_millis(200);
-/// A follower is down for longer than a session lives without its node.
+/// How long a follower stays down. This is longer than a session survives without its node.
 const DOWN: Duration = Duration::from_secs(5);
-/// A leader is cut off for longer than an election takes.
+/// How long a leader stays partitioned. This is longer than an election takes.
 const CUT_OFF: Duration = Duration::from_millis(2_500);
-/// Longest round of those that wait for something.
+/// The timeout of a trigger that waits for a result.
 const ROUND: Duration = Duration::from_secs(6);
 
-/// Someone who brings a node to pass points.
+/// Runs the trigger that makes a node reach its armed failpoints.
 pub(super) struct Pusher<'a> {
     pub(super) injector: &'a Injector,
-    /// The node.
+    /// The node whose failpoints are armed.
     pub(super) node: u64,
-    /// Of the trial.
+    /// The trial's number.
     pub(super) number: u32,
     pub(super) stop: watch::Receiver<bool>,
     pub(super) rng: StdRng,
 }
 
 impl Pusher<'_> {
-    /// Goes on until it is told to stop.
+    /// Repeats the trigger until `stop` is set.
     pub(super) async fn push(mut self, way: Trigger) {
-        // These are done once, and whole.
+        // These triggers run once, to completion.
         match way {
             Trigger::Start => return self.start_again().await,
             Trigger::Refill => return self.refill(self.node).await,
@@ -69,12 +69,12 @@ impl Pusher<'_> {
         }
     }
 
-    /// Waits for so long, or until it is told to stop.
+    /// Sleeps for `time`, or until `stop` is set.
     async fn pause(&mut self, time: Duration) {
         let _ = tokio::time::timeout(time, self.stop.wait_for(|stop| *stop)).await;
     }
 
-    /// Another node, which does not lead.
+    /// Returns a follower other than the armed node.
     fn another(&self) -> Option<u64> {
         let leader = self.injector.observer.leader();
         let ids = self.injector.net.ids();
@@ -85,7 +85,7 @@ impl Pusher<'_> {
         Operator::new(self.injector)
     }
 
-    /// Kills the node and starts it again.
+    /// Kills and restarts the node.
     async fn start_again(&mut self) {
         self.injector.kill(self.node);
         self.injector.start(self.node);
@@ -93,7 +93,7 @@ impl Pusher<'_> {
         self.pause(ROUND).await;
     }
 
-    /// Has a node refill itself, and waits until its data are whole again.
+    /// Corrupts a node's log, and waits until the node has been refilled.
     async fn refill(&mut self, id: u64) {
         let injector = self.injector;
         injector.kill(id);
@@ -103,7 +103,7 @@ impl Pusher<'_> {
         let mut whole = false;
         while !whole && since.elapsed() < BACK {
             injector.expect_down(id);
-            // The other one is looked after by the trial.
+            // The trial supervises the armed node itself.
             if id != self.node {
                 injector.supervise(id);
             }
@@ -119,18 +119,18 @@ impl Pusher<'_> {
         }
     }
 
-    /// Hands the lead to the node, or to another if it leads.
+    /// Transfers leadership to the armed node, or away from it if it is the leader.
     async fn hand_over(&mut self) {
         let to = match self.injector.observer.leader() {
             Some(leader) if leader == self.node => self.another(),
             _ => Some(self.node),
         };
         if let Some(to) = to {
-            // Through a node that does not lead, which passes it on.
+            // Send the request to a follower, which forwards it.
             let through = self.injector.cluster().address(self.another().unwrap_or(to));
             let client = Client::builder().addresses([through]).deadline(ROUND);
             let client = client.connect_lazy().expect("a good address");
-            // It may not be able to, or die of it.
+            // The transfer may fail, or crash the node.
             tokio::select! {
                 _ = client.transfer_leader(to) => {}
                 _ = self.stop.wait_for(|stop| *stop) => {}
@@ -138,7 +138,7 @@ impl Pusher<'_> {
         }
     }
 
-    /// Kills the leader, which is another node.
+    /// Kills and restarts the leader. If the armed node is the leader, transfers leadership instead.
     async fn fall(&mut self) {
         match self.injector.observer.leader() {
             Some(leader) if leader != self.node => {
@@ -159,7 +159,8 @@ impl Pusher<'_> {
         self.injector.wait_for(other).await;
     }
 
-    /// Holds all bytes to and from the leader, which is the node.
+    /// Holds all traffic to and from the armed node for a while. If it is not the leader, transfers leadership to it
+    /// instead.
     async fn cut_off(&mut self) {
         if self.injector.observer.leader() != Some(self.node) {
             return self.hand_over().await;
@@ -173,7 +174,7 @@ impl Pusher<'_> {
         self.pause(Duration::from_secs(1)).await;
     }
 
-    /// Has the log grow, so that it is purged.
+    /// Grows the log, so that it is purged.
     async fn fill_log(&mut self) {
         let world = &self.injector.world;
         tokio::select! {
@@ -189,7 +190,7 @@ impl Pusher<'_> {
         let _ = client.undrain_node(self.node).await;
     }
 
-    /// Asks the node for a backup.
+    /// Requests a backup from the node.
     async fn back_up(&mut self) {
         let running = {
             let cluster = self.injector.cluster();
@@ -201,7 +202,8 @@ impl Pusher<'_> {
         }
     }
 
-    /// A node joins and is removed. It shows its token to this member, or to any.
+    /// Adds a node and removes it again. The node presents its join token to `member`, or to any member if that is
+    /// `None`.
     async fn join(&mut self, member: Option<u64>) {
         let injector = self.injector;
         let id = injector.next_id.load(Ordering::Relaxed);
@@ -215,7 +217,7 @@ impl Pusher<'_> {
             let complaint = format!("node {id} was to join and to be removed: {reason}");
             injector.world.complaints.add(complaint);
         }
-        // Its process hears of it and ends.
+        // Wait until the removed node learns of its removal and exits.
         let since = Instant::now();
         while injector.net.ids().contains(&id) && since.elapsed() < BACK {
             injector.look_after();

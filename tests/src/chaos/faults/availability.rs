@@ -11,29 +11,29 @@ use super::schedule::Injector;
 use crate::chaos::applied::AppliedLogs;
 use crate::{Cluster, NodePorts};
 
-/// Longest start of a node on a busy machine, its log read.
+/// The maximum time for a node to start on a busy machine, including the replay of its log.
 pub(in crate::chaos) const BACK: Duration = Duration::from_mins(1);
-/// Exit code of a node that the cluster refuses.
+/// The exit code of a node that the cluster rejects.
 pub(in crate::chaos) const REFUSED: i32 = 4;
 
-/// Nodes for which it is not as usual.
+/// The nodes that are not expected to be running normally.
 #[derive(Default)]
 pub(crate) struct Exceptions {
-    /// Down on purpose, until they are started again.
+    /// Nodes that are down on purpose, until they are restarted.
     down: HashSet<u64>,
-    /// Asked to leave the cluster.
+    /// Nodes whose removal from the cluster has been requested.
     leaving: HashMap<u64, Leaving>,
-    /// Their data are gone: they do not come back.
+    /// Nodes whose data was deleted. They are never restarted.
     lost: HashSet<u64>,
 }
 
 impl Exceptions {
-    /// It left, or is lost: nobody starts it again.
+    /// Returns whether the node was removed or lost its data, and must therefore not be restarted.
     fn is_gone(&self, id: u64) -> bool {
         self.lost.contains(&id) || self.leaving.get(&id).is_some_and(|leaving| leaving.ended)
     }
 
-    /// Notes that a node which was asked to leave has ended for it. False: it ended for another reason.
+    /// Records that a node exited because it was removed. Returns `false` if it exited for another reason.
     fn note_removal(&mut self, id: u64, status: ExitStatus) -> bool {
         match self.leaving.get_mut(&id) {
             Some(leaving) if status.code() == Some(REFUSED) => {
@@ -47,9 +47,9 @@ impl Exceptions {
 
 #[derive(Clone, Copy, Default)]
 struct Leaving {
-    /// The cluster says that it left.
+    /// Whether the cluster reports that the node was removed.
     left: bool,
-    /// The process ended by itself and said that it was removed.
+    /// Whether the process exited with the code that indicates its removal.
     ended: bool,
 }
 
@@ -62,12 +62,12 @@ impl Injector {
         self.cluster.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A node may end by itself until it is started again.
+    /// Allows a node to be down or to exit, until `start` is called for it.
     pub(in crate::chaos) fn expect_down(&self, id: u64) {
         self.exceptions().down.insert(id);
     }
 
-    /// SIGKILL. False: it did not run.
+    /// Sends SIGKILL to a node. Returns `false` if it was not running.
     pub(in crate::chaos) fn kill(&self, id: u64) -> bool {
         self.expect_down(id);
         let mut cluster = self.cluster();
@@ -79,7 +79,7 @@ impl Injector {
         ran
     }
 
-    /// Starts a node that does not run, unless it is gone.
+    /// Starts a node that is not running, unless it was removed or lost its data.
     pub(in crate::chaos) fn start(&self, id: u64) {
         let mut cluster = self.cluster();
         let mut exceptions = self.exceptions();
@@ -89,8 +89,8 @@ impl Injector {
         exceptions.down.remove(&id);
     }
 
-    /// Starts a node again that ended by itself, as a supervisor does, unless it ended for having been removed. True: it had
-    /// ended and runs again.
+    /// Restarts a node that has exited, as a supervisor would, unless it exited because it was removed. Returns whether
+    /// the node was restarted.
     pub(in crate::chaos) fn supervise(&self, id: u64) -> bool {
         let status = {
             let mut cluster = self.cluster();
@@ -104,13 +104,13 @@ impl Injector {
         again
     }
 
-    /// Room on its disk, as a node says.
+    /// Returns the disk space status that a node reports.
     pub(in crate::chaos) async fn room(&self, id: u64) -> Option<&'static str> {
         Some(self.observer.ask(id).await?.storage.room)
     }
 
-    /// Waits until a node answers. Its process has just been started or thawed, so an answer is a new one. False at once
-    /// if it is not to come back.
+    /// Waits until a node responds. The process has just been started or resumed, so any response is fresh. Returns
+    /// `false` after a timeout, or immediately if the node will not return.
     pub(in crate::chaos) async fn wait_for(&self, id: u64) -> bool {
         let end = Instant::now() + BACK;
         while Instant::now() < end && self.stays(id) {
@@ -122,12 +122,12 @@ impl Injector {
         false
     }
 
-    /// False: it left, or is lost.
+    /// Returns whether the node is still part of the run, meaning that it was not removed and did not lose its data.
     pub(in crate::chaos) fn stays(&self, id: u64) -> bool {
         !self.exceptions().is_gone(id) && self.net.ids().contains(&id)
     }
 
-    /// A node comes: everything but its process.
+    /// Sets up the proxies, configuration and machine of a new node, without starting it.
     pub(in crate::chaos) async fn prepare(&self, own: NodePorts, members: &[u64]) -> std::io::Result<()> {
         self.net.open(own.id, own.peer).await?;
         let mut cluster = self.cluster();
@@ -141,24 +141,25 @@ impl Injector {
         self.machines.prepare(&mut cluster, own.id)
     }
 
-    /// A node has joined: clients and workers may begin at it.
+    /// Registers a node that has joined, so that clients, workers and the observer connect to it.
     pub(in crate::chaos) fn welcome(&self, id: u64) {
         let address = self.cluster().address(id);
         self.world.addresses.add(id, address.clone());
         self.observer.watch(id, address);
     }
 
-    /// From now on a node may find out that it was removed.
+    /// Allows a node to exit because it was removed.
     pub(in crate::chaos) fn may_leave(&self, id: u64) {
         self.exceptions().leaving.entry(id).or_default();
     }
 
-    /// A node that was asked to leave has left. Its process must find out and end.
+    /// Records that a node's removal has completed. Its process must notice the removal and exit.
     pub(in crate::chaos) fn has_left(&self, id: u64) {
         self.exceptions().leaving.entry(id).or_default().left = true;
     }
 
-    /// A node that was asked to leave stays.
+    /// Records that a node's removal did not happen. If the node exited as if it had been removed, reports that and
+    /// restarts it.
     pub(in crate::chaos) fn stays_after_all(&self, id: u64) {
         let leaving = self.exceptions().leaving.remove(&id);
         if leaving.is_some_and(|leaving| leaving.ended) {
@@ -168,14 +169,14 @@ impl Injector {
         }
     }
 
-    /// Nodes that were asked to leave and whose process has not ended.
+    /// Returns the nodes whose removal was requested and that have not been retired yet.
     pub(in crate::chaos) fn leaving(&self) -> Vec<u64> {
         self.exceptions().leaving.keys().copied().collect()
     }
 
-    /// A node's disk is lost: killed, its data deleted, never to come back.
+    /// Simulates the loss of a node's disk: kills the node and deletes its data permanently.
     pub(in crate::chaos) fn lose(&self, id: u64) {
-        // First, so that nobody starts it again.
+        // Mark the node first, so that no other task restarts it.
         self.exceptions().lost.insert(id);
         self.kill(id);
         let cluster = self.cluster();
@@ -184,8 +185,8 @@ impl Injector {
         }
     }
 
-    /// Starts a node that lost its data under its old id, which it must be refused, if it reaches anyone in time.
-    /// `None`: it did not.
+    /// Starts a node that lost its data under its old id, and returns whether the cluster rejected it. Returns `None`
+    /// if the node did not exit within `limit`, because it may not have reached a member.
     pub(in crate::chaos) async fn is_refused(&self, id: u64, limit: Duration) -> Option<bool> {
         self.cluster().start_node(id);
         let end = Instant::now() + limit;
@@ -199,7 +200,7 @@ impl Injector {
         None
     }
 
-    /// Nothing is left of a node.
+    /// Removes a node from the harness: its address, its proxies and its process entry.
     pub(in crate::chaos) fn retire(&self, id: u64) {
         self.world.addresses.remove(id);
         self.observer.unwatch(id);
@@ -210,7 +211,7 @@ impl Injector {
         exceptions.leaving.remove(&id);
     }
 
-    /// Looks for nodes that ended by themselves. Only those may that were removed; others are started again.
+    /// Reports and restarts nodes that exited unexpectedly, and retires nodes that exited after their removal.
     pub(crate) fn look_after(&self) {
         for id in self.net.ids() {
             let Some(status) = self.ended(id) else { continue };
@@ -235,7 +236,7 @@ impl Injector {
         }
     }
 
-    /// How a node ended by itself, if it did and was not brought down on purpose.
+    /// Returns the exit status of a node that exited unexpectedly.
     fn ended(&self, id: u64) -> Option<ExitStatus> {
         let mut cluster = self.cluster();
         let exceptions = self.exceptions();
@@ -246,7 +247,7 @@ impl Injector {
         cluster.ended(id)
     }
 
-    /// Nodes that are neither gone nor on their way out.
+    /// Returns the nodes that are neither gone nor being removed.
     pub(crate) fn staying(&self) -> Vec<u64> {
         let leaving = self.leaving();
         let mut ids = self.net.ids();
@@ -254,7 +255,7 @@ impl Injector {
         ids
     }
 
-    /// Panics that a node survived are in its log alone.
+    /// Searches the nodes' logs for panics, which are otherwise invisible if the process survives them.
     pub(crate) fn look_for_panics(&self) {
         for id in self.staying() {
             let log = self.cluster().log(id);
@@ -266,7 +267,7 @@ impl Injector {
         }
     }
 
-    /// Everything passes, everything runs that is to.
+    /// Heals all links, starts all nodes that should be running, and waits until they respond.
     pub(crate) async fn heal(&self) {
         self.net.heal();
         for id in self.net.ids() {

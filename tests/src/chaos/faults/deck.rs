@@ -5,7 +5,7 @@ use rand::seq::SliceRandom;
 
 use super::{Fault, Sort};
 
-/// A shuffled deck; shuffled anew when it is used up.
+/// A shuffled deck of faults, which is reshuffled when it runs out.
 pub(super) struct Deck {
     faults: Vec<Fault>,
     left: Vec<Fault>,
@@ -22,7 +22,7 @@ impl Deck {
         }
     }
 
-    /// The next fault whose sort is not busy.
+    /// Draws the next fault whose category is not busy.
     pub(super) fn draw(&mut self, rng: &mut StdRng, busy: impl Fn(Sort) -> bool) -> Option<Fault> {
         for _ in 0..2 {
             if let Some(at) = self.left.iter().rposition(|fault| !busy(fault.sort())) {
@@ -31,7 +31,7 @@ impl Deck {
             if !self.left.is_empty() && self.left.len() >= self.faults.len() {
                 return None;
             }
-            // What is left stays on top.
+            // The remaining cards stay on top of the new deck.
             let mut fresh = self.faults.clone();
             fresh.shuffle(rng);
             fresh.append(&mut self.left);

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// Size of a disk. The image is sparse.
+/// The size of a disk. The image file is sparse.
 const SIZE: &str = "4G";
 
 /// A node's disk.
@@ -34,7 +34,7 @@ fn text(path: &Path) -> &str {
 }
 
 impl Disk {
-    /// Makes a disk and mounts it where the node has its data.
+    /// Creates a disk and mounts it at the node's data directory.
     pub(crate) fn make(dir: &Path, id: u64) -> io::Result<Self> {
         let disk = Self {
             image: dir.join(format!("disk-{id}.img")),
@@ -51,7 +51,7 @@ impl Disk {
         run("mount", &["-o", "loop", text(&self.image), text(&self.place)]).map(drop)
     }
 
-    /// Takes it out; a process that has just ended may still be in the way for a moment.
+    /// Unmounts the disk. Retries briefly, because a process that has just exited may still keep it busy.
     pub(crate) fn unmount(&self) -> io::Result<()> {
         for _ in 0..50 {
             if run("umount", &[text(&self.place)]).is_ok() {
@@ -62,24 +62,24 @@ impl Disk {
         run("umount", &["-l", text(&self.place)]).map(drop)
     }
 
-    /// What was written and not synced is gone, and nothing can be written any more.
+    /// Shuts down the file system, which discards unsynced writes and makes further writes fail.
     pub(super) fn cut(&self) -> io::Result<()> {
         run("xfs_io", &["-x", "-c", "shutdown", text(&self.place)]).map(drop)
     }
 
-    /// Leaves no room.
+    /// Uses up all free space.
     pub(super) fn fill(&self) -> io::Result<()> {
         let free = run("stat", &["-f", "-c", "%a %S", text(&self.place)])?;
         let mut numbers = free.split_whitespace().filter_map(|number| number.parse::<u64>().ok());
         let bytes = numbers.next().unwrap_or(0) * numbers.next().unwrap_or(0);
-        // Some blocks go to the file's own tree.
+        // The file's own extent tree needs some of the free blocks.
         for less in [0, 64 << 10, 1 << 20, 4 << 20] {
             let length = bytes.saturating_sub(less).to_string();
             if run("fallocate", &["-l", &length, text(&self.place.join("fill"))]).is_ok() {
                 break;
             }
         }
-        // The rest by writing until it fails.
+        // Fill the remaining space by writing until a write fails.
         let rest = vec![0; 1 << 20];
         for _ in 0..8 {
             if fs::write(self.place.join(format!("fill-{}", rand::random::<u32>())), &rest).is_err() {
@@ -89,7 +89,7 @@ impl Disk {
         Err(io::Error::other("there is still room"))
     }
 
-    /// Makes room again.
+    /// Frees the space that `fill` used.
     pub(super) fn free(&self) -> io::Result<()> {
         for entry in fs::read_dir(&self.place)? {
             let path = entry?.path();
@@ -102,7 +102,7 @@ impl Disk {
 }
 
 impl Drop for Disk {
-    /// After a panic it is still mounted.
+    /// Unmounts the disk, which is still mounted after a panic.
     fn drop(&mut self) {
         let _ = run("umount", &["-l", text(&self.place)]);
     }

@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::{Disk, Fault};
 use crate::{Clock, Cluster, clock, sync_shim};
 
-/// What a system allows that was never told of more.
+/// The usual default limit on open files.
 const FILES_MAX: u32 = 1_024;
 
-/// The machine of one node. What no fault of the run needs is not there.
+/// The controls for one node's disk, clock and syncs. Each is present only if a fault of the run needs it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Machine {
     pub(super) disk: Option<Arc<Disk>>,
@@ -20,14 +20,14 @@ pub(super) struct Machine {
     pub(super) syncs: Option<Syncs>,
 }
 
-/// The machines of all nodes that there are or were.
+/// The machines of all current and former nodes.
 pub(crate) struct Machines {
     faults: Vec<Fault>,
     machines: Mutex<BTreeMap<u64, Machine>>,
 }
 
 impl Machines {
-    /// For a run with these faults.
+    /// Creates the machines for a run with the given faults.
     pub(crate) fn new(faults: &[Fault]) -> Self {
         Self {
             faults: faults.to_vec(),
@@ -35,7 +35,7 @@ impl Machines {
         }
     }
 
-    /// Prepares that of a node which has not been started yet.
+    /// Prepares the machine of a node that has not been started yet.
     pub(crate) fn prepare(&self, cluster: &mut Cluster, id: u64) -> io::Result<()> {
         let dir = cluster.path().to_owned();
         let mut machine = Machine::default();
@@ -71,7 +71,7 @@ impl Machines {
         self.all().get(&id).cloned().unwrap_or_default()
     }
 
-    /// Takes out the disks of nodes that do not run any more.
+    /// Unmounts all disks. The nodes must have exited.
     pub(super) fn end(&self) -> io::Result<()> {
         let machines = self.all();
         let disks = machines.values().filter_map(|machine| machine.disk.as_ref());
@@ -79,10 +79,10 @@ impl Machines {
     }
 }
 
-/// Syncs of a node that can be made to fail.
+/// Injects failures into a node's syncs.
 #[derive(Clone, Debug)]
 pub(super) struct Syncs {
-    /// While it is there the next sync fails, which removes it.
+    /// While this file exists, the next sync fails. The failure removes the file.
     armed: PathBuf,
 }
 
@@ -94,12 +94,12 @@ impl Syncs {
         Self { armed }
     }
 
-    /// The next one fails.
+    /// Makes the next sync fail.
     pub(super) fn arm(&self) -> io::Result<()> {
         fs::write(&self.armed, "")
     }
 
-    /// None fails any more. True: one has.
+    /// Stops injecting failures. Returns whether a sync has failed.
     pub(super) fn disarm(&self) -> bool {
         fs::remove_file(&self.armed).is_err()
     }

@@ -16,25 +16,25 @@ use super::schedule::{Effect, Injector};
 use crate::NodePorts;
 use crate::chaos::net::IDS;
 
-/// Fewer voters never, so that the loss of one is borne.
+/// The minimum number of voters, so that the cluster tolerates the loss of one.
 const VOTERS_MIN: usize = 3;
-/// More never: the machine has other things to do.
+/// The maximum number of voters, which limits the load on the machine.
 const VOTERS_MAX: usize = 5;
-/// Longest wait for a change to be over, other faults going on.
+/// How long a membership change may take while other faults are active.
 const OVER: Duration = Duration::from_secs(100);
-/// Longest wait for a member's answer to one call.
+/// The timeout of a single call to a member.
 const CALL: Duration = Duration::from_secs(15);
-/// Longest wait for a call to be taken.
+/// How long a call is retried until the cluster accepts it.
 const TAKEN: Duration = Duration::from_secs(40);
-/// Longest time from the last fault until the membership is at rest.
+/// How long the membership may take to stabilize after the last fault.
 const REST: Duration = Duration::from_mins(1);
-/// Between two looks.
+/// The interval between status requests or retries.
 const LOOK: Duration = Duration::from_millis(250);
-/// How often a join is given up half-way, in percent.
+/// The percentage of joins that are aborted.
 const ABORT: u32 = 25;
-/// How often a node that lost its disk is tried under its old id, in percent.
+/// The percentage of nodes with a lost disk that are started again under their old id.
 const TRY_AGAIN: u32 = 40;
-/// How often the leader is the one, in percent.
+/// The probability of targeting the leader, in percent.
 const LEADER: u32 = 50;
 
 pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) -> Effect {
@@ -58,14 +58,14 @@ pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) 
     }
 }
 
-/// What was done, or why not.
+/// A description of the completed change, or the reason why it did not happen.
 type Done = Result<String, String>;
 
-/// Someone who changes the membership.
+/// A simulated operator who changes the membership.
 pub(in crate::chaos) struct Operator<'a> {
     injector: &'a Injector,
     pub(in crate::chaos) client: Client,
-    /// The only member that new nodes know, if not some.
+    /// The only member that new nodes contact. With `None`, members are chosen at random.
     pub(in crate::chaos) member: Option<u64>,
 }
 
@@ -86,7 +86,7 @@ impl<'a> Operator<'a> {
         self.client.cluster_status().await.ok()
     }
 
-    /// The leader's view of a membership that nobody is changing.
+    /// Waits until no membership change is in progress, and returns the leader's status.
     async fn quiet(&self) -> Result<ClusterStatus, String> {
         let end = Instant::now() + CALL;
         while Instant::now() < end {
@@ -102,7 +102,7 @@ impl<'a> Operator<'a> {
         Err("no leader without a change under way".into())
     }
 
-    /// Repeats a call until it is known how it went.
+    /// Retries a call until its outcome is known or the retry timeout expires.
     async fn known<T, F: Future<Output = Result<T, Error>>>(&self, call: impl Fn() -> F) -> Result<T, String> {
         let end = Instant::now() + TAKEN;
         loop {
@@ -119,7 +119,7 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Waits until a change of this node that begins with these words is over.
+    /// Waits for the end of a membership change of `node` whose description starts with `words`.
     async fn over(&self, node: u64, words: &str) -> Result<MembershipChange, String> {
         let end = Instant::now() + OVER;
         let mut stage = String::new();
@@ -138,7 +138,8 @@ impl<'a> Operator<'a> {
         Err(format!("{words} {node} not over after {OVER:?}, last: {stage}"))
     }
 
-    /// Makes room for a node, gives it a token, starts it.
+    /// Creates a join token for a new node, prepares the node and starts it. If it replaces a node, first deletes the
+    /// old node's data.
     async fn bring(&self, replaces: Option<u64>, rng: &mut StdRng) -> Result<u64, String> {
         let injector = self.injector;
         let id = injector.next_id.fetch_add(1, Ordering::Relaxed);
@@ -173,7 +174,7 @@ impl<'a> Operator<'a> {
         Ok(id)
     }
 
-    /// Brings in a node. With this probability, in percent, the join is given up half-way.
+    /// Adds a node. The join is aborted with a probability of `abort_percent`.
     pub(in crate::chaos) async fn grow(&self, abort_percent: u32, rng: &mut StdRng) -> Done {
         let id = self.bring(None, rng).await?;
         let mut aborted = false;
@@ -199,7 +200,7 @@ impl<'a> Operator<'a> {
         Ok(format!("node {id} given up half-way"))
     }
 
-    /// Gives up the join of this node, if it is under way.
+    /// Aborts the node's join if it is in progress, and returns whether the request succeeded.
     async fn abort(&self, node: u64) -> bool {
         let Some(status) = self.status().await else {
             return false;
@@ -225,10 +226,10 @@ impl<'a> Operator<'a> {
         self.take_out(node).await
     }
 
-    /// Has a node removed; its process must end by itself after.
+    /// Removes a node from the cluster. Its process must then exit on its own.
     pub(in crate::chaos) async fn take_out(&self, node: u64) -> Done {
         self.injector.may_leave(node);
-        // Not repeated by itself when unknown: it may have begun.
+        // Do not retry after an unknown outcome, because the removal may have started.
         match self.client.remove_node(node).await {
             Err(error) if !error.is_unknown() => {
                 self.injector.stays_after_all(node);
@@ -263,7 +264,7 @@ impl<'a> Operator<'a> {
         self.shrink(rng).await
     }
 
-    /// Other faults are to end first.
+    /// Replaces a node whose disk is lost, after waiting until other faults have left all voters available.
     async fn replace(&self, rng: &mut StdRng) -> Done {
         let end = Instant::now() + TAKEN;
         let (_held, there) = loop {
@@ -285,7 +286,8 @@ impl<'a> Operator<'a> {
         Ok(format!("node {new} in the place of node {old}"))
     }
 
-    /// The voters that stay, if each has its data and answers, and the right to take one's away.
+    /// Checks that every voter is reachable and has its data. Returns the lock that permits destroying one node's data,
+    /// and the voters that are not being removed.
     async fn all_there(&self) -> Result<(MutexGuard<'_, ()>, Vec<u64>), String> {
         let status = self.quiet().await?;
         let held = self.injector.data.try_lock();
@@ -296,7 +298,7 @@ impl<'a> Operator<'a> {
             .iter()
             .filter(|member| member.role != "learner")
             .collect();
-        // Of three copies one is about to go: the others must be there.
+        // One copy of the data is about to be destroyed, so all the others must be available.
         if voters.len() < VOTERS_MIN || voters.iter().any(|member| member.reachable == Some(false)) {
             return Err("a node is away already".into());
         }
@@ -304,7 +306,8 @@ impl<'a> Operator<'a> {
         Ok((held, there.filter(|id| !leaving.contains(id)).collect()))
     }
 
-    /// The follower that is named first may be down by another fault: an operator would name another one.
+    /// Transfers leadership to a follower. Retries with other followers, as an operator would, because another fault
+    /// may have taken the first one down.
     async fn transfer(&self, rng: &mut StdRng) -> Done {
         let end = Instant::now() + TAKEN;
         loop {
@@ -340,7 +343,7 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Whether a node has given up the lead and its sessions in time.
+    /// Waits until a node has given up leadership and its sessions. Returns `false` after a timeout.
     async fn drained(&self, node: u64) -> Result<bool, String> {
         let end = Instant::now() + CALL;
         while Instant::now() < end {
@@ -362,8 +365,8 @@ fn voters(status: &ClusterStatus) -> usize {
 }
 
 impl Injector {
-    /// After everything was healed: drains are ended, no change is under way, all nodes agree on who they are, and those
-    /// that left have ended.
+    /// Undrains all nodes and waits for a stable membership: no change is in progress, all nodes agree on the members,
+    /// and the removed nodes have exited. Called after all faults have been healed.
     pub(crate) async fn rest(&self) {
         let operator = Operator::new(self);
         let end = Instant::now() + REST;
@@ -393,7 +396,7 @@ impl Injector {
                 self.has_left(node);
             }
         }
-        // A change that a fault did not see the end of.
+        // Register members whose join completed after the fault had stopped waiting for it.
         let watched = self.world.addresses.all();
         for member in &status.members {
             if !watched.contains(&format!("http://{}", member.api_address)) {

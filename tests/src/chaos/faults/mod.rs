@@ -26,96 +26,97 @@ pub(crate) use requirements::lacking;
 pub(crate) use schedule::{Injector, Log};
 pub(in crate::chaos) use workers::inject as trouble_workers;
 
-/// What can be done to a cluster.
+/// A fault that a chaos run can inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fault {
-    /// SIGKILL of one node, the leader more often than not, and a restart.
+    /// Kills one node, usually the leader, with SIGKILL and restarts it.
     Kill,
-    /// SIGKILL of two nodes, one after the other.
+    /// Kills two nodes with SIGKILL, one after the other.
     KillTwo,
-    /// SIGKILL of all nodes at once.
+    /// Kills all nodes with SIGKILL at once.
     KillAll,
-    /// SIGKILL of a node that is just starting, several times.
+    /// Kills a node with SIGKILL several times while it is starting.
     KillStart,
-    /// The memory filled until jobs are rejected, then SIGKILL of all nodes and a restart. Lowers `memory_limit` for the whole run.
+    /// Fills the memory until jobs are rejected, then kills and restarts all nodes. Lowers `memory_limit` for the whole
+    /// run.
     KillFull,
-    /// SIGSTOP and SIGCONT of a node.
+    /// Freezes a node with SIGSTOP and resumes it with SIGCONT.
     Pause,
-    /// SIGSTOP of all nodes, or of all followers, for longer than any lease, session or attempt lasts.
+    /// Freezes all nodes, or all followers, for longer than any lease, session or attempt lasts.
     Outage,
-    /// One node cut off from all others.
+    /// Isolates one node from all others.
     Partition,
-    /// A majority cut off from a minority.
+    /// Partitions the cluster into a majority and a minority.
     Split,
-    /// Bytes from one node to one or all others held back, not those the other way.
+    /// Holds the traffic between a node and one or all others, in one direction only.
     OneWay,
-    /// Two groups that reach each other only through one node.
+    /// Partitions the cluster into two groups that can both reach one remaining node.
     Bridge,
-    /// A node cut off and let in again every 100 ms.
+    /// Disconnects and reconnects a node every 100 ms.
     Flap,
-    /// All packets of some links lost, for longer than connections last without an answer. Needs root.
+    /// Drops all packets on some links, sometimes for long enough that connections time out. Needs root.
     Blackhole,
-    /// Some packets of some links lost. Needs root.
+    /// Drops a fraction of the packets on some links. Needs root.
     Loss,
-    /// All bytes of some links arrive later.
+    /// Delays all traffic on some links.
     Delay,
-    /// Connections cut in the middle of what they carry.
+    /// Closes connections in the middle of a transfer.
     Cut,
-    /// Links slowed.
+    /// Limits the bandwidth of some links.
     Throttle,
-    /// All links as slow as cheap lines, with jobs of the largest size on their way.
+    /// Limits all links to 10 Mbit/s while jobs of the maximum size are enqueued.
     SlowLinks,
-    /// A thousand connections to a node that say nothing.
+    /// Opens a thousand idle connections to a node.
     IdleConnections,
-    /// A worker of the client library killed.
+    /// Kills a worker that uses the client library.
     WorkerKill,
-    /// A worker's connection dropped with jobs running, and all it knew forgotten.
+    /// Drops a worker's connection while it is running jobs, and discards the worker's state.
     WorkerDrop,
-    /// A worker silent for longer than its session lives, then going on.
+    /// Makes a worker silent for longer than its session's TTL, after which it continues.
     WorkerHang,
-    /// Reports sent twice.
+    /// Makes a worker send reports twice.
     DoubleReport,
-    /// Reports sent after their leases were lost.
+    /// Makes a worker send reports after their leases were lost.
     LateReport,
-    /// A node killed, its log or state damaged on disk, and started again.
+    /// Kills a node, corrupts its log or state on disk, and restarts it.
     Damage,
-    /// A node's disk without room, then with room again. Needs root.
+    /// Fills a node's disk, and later frees the space. Needs root.
     DiskFull,
-    /// One node or all at once lose what they had not synced, and their power. Needs root.
+    /// Simulates a power failure on one node or all nodes, which lose their unsynced writes. Needs root.
     PowerCut,
-    /// A node's wall clock wrong for a while, by up to half a minute.
+    /// Temporarily shifts a node's wall clock by up to 30 seconds.
     ClockJump,
-    /// The leader's wall clock a year ahead for two seconds.
+    /// Sets the leader's wall clock a year ahead for two seconds.
     ClockYear,
-    /// A sync of a node fails, after which it must end and come back whole.
+    /// Makes a sync fail on a node, which must then exit and recover its data after a restart.
     SyncFail,
-    /// A node joins; now and then its join is given up half-way.
+    /// Adds a node. Some joins are aborted.
     AddNode,
-    /// A node is taken out, the leader more often than not, and its process must end.
+    /// Removes a node, which is the leader more than half of the time. Its process must then exit.
     RemoveNode,
-    /// A node's disk is lost for good, and a new node takes its place.
+    /// Permanently deletes a node's data and replaces the node with a new one.
     ReplaceNode,
-    /// The lead is handed to a node of one's choice.
+    /// Transfers leadership to a follower.
     TransferLeader,
-    /// A node gives up its sessions and the lead for a while.
+    /// Temporarily drains a node, which gives up its sessions and leadership.
     DrainNode,
 }
 
-/// What faults act on: one of each sort at a time.
+/// The part of the system that a fault affects. Only one fault of each category is active at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Sort {
-    /// Which nodes there are.
+    /// The cluster's membership.
     Members,
-    /// Processes of nodes.
+    /// The node processes.
     Node,
-    /// Links between them.
+    /// The links between nodes.
     Network,
-    /// Workers.
+    /// The workers.
     Worker,
 }
 
 impl Fault {
-    /// All of them.
+    /// All faults.
     pub const ALL: [Self; 35] = [
         Self::Kill,
         Self::KillTwo,
@@ -154,7 +155,7 @@ impl Fault {
         Self::DrainNode,
     ];
 
-    /// Its name on the command line.
+    /// Returns the fault's name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Kill => "kill",
@@ -200,22 +201,22 @@ impl Fault {
         self.needs_disks() || self.moves_clocks() || matches!(self, Self::SyncFail | Self::KillFull)
     }
 
-    /// Needs nodes whose wall clocks can be moved.
+    /// Returns whether the fault shifts the wall clocks of nodes.
     pub(crate) fn moves_clocks(self) -> bool {
         matches!(self, Self::ClockJump | Self::ClockYear)
     }
 
-    /// Needs file systems that can be filled and cut, and so root.
+    /// Returns whether the fault needs file systems that can be filled or shut down, which requires root.
     pub(crate) fn needs_disks(self) -> bool {
         matches!(self, Self::DiskFull | Self::PowerCut)
     }
 
-    /// Needs a network in which nobody else can be troubled.
+    /// Returns whether the fault needs a private network namespace, so that it cannot affect other processes.
     pub fn needs_own_network(self) -> bool {
         matches!(self, Self::Blackhole | Self::Loss)
     }
 
-    /// What it acts on.
+    /// Returns the part of the system that the fault affects.
     pub(crate) fn sort(self) -> Sort {
         match self {
             Self::Kill
@@ -252,7 +253,7 @@ impl Fault {
         }
     }
 
-    /// As histories have it.
+    /// Returns the kind under which the fault is recorded in the history.
     pub(crate) fn kind(self) -> FaultKind {
         match self {
             Self::Kill | Self::KillTwo | Self::KillAll | Self::KillStart | Self::KillFull => FaultKind::Kill,
@@ -280,7 +281,7 @@ impl Fault {
         }
     }
 
-    /// How often it comes in each round of the deck.
+    /// Returns the number of copies of the fault in the deck.
     pub(crate) fn weight(self) -> usize {
         match self {
             Self::Kill | Self::Pause => 3,

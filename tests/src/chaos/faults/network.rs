@@ -14,21 +14,22 @@ use super::schedule::{Effect, Injector};
 use crate::chaos::load;
 use crate::chaos::net::{Mode, Net};
 
-/// How often the leader is the one, in percent.
+/// The probability of targeting the leader, in percent.
 const LEADER: u32 = 60;
-/// Bytes a second of a slow link: 10 Mbit.
+/// The bandwidth of a slow link in bytes per second: 10 Mbit/s.
 const SLOW: u64 = 1_250_000;
 /// The time in which a cluster with slow links must accept a call once no further fault starts. It covers the rest of the
 /// current faults, an election, and resending the largest job.
 const SLOW_RECOVERY: Duration = Duration::from_mins(2);
-/// Connections that say nothing.
+/// The number of idle connections to open.
 const IDLE: usize = 1_000;
-/// A link taken down or up when it flaps.
+/// How long a flapping link stays down or up.
 const FLAP: Duration = Duration::from_millis(100);
-/// Longest time without a packet, in milliseconds. By then a system that repeats one does so every few seconds only.
+/// The maximum duration of a blackhole, in milliseconds. By then, TCP has backed off to one retransmission every few
+/// seconds.
 const BLACKHOLE: u64 = 12_000;
 
-/// It took effect if traffic met it.
+/// Injects a network fault. The fault took effect if it affected any traffic.
 pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) -> Effect {
     match fault {
         Fault::Blackhole | Fault::Loss => return lose(injector, fault, rng).await,
@@ -40,7 +41,7 @@ pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) 
     let time = Duration::from_millis(rng.random_range(400..5_000));
     let node = injector.some_node(rng, LEADER);
     let others: Vec<u64> = net.ids().into_iter().filter(|id| *id != node).collect();
-    // Silence or broken connections.
+    // Either hold the traffic silently or close the connections.
     let cut = if rng.random_bool(0.6) {
         Mode::held()
     } else {
@@ -153,8 +154,8 @@ async fn accepts_calls_without_other_faults(injector: &Injector) -> bool {
     accepted.is_ok()
 }
 
-/// Opens connections to a node, says nothing on them, and closes them after a while. It took effect if all could be opened; the node must
-/// answer after.
+/// Opens idle connections to a node and closes them after a while. The fault took effect if all connections were opened
+/// and the node responds afterwards.
 async fn idle_connections(injector: &Injector, rng: &mut StdRng) -> Effect {
     let id = injector.some_node(rng, LEADER);
     let address = {
@@ -165,7 +166,7 @@ async fn idle_connections(injector: &Injector, rng: &mut StdRng) -> Effect {
     while let Some(address) = address.as_ref().filter(|_| open.len() < IDLE) {
         match TcpStream::connect(address).await {
             Ok(connection) => open.push(connection),
-            // The node is down, or this program has too many open files.
+            // The node is down, or this process has too many open files.
             Err(_) => break,
         }
     }
@@ -179,7 +180,7 @@ async fn idle_connections(injector: &Injector, rng: &mut StdRng) -> Effect {
     }
 }
 
-/// Packets lost by the kernel.
+/// Makes the kernel drop some or all packets on a set of links.
 async fn lose(injector: &Injector, fault: Fault, rng: &mut StdRng) -> Effect {
     let net = &injector.net;
     let node = injector.some_node(rng, LEADER);
@@ -217,7 +218,7 @@ async fn lose(injector: &Injector, fault: Fault, rng: &mut StdRng) -> Effect {
     }
 }
 
-/// A minority with this node in it, and the rest.
+/// Returns a minority that contains `node`, and the remaining nodes.
 fn split(net: &Net, node: u64, rng: &mut StdRng) -> (Vec<u64>, Vec<u64>) {
     let mut others: Vec<u64> = net.ids().into_iter().filter(|id| *id != node).collect();
     others.shuffle(rng);
@@ -226,7 +227,7 @@ fn split(net: &Net, node: u64, rng: &mut StdRng) -> (Vec<u64>, Vec<u64>) {
     (others, majority)
 }
 
-/// Two groups and the node between them.
+/// Returns two groups of nodes, and the bridge node between them.
 fn bridge(net: &Net, rng: &mut StdRng) -> (Vec<u64>, u64, Vec<u64>) {
     let mut ids = net.ids();
     ids.shuffle(rng);
@@ -235,7 +236,8 @@ fn bridge(net: &Net, rng: &mut StdRng) -> (Vec<u64>, u64, Vec<u64>) {
     (ids, middle, right)
 }
 
-/// From a node to one or all others, or the other way.
+/// Chooses the links from `node` to one or all other nodes, or those in the opposite direction. Also returns their
+/// description.
 fn one_way(node: u64, others: &[u64], rng: &mut StdRng) -> (Vec<(u64, u64)>, String) {
     let all = rng.random_bool(0.5);
     let one = others.choose(rng).copied().unwrap_or(node);
@@ -249,7 +251,7 @@ fn one_way(node: u64, others: &[u64], rng: &mut StdRng) -> (Vec<(u64, u64)>, Str
     }
 }
 
-/// All links, or those of one node.
+/// Chooses either all links or the links of `node`.
 fn some_pairs(net: &Net, node: u64, others: &[u64], rng: &mut StdRng) -> Vec<(u64, u64)> {
     if rng.random_bool(0.3) {
         let mut pairs = Net::between(&net.ids(), &net.ids());
@@ -261,7 +263,7 @@ fn some_pairs(net: &Net, node: u64, others: &[u64], rng: &mut StdRng) -> Vec<(u6
     }
 }
 
-/// Cuts one connection after the other after a random number of bytes.
+/// Repeatedly closes a random connection after a random number of bytes.
 async fn cut_often(net: &Net, pairs: &[(u64, u64)], time: Duration, rng: &mut StdRng) {
     let end = Instant::now() + time;
     while Instant::now() < end {

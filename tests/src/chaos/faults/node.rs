@@ -13,13 +13,13 @@ use super::schedule::{Effect, Injector};
 use crate::Clock;
 use crate::damage;
 
-/// Longest time from room on a disk to a node that sees it.
+/// How long a node may take to notice that its disk has free space again.
 const ROOM_BACK: Duration = Duration::from_secs(5);
-/// Longest time until a node syncs something, other faults going on.
+/// How long to wait for a node's next sync while other faults are active.
 const SYNCS: Duration = Duration::from_secs(15);
-/// How often the leader is the one, in percent.
+/// The probability of targeting the leader, in percent.
 const LEADER: u32 = 60;
-/// In seconds.
+/// The length of a year in seconds.
 const YEAR: i64 = 365 * 24 * 60 * 60;
 
 pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) -> Effect {
@@ -52,8 +52,8 @@ pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) 
     }
 }
 
-/// Kills nodes, starts them again after a while and so often kills them in their start. It took effect if all ran
-/// before and serve again after.
+/// Kills nodes and restarts them after a delay, killing them another `in_start` times during startup. The fault took
+/// effect if all of them were running before and respond afterwards.
 pub(super) async fn kill(injector: &Injector, ids: &[u64], in_start: usize, rng: &mut StdRng) -> Effect {
     let together = rng.random_bool(0.5);
     let mut ran = true;
@@ -118,8 +118,8 @@ async fn outage(injector: &Injector, rng: &mut StdRng) -> Effect {
     }
 }
 
-/// Cuts the power of one node or of all. It took effect if all ran before, lost what they had not synced, and serve
-/// again after.
+/// Simulates a power failure on one node or on all nodes. The fault took effect if their unsynced writes were discarded
+/// and they respond afterwards.
 async fn power_cut(injector: &Injector, rng: &mut StdRng) -> Effect {
     let Ok(_held) = injector.data.try_lock() else {
         return data_lost();
@@ -134,10 +134,10 @@ async fn power_cut(injector: &Injector, rng: &mut StdRng) -> Effect {
         injector.expect_down(*id);
         good &= disk.cut().is_ok();
     }
-    // The processes may notice, and must not acknowledge anything more.
+    // Leave the processes time to notice the failure. They must not acknowledge any further writes.
     pause_for(rng, 0..300).await;
     for (id, disk) in &disks {
-        // It may have ended by itself when nothing could be written.
+        // The node may already have exited because its writes failed.
         injector.kill(*id);
         good &= disk.unmount().is_ok() && disk.mount().is_ok();
     }
@@ -154,8 +154,9 @@ async fn power_cut(injector: &Injector, rng: &mut StdRng) -> Effect {
     }
 }
 
-/// Leaves a node no room for a while, and looks after it as a supervisor does. It took effect if the node said so, or ended
-/// for lack of it; when there is room again it must be of use within [`ROOM_BACK`], and nobody touches it.
+/// Fills a node's disk for a while, and restarts the node if it exits, as a supervisor would. The fault took effect if
+/// the node reported the full disk or exited. Once the space is freed, the node must recover within [`ROOM_BACK`]
+/// without intervention.
 async fn disk_full(injector: &Injector, rng: &mut StdRng) -> Effect {
     let Ok(_held) = injector.data.try_lock() else {
         return data_lost();
@@ -167,10 +168,10 @@ async fn disk_full(injector: &Injector, rng: &mut StdRng) -> Effect {
             took_effect: false,
         };
     };
-    // A write may still meet the end of the disk, and that ends the node.
+    // A write may still hit the full disk, which makes the node exit.
     injector.expect_down(id);
     let filled = disk.fill().is_ok();
-    // Longer than the state goes unflushed, as a rule.
+    // This is usually longer than the state's flush interval.
     let full_until = Instant::now() + Duration::from_millis(rng.random_range(3_000..14_000));
     let (mut noticed, mut ended) = (false, 0);
     while Instant::now() < full_until {
@@ -202,7 +203,7 @@ async fn disk_full(injector: &Injector, rng: &mut StdRng) -> Effect {
     }
 }
 
-/// What needs whole data did nothing, since those of some node are not.
+/// Returns the result of a fault that was skipped because another node's data is already lost or corrupt.
 fn data_lost() -> Effect {
     Effect {
         target: "no node: the data of another is lost".into(),
@@ -210,8 +211,8 @@ fn data_lost() -> Effect {
     }
 }
 
-/// Lets the next sync of a node fail. It took effect if the node ended, since nothing can be relied on that is written after that; and it must
-/// be whole again within [`BACK`].
+/// Makes a node's next sync fail. The fault took effect if the node exited, which it must do because later writes
+/// cannot be trusted. The node must recover within [`BACK`].
 async fn sync_fail(injector: &Injector, rng: &mut StdRng) -> Effect {
     let Ok(_held) = injector.data.try_lock() else {
         return data_lost();
@@ -239,8 +240,8 @@ async fn sync_fail(injector: &Injector, rng: &mut StdRng) -> Effect {
     }
 }
 
-/// Kills a node, damages its log or its state, and starts it again. It took effect if the node found the damage, and it must
-/// have refilled itself within [`BACK`]: until then nothing else happens to nodes.
+/// Kills a node, corrupts its log or state, and restarts it. The fault took effect if the node detected the corruption.
+/// The node must be refilled within [`BACK`], and no other node fault starts until then.
 async fn damage(injector: &Injector, rng: &mut StdRng) -> Effect {
     let Ok(_held) = injector.data.try_lock() else {
         return data_lost();
@@ -276,12 +277,13 @@ async fn damage(injector: &Injector, rng: &mut StdRng) -> Effect {
     }
 }
 
-/// Waits until a node has all its data, refilled if need be, and complains of one that has not [`BACK`] later.
+/// Waits until a node has all its data, which may require a refill. Reports a problem if that takes longer than
+/// [`BACK`].
 async fn whole_again(injector: &Injector, id: u64, after: &str) -> bool {
     let since = Instant::now();
     let mut whole = false;
     while !whole && since.elapsed() < BACK && injector.stays(id) {
-        // Damage that is met late ends the node, and a supervisor starts it again.
+        // A node exits if it detects corruption after startup, so restart it as a supervisor would.
         injector.expect_down(id);
         injector.supervise(id);
         whole = injector
@@ -299,12 +301,13 @@ async fn whole_again(injector: &Injector, id: u64, after: &str) -> bool {
     whole
 }
 
-/// How often a node found its data damaged, by its log lines.
+/// Counts the log lines in which a node reported corrupt data.
 fn found_damage(log: &str) -> usize {
     log.matches("data is corrupt").count()
 }
 
-/// Moves the clock of a node by so many seconds for a while. It took effect if the node looked at it meanwhile.
+/// Shifts a node's clock by `seconds` for the duration `time`. The fault took effect if the node read its clock in the
+/// meantime.
 async fn move_clock(injector: &Injector, id: u64, seconds: i64, time: Duration) -> Effect {
     let clock = injector.machines.of(id).clock;
     let set = clock.as_ref().is_some_and(|clock| clock.set(seconds).is_ok());
@@ -318,8 +321,8 @@ async fn move_clock(injector: &Injector, id: u64, seconds: i64, time: Duration) 
     }
 }
 
-/// Freezes a node for up to ten seconds. It took effect if the system says that it stood still, and it serves again
-/// after.
+/// Freezes a node for up to ten seconds. The fault took effect if the kernel reported the process as stopped and the
+/// node responds afterwards.
 async fn pause(injector: &Injector, id: u64, rng: &mut StdRng) -> Effect {
     let millis: u64 = if rng.random_bool(0.7) {
         rng.random_range(500..3_000)
@@ -349,10 +352,10 @@ async fn pause(injector: &Injector, id: u64, rng: &mut StdRng) -> Effect {
     }
 }
 
-/// Whether the system shows a process as stopped.
+/// Returns whether the kernel reports a process as stopped.
 fn is_stopped(pid: u32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    // The state stands after the name, which is in parentheses.
+    // The state follows the command name, which is in parentheses.
     stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('T'))
 }
 

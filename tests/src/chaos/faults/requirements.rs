@@ -4,7 +4,7 @@ use super::Fault;
 use crate::chaos::net;
 use crate::machine::{is_installed, is_root};
 
-/// What a fault needs that this machine lacks.
+/// Returns a requirement of the fault that this machine does not meet, if any.
 pub(crate) fn lacking(fault: Fault) -> Option<&'static str> {
     if fault.needs_own_network() {
         return net::lacking();

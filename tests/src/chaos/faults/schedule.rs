@@ -22,13 +22,13 @@ use crate::chaos::observer::Observer;
 use crate::chaos::work::Workers;
 use crate::chaos::world::World;
 
-/// What a fault did: to whom, and whether it was seen to do something.
+/// The result of injecting a fault: its target, and whether it had an observable effect.
 pub(in crate::chaos) struct Effect {
     pub(in crate::chaos) target: String,
     pub(in crate::chaos) took_effect: bool,
 }
 
-/// Everything that faults act on.
+/// Injects faults, and holds the nodes, links and workers that they affect.
 pub(crate) struct Injector {
     pub(crate) world: Arc<World>,
     pub(crate) cluster: Arc<Mutex<Cluster>>,
@@ -38,10 +38,10 @@ pub(crate) struct Injector {
     pub(crate) workers: Workers,
     pub(crate) log: Log,
     pub(crate) exceptions: Mutex<Exceptions>,
-    /// Held while the data of a node is lost or damaged, until it is whole again or replaced: of several at once a majority would
-    /// not come back.
+    /// Held from the loss or corruption of a node's data until the node is refilled or replaced. If several nodes lost
+    /// their data at once, the cluster could not regain a quorum.
     pub(crate) data: tokio::sync::Mutex<()>,
-    /// Of the next node that joins.
+    /// The id of the next node that joins.
     pub(crate) next_id: AtomicU64,
     /// The highest resident memory of any node so far, in bytes.
     pub(crate) peak_memory: AtomicU64,
@@ -49,7 +49,7 @@ pub(crate) struct Injector {
     pub(crate) paused: AtomicBool,
 }
 
-/// Counts of faults: injected, took effect.
+/// Counts how often each fault was injected and how often it took effect.
 #[derive(Default)]
 pub(crate) struct Log(Mutex<BTreeMap<Fault, [u64; 2]>>);
 
@@ -61,15 +61,15 @@ impl Log {
         count[1] += u64::from(took_effect);
     }
 
-    /// By fault: injected, took effect.
+    /// Returns how often each fault was injected and how often it took effect.
     pub(crate) fn counts(&self) -> BTreeMap<Fault, [u64; 2]> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
 impl Injector {
-    /// Injects faults for so long, one every second or two, faults of different sorts at the same time. Returns when
-    /// the last is over.
+    /// Injects a fault about once per second for the duration `time`. Faults of different categories may overlap.
+    /// Returns when the last fault has finished.
     pub(crate) async fn run(self: &Arc<Self>, faults: &[Fault], time: Duration) {
         let end = Instant::now() + time;
         let mut rng = self.world.rng("faults", 0);
@@ -99,7 +99,7 @@ impl Injector {
             let rng = self.world.rng("fault", number);
             running.spawn(async move {
                 let complaints = injector.world.complaints.clone();
-                // In a task of its own, so that its sort is free again also after a panic.
+                // Inject in a separate task, so that the category is released even after a panic.
                 let injected = tokio::spawn(async move { injector.inject(fault, rng).await });
                 if injected.await.is_err() {
                     complaints.add(format!("the fault {fault} ended in a panic"));
@@ -131,7 +131,7 @@ impl Injector {
         }));
     }
 
-    /// Ends all nodes and takes out their disks.
+    /// Kills all nodes and unmounts their disks.
     pub(crate) fn end(&self) {
         self.observer.end();
         self.cluster().kill_all();
@@ -140,7 +140,7 @@ impl Injector {
         }
     }
 
-    /// A node; the leader with this probability, in percent.
+    /// Returns the leader with a probability of `leader_percent`, and otherwise a random node.
     pub(super) fn some_node(&self, rng: &mut StdRng, leader_percent: u32) -> u64 {
         let ids = self.net.ids();
         let leads = rng.random_range(0..100) < leader_percent;

@@ -19,18 +19,18 @@ const fn millis(time: u64) -> Duration {
     Duration::from_millis(time)
 }
 
-/// Milliseconds since the Unix epoch.
+/// Returns the current time in milliseconds since the Unix epoch.
 pub(crate) fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| since.as_millis() as u64)
 }
 
-/// A job id as a history records it.
+/// Converts a job id to the type that histories use.
 pub(crate) fn id(id: JobId) -> Id {
     Id(id.as_uuid().as_u128())
 }
 
-/// A job id as the workload has it.
+/// Converts a job id to the type that the workload uses.
 pub(super) fn core_id(job: JobId) -> muster_core::JobId {
     muster_core::JobId(id(job).0)
 }
@@ -51,7 +51,7 @@ pub(super) fn raw_job(spec: &JobSpec) -> RawJob {
     RawJob::new(&*spec.kind, padded(&spec.payload.data, bytes))
 }
 
-/// The options of a job, without its id.
+/// Converts the options of a job, except for its id.
 pub(super) fn options(spec: &JobSpec) -> Enqueue {
     let own = &*spec.options;
     let mut options = Enqueue::new()
@@ -136,12 +136,12 @@ fn with_extras(mut options: Enqueue, spec: &JobSpec) -> Enqueue {
         .on_conflict(on_conflict)
 }
 
-/// A job that a client enqueues.
+/// Converts a job that a client enqueues.
 pub(super) fn job(spec: &JobSpec) -> (RawJob, Enqueue) {
     (raw_job(spec), options(spec).id(job_id(spec.id)).tenant(&*spec.tenant))
 }
 
-/// A callback or a child job.
+/// Converts a callback or a child job.
 pub(crate) fn new_job(spec: &JobSpec) -> NewJob {
     NewJob::raw(raw_job(spec), options(spec)).expect("the workload's jobs are valid")
 }
@@ -227,7 +227,7 @@ pub(super) fn defaults(command: &muster_core::SetDefaults) -> (JobDefaults, Vec<
     (set, cleared.map(|(_, option)| option).collect())
 }
 
-/// Leaves out retention, which is fixed when the tenants are created.
+/// Converts a tenant's settings, except for retention, which is fixed when the tenant is created.
 pub(super) fn tenant_change(settings: &muster_core::TenantSettings) -> TenantChange {
     TenantChange {
         weight: Some(settings.weight),

@@ -27,14 +27,14 @@ pub(crate) use tenants::{API, TENANTS, create};
 use self::producer::Producer;
 use crate::chaos::world::World;
 
-/// Clients at once, operators and watchers apart.
+/// The number of concurrent producers, excluding the operator and the watchers.
 const PRODUCERS: u32 = 32;
-/// Those who follow single jobs.
+/// The number of clients that watch individual jobs.
 const WATCHERS: u32 = 8;
 
-/// Payloads of those who fill the log.
+/// The payload size of the jobs that fill the log.
 const BULK_BYTES: u64 = 100_000;
-/// Between two of them.
+/// The delay between two jobs that fill the log.
 const BULK_EVERY: Duration = Duration::from_millis(25);
 
 fn with_payload(mut spec: JobSpec, bytes: u64) -> JobSpec {
@@ -76,8 +76,8 @@ pub(crate) async fn perform(world: &Arc<World>, actions: Vec<Action>) -> bool {
     succeeded
 }
 
-/// Enqueues few jobs with large payloads, so that the log grows, until it is dropped. What it was about to enqueue then is of
-/// unknown outcome.
+/// Grows the log by enqueueing jobs with large payloads at a low rate, until the future is dropped. An enqueue that is
+/// in flight at that point has an unknown outcome.
 pub(crate) async fn fill_log(world: &Arc<World>, number: u32) {
     let mut producer = Producer::new(Arc::clone(world), 10_000 + number);
     loop {
@@ -86,10 +86,12 @@ pub(crate) async fn fill_log(world: &Arc<World>, number: u32) {
     }
 }
 
-/// Time that a job of the largest size gets: it goes to a node, from there to the leader, and from there to the others.
+/// The deadline for enqueueing a job of the maximum size. The job travels to a node, from there to the leader, and then
+/// to the followers.
 const LARGE: Duration = Duration::from_secs(30);
 
-/// Enqueues one job after the other that is as large as there can be, until it is dropped; `accepted` counts those that were accepted.
+/// Enqueues jobs of the maximum size one at a time, until the future is dropped. Increments `accepted` for each
+/// accepted job.
 pub(crate) async fn enqueue_large(world: &Arc<World>, number: u32, accepted: &AtomicU32) {
     let client = world.client_within(number as usize, LARGE, LARGE);
     let mut producer = Producer::with_client(Arc::clone(world), 20_000 + number, client);
@@ -105,7 +107,7 @@ pub(crate) async fn enqueue_large(world: &Arc<World>, number: u32, accepted: &At
     }
 }
 
-/// Starts all clients. They end when the run is over and what they paused is resumed.
+/// Starts all clients. Their tasks finish when the run is over and they have resumed everything that they paused.
 pub(crate) fn start(world: &Arc<World>, rate: u32) -> Vec<JoinHandle<()>> {
     let mut tasks = Vec::new();
     for number in 0..PRODUCERS {

@@ -16,7 +16,7 @@ use super::producer::Producer;
 use super::{CALM, PROFILE};
 use crate::chaos::world::World;
 
-/// Producers have lower numbers.
+/// The operator's client number, which is higher than those of the producers.
 const NUMBER: u32 = 1_000;
 
 /// Returns a job that waits for an hour. `end::drain` cancels any that remain.

@@ -100,7 +100,7 @@ impl Producer {
         {
             jobs.push(Self::plain(self.rng.pick(PROFILE.tenants), PROFILE.queues[0]));
         }
-        // The history has the outcome.
+        // The outcome is recorded in the history.
         let _ = self.perform(&action).await;
     }
 
@@ -139,7 +139,7 @@ impl Producer {
         }
     }
 
-    /// Enqueues a job, and returns the id of the job that stands for it.
+    /// Enqueues a job, and returns its id or that of the existing job that it duplicates.
     pub(super) async fn enqueue(&mut self, spec: JobSpec) -> Option<muster_core::JobId> {
         match self.perform(&Action::Enqueue(Box::new(spec))).await {
             Ok(Answer::Enqueued(enqueued)) => Some(muster_core::JobId(enqueued.job.0)),
@@ -192,7 +192,7 @@ pub(super) fn seen(job: JobId, info: &JobInfo) -> JobSeen {
     }
 }
 
-/// A state as histories have it.
+/// Converts a job state to the type that histories use.
 pub(crate) fn state(state: JobState) -> State {
     match state {
         JobState::Scheduled => State::Scheduled,

@@ -11,7 +11,8 @@ use crate::chaos::end::DRAIN;
 use crate::chaos::world::World;
 use crate::eventually;
 
-/// Name, policy, and milliseconds that a job works: some runs meet the next tick.
+/// The name, overlap policy and job duration in milliseconds of each schedule. Some jobs are still running at the next
+/// tick.
 const SCHEDULES: [(&str, Overlap, &str); 3] = [
     ("overlaps", Overlap::Allow, "5"),
     ("skips", Overlap::Skip, "900"),
@@ -36,7 +37,7 @@ pub(super) async fn create(world: &World) -> Result<(), Error> {
     Ok(())
 }
 
-/// Deletes them when the run is over, or it would never drain.
+/// Deletes the schedules when the run is over. Otherwise the cluster would never run out of jobs.
 pub(super) async fn end(world: Arc<World>) {
     world.over().await;
     for (name, ..) in SCHEDULES {

@@ -9,7 +9,7 @@ use muster_sim::history::{
 
 use crate::chaos::world::World;
 
-/// A tenant.
+/// The settings of a tenant.
 pub(crate) struct Tenant {
     pub(crate) name: &'static str,
     weight: u32,
@@ -19,7 +19,7 @@ pub(crate) struct Tenant {
     payload_bytes_max: u32,
 }
 
-/// All of them.
+/// The tenants of every run.
 pub(crate) const TENANTS: [Tenant; 3] = [
     Tenant {
         name: "heavy",
@@ -44,16 +44,16 @@ pub(crate) const TENANTS: [Tenant; 3] = [
     },
 ];
 
-/// Largest payload that there can be.
+/// The largest payload size that can be configured.
 pub(super) const PAYLOAD_BYTES_MAX: u32 = 8 << 20;
 
-/// The key that some jobs report as throttled.
+/// The limit key that some jobs report as throttled.
 pub(crate) const API: &str = "api";
 
-/// A rule: level, tenants, names, tokens per second and at once, most jobs at once.
+/// A limit rule: level, tenant pattern, name pattern, (tokens per second, burst), and concurrency.
 type Rule = (Level, &'static str, &'static str, Option<(u32, u32)>, u32);
 
-/// Rules that hold from the start to the end.
+/// The rules that apply unchanged throughout the run.
 const RULES: [Rule; 6] = [
     (Level::Cluster, "", "", Some((900, 300)), 0),
     (Level::Tenant, "narrow", "", None, 24),
@@ -63,7 +63,8 @@ const RULES: [Rule; 6] = [
     (Level::Key, "*", API, Some((40, 12)), 0),
 ];
 
-/// Creates tenants and schedules, and sets all rules. A repeat after an unknown outcome that finds the tenant there is a success.
+/// Creates the tenants and schedules, and sets all rules. If a retry after an unknown outcome finds that the tenant
+/// exists, the call counts as successful.
 pub(crate) async fn create(world: &World) -> Result<(), Error> {
     let client = world.client(0);
     let mut process = world.recorder.process();
@@ -78,7 +79,7 @@ pub(crate) async fn create(world: &World) -> Result<(), Error> {
                 priority_order: Some(tenant.order),
                 guaranteed_slots: tenant.guaranteed_slots,
                 payload_bytes_max: tenant.payload_bytes_max,
-                // Wide enough for every load, so that the checker of quotas sees each job judged.
+                // The quota never rejects a job, but gives the quota checker a decision to verify for each one.
                 quota: Quota {
                     jobs_max: 10_000_000,
                     bytes_max: 64 << 30,
@@ -119,7 +120,7 @@ pub(crate) async fn create(world: &World) -> Result<(), Error> {
     client.tenants().await.map(drop)
 }
 
-/// As the history has it.
+/// Converts a rule to the type that histories use.
 fn recorded((level, tenants, names, rate, concurrency): &Rule) -> LimitRule {
     let whole = |pattern: &str| if pattern.is_empty() { "*".into() } else { pattern.into() };
     LimitRule {

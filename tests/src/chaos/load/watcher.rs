@@ -12,12 +12,12 @@ use super::convert::{id, job_id, now_ms};
 use super::producer::{Producer, seen, state};
 use crate::chaos::world::World;
 
-/// Numbers of producers and operators are lower.
+/// The first watcher's client number, which is higher than those of the producers and the operator.
 const NUMBER: u32 = 2_000;
-/// Longest wait for the end of one job.
+/// How long to wait for one job to finish.
 const PATIENCE: Duration = Duration::from_secs(8);
 
-/// Enqueues one job after the other and follows each until it ends or the run is over.
+/// Enqueues one job at a time and follows it until it finishes. Returns when the run is over.
 pub(super) async fn run(world: Arc<World>, number: u32) {
     let mut producer = Producer::new(Arc::clone(&world), NUMBER + number);
     while !world.is_over() {
@@ -34,7 +34,7 @@ pub(super) async fn run(world: Arc<World>, number: u32) {
 }
 
 impl Producer {
-    /// Writes down what a watch shows, until the job ends.
+    /// Records the updates of a watch until the job finishes.
     async fn watch(&mut self, job: JobId, tenant: &'static str) {
         let call = self.process.invoke(Operation::Watch {
             tenant: tenant.into(),

@@ -8,23 +8,23 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// How bytes pass.
+/// The faults that currently apply to a flow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mode {
-    /// They do not: they wait until it is over, as in a network that lost its way and whose TCP repeats.
+    /// Whether traffic is held until the fault ends, as when a route is lost and TCP retransmits.
     pub(crate) hold: bool,
-    /// New connections are closed at once.
+    /// Whether new connections are closed immediately.
     pub(crate) refuse: bool,
-    /// They arrive so much later.
+    /// The latency that is added to all traffic.
     pub(crate) delay: Duration,
-    /// Up to so much later still.
+    /// The maximum random latency that is added on top of `delay`.
     pub(crate) jitter: Duration,
-    /// Bytes per second of all connections together, which take turns; 0: no limit.
+    /// The bandwidth in bytes per second, which all connections share in turn. 0 means unlimited.
     pub(crate) rate: u64,
 }
 
 impl Mode {
-    /// Nothing passes, nothing is said.
+    /// Returns a mode that silently holds all traffic.
     pub(crate) fn held() -> Self {
         Self {
             hold: true,
@@ -32,7 +32,7 @@ impl Mode {
         }
     }
 
-    /// Nothing passes, connections break.
+    /// Returns a mode that blocks all traffic and closes connections.
     pub(crate) fn severed() -> Self {
         Self {
             hold: true,
@@ -42,17 +42,17 @@ impl Mode {
     }
 }
 
-/// What traffic met.
+/// Counts the traffic that faults have affected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Met {
-    /// Bytes that were held, delayed or slowed.
+    /// The number of bytes that were held, delayed or throttled.
     pub(crate) bytes: u64,
-    /// Connections refused or cut.
+    /// The number of connections that were rejected or cut.
     pub(crate) connections: u64,
 }
 
 impl Met {
-    /// Something happened since an earlier look.
+    /// Returns whether more traffic was affected after the snapshot `before`.
     pub(crate) fn since(self, before: Self) -> bool {
         self.bytes > before.bytes || self.connections > before.connections
     }
@@ -67,19 +67,20 @@ impl Sum for Met {
     }
 }
 
-/// Bytes from one node to another, over all connections.
+/// The traffic from one node to another, across all their connections.
 pub(crate) struct Flow {
     mode: watch::Sender<Mode>,
     cuts: watch::Sender<u64>,
-    /// Bytes until the next connection that carries them is cut; negative: never.
+    /// The number of bytes that may pass before the connection that carries the next byte is cut. A negative value
+    /// disables the cut.
     cut_after: AtomicI64,
-    /// When what has been let through so far has passed at the rate.
+    /// The time at which all bytes admitted so far will have been transmitted at the limited rate.
     free_at: Mutex<Option<Instant>>,
     bytes: AtomicU64,
     connections: AtomicU64,
 }
 
-/// Bytes that pass a slowed flow at a time, as a part of a second's: connections take turns after each.
+/// The number of time slices per second in a throttled flow. Connections take turns sending one slice of bytes.
 const TURNS: u64 = 100;
 
 impl Default for Flow {
@@ -96,7 +97,7 @@ impl Default for Flow {
 }
 
 impl Flow {
-    /// Changes how bytes pass. Refusing closes what is open.
+    /// Sets the flow's mode. A mode that rejects connections also closes the open ones.
     pub(crate) fn set(&self, mode: Mode) {
         self.mode.send_replace(mode);
         if mode.refuse {
@@ -109,12 +110,12 @@ impl Flow {
         self.cuts.send_modify(|cuts| *cuts += 1);
     }
 
-    /// Closes a connection in the middle of what it carries, after so many bytes from now on.
+    /// Closes a connection mid-transfer once another `bytes` bytes have passed.
     pub(crate) fn cut_after(&self, bytes: u32) {
         self.cut_after.store(i64::from(bytes), Ordering::Relaxed);
     }
 
-    /// What traffic met so far.
+    /// Returns the traffic that faults have affected so far.
     pub(crate) fn met(&self) -> Met {
         Met {
             bytes: self.bytes.load(Ordering::Relaxed),
@@ -134,14 +135,14 @@ impl Flow {
         self.connections.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Waits while bytes are held.
+    /// Waits until traffic is no longer held.
     pub(super) async fn passable(&self) {
         let mut mode = self.mode.subscribe();
         // The sender lives as long as the flow.
         let _ = mode.wait_for(|mode| !mode.hold).await;
     }
 
-    /// How many bytes may pass at once now.
+    /// Returns the number of bytes that a connection may send in one turn.
     pub(super) fn turn(&self) -> usize {
         match self.mode().rate {
             0 => usize::MAX,
@@ -149,7 +150,7 @@ impl Flow {
         }
     }
 
-    /// Waits until so many bytes have passed at the rate.
+    /// Waits for the time that it takes to transmit `bytes` at the flow's rate.
     pub(super) async fn pass(&self, bytes: usize) {
         let rate = self.mode().rate;
         if rate == 0 {
@@ -164,7 +165,7 @@ impl Flow {
         tokio::time::sleep_until(passed).await;
     }
 
-    /// Notes bytes that meet something other than free passage.
+    /// Counts `bytes` as affected if any fault is active.
     pub(super) fn note(&self, bytes: usize) {
         let mode = self.mode();
         if mode != Mode::default() {
@@ -172,7 +173,7 @@ impl Flow {
         }
     }
 
-    /// Of so many bytes about to pass, how many do before a cut; `None`: all.
+    /// Returns how many of the next `bytes` bytes may pass before the connection is cut, or `None` if all of them may.
     pub(super) fn allowed(&self, bytes: usize) -> Option<usize> {
         let left = self.cut_after.load(Ordering::Relaxed);
         if left < 0 {

@@ -13,12 +13,13 @@ use tokio::time::Instant;
 
 use super::flow::Flow;
 
-/// Read at once at most.
+/// The maximum size of one read.
 const CHUNK: usize = 16 << 10;
-/// Chunks on their way at most: then the sender's own window fills, as it does in a slow network.
+/// The maximum number of chunks in flight. Beyond this, the sender's TCP window fills, as it does on a slow network.
 const CHUNKS: usize = 256;
 
-/// Listens for connections to a port of this machine until the task is aborted; open ones stay.
+/// Spawns a task that accepts connections on `address` and proxies them to the local `port`. Aborting the task does not
+/// close open connections.
 pub(super) async fn open(
     address: SocketAddr,
     port: u16,
@@ -40,7 +41,7 @@ async fn serve(near: TcpStream, port: u16, there: Arc<Flow>, back: Arc<Flow>) {
     }
     let (mut cut_there, mut cut_back) = (there.watch_cuts(), back.watch_cuts());
     let relay = async {
-        // The first packets of a connection go both ways.
+        // The TCP handshake needs both directions.
         there.note(1);
         back.note(1);
         there.passable().await;
@@ -62,12 +63,12 @@ async fn serve(near: TcpStream, port: u16, there: Arc<Flow>, back: Arc<Flow>) {
     }
 }
 
-/// Ends when either side closes or the connection is to be cut.
+/// Copies one direction of a connection, until either side closes it or the flow cuts it.
 async fn pump(from: OwnedReadHalf, to: OwnedWriteHalf, flow: &Flow) {
     let (chunks, arriving) = mpsc::channel(CHUNKS);
     let taking = async {
         take_in(from, chunks, flow).await;
-        // What is on its way still arrives.
+        // Let the other branch deliver the chunks that are still in flight.
         std::future::pending::<()>().await;
     };
     tokio::select! {

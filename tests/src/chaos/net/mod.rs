@@ -22,28 +22,28 @@ pub use own::enter_own_network;
 pub(crate) use own::lacking;
 use packets::{Losing, Lossy};
 
-/// Highest id for which there is an address.
+/// The highest node id for which a proxy address exists.
 pub(crate) const IDS: u64 = 250;
 
 /// All links of a cluster.
 pub(crate) struct Net {
-    /// Of all proxies.
+    /// The port on which all proxies listen.
     port: u16,
     links: Mutex<Links>,
 }
 
 #[derive(Default)]
 struct Links {
-    /// Nodes that take part, and their real ports.
+    /// The current nodes and their real peer ports.
     nodes: BTreeMap<u64, u16>,
-    /// Also of nodes that are gone.
+    /// The flow of each ordered pair of nodes, including nodes that have been removed.
     flows: BTreeMap<(u64, u64), Arc<Flow>>,
     proxies: BTreeMap<(u64, u64), JoinHandle<()>>,
 }
 
 impl Net {
-    /// Opens a proxy for each ordered pair of these nodes: id and real peer port. The proxies' own port must be free on
-    /// all addresses.
+    /// Opens a proxy for each ordered pair of `nodes`, which are given as (id, real peer port). `port` must be free on
+    /// all loopback addresses.
     pub(crate) async fn start(port: u16, nodes: &[(u64, u16)]) -> std::io::Result<Self> {
         let net = Self {
             port,
@@ -59,7 +59,7 @@ impl Net {
         self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens proxies between a node and all that take part already.
+    /// Opens the proxies between a new node and all current nodes.
     pub(crate) async fn open(&self, id: u64, port: u16) -> std::io::Result<()> {
         let others = self.links().nodes.clone();
         for (other, other_port) in others {
@@ -77,7 +77,7 @@ impl Net {
         Ok(())
     }
 
-    /// Closes the proxies of a node that is gone.
+    /// Closes the proxies and connections of a node that has been removed.
     pub(crate) fn close(&self, id: u64) {
         let mut links = self.links();
         links.nodes.remove(&id);
@@ -95,29 +95,29 @@ impl Net {
         }
     }
 
-    /// Where node `from` finds node `to`, if both take part.
+    /// Returns the address of the proxy through which node `from` reaches node `to`.
     pub(crate) fn address(&self, from: u64, to: u64) -> SocketAddr {
         let address = Ipv4Addr::new(127, 1, from as u8, to as u8);
         SocketAddr::new(IpAddr::V4(address), self.port)
     }
 
-    /// Where node `from` finds all others that there may ever be.
+    /// Returns the proxy addresses through which node `from` reaches all other possible nodes.
     pub(crate) fn addresses(&self, from: u64) -> Vec<(u64, String)> {
         let others = (1..=IDS).filter(|to| *to != from);
         others.map(|to| (to, self.address(from, to).to_string())).collect()
     }
 
-    /// Ids of all nodes that take part.
+    /// Returns the ids of the current nodes.
     pub(crate) fn ids(&self) -> Vec<u64> {
         self.links().nodes.keys().copied().collect()
     }
 
-    /// Bytes from one node to another.
+    /// Returns the flow from one node to another.
     pub(crate) fn flow(&self, from: u64, to: u64) -> Arc<Flow> {
         Arc::clone(self.links().flows.entry((from, to)).or_default())
     }
 
-    /// All pairs in which the first is in one group and the second in the other, both ways.
+    /// Returns all links between two groups of nodes, in both directions.
     pub(crate) fn between(one: &[u64], other: &[u64]) -> Vec<(u64, u64)> {
         let mut pairs = Vec::new();
         for a in one {
@@ -128,20 +128,20 @@ impl Net {
         pairs
     }
 
-    /// Sets the mode of some flows.
+    /// Sets the mode of the given flows.
     pub(crate) fn set(&self, pairs: &[(u64, u64)], mode: Mode) {
         for (from, to) in pairs {
             self.flow(*from, *to).set(mode);
         }
     }
 
-    /// What some flows did to traffic so far.
+    /// Returns the total traffic that faults have affected on the given flows.
     pub(crate) fn met(&self, pairs: &[(u64, u64)]) -> Met {
         pairs.iter().map(|(from, to)| self.flow(*from, *to).met()).sum()
     }
 
-    /// Has the kernel lose so many of a hundred packets of some flows, for as long as what is returned is kept. Of one set of
-    /// flows at a time.
+    /// Makes the kernel drop `percent` percent of the packets of the given flows, until the returned guard is dropped.
+    /// Only one guard can exist at a time.
     pub(crate) fn lose(&self, pairs: &[(u64, u64)], percent: u32) -> std::io::Result<Losing> {
         let lossy = Lossy {
             to: pairs.iter().map(|(from, to)| self.address(*from, *to).ip()).collect(),
@@ -150,7 +150,7 @@ impl Net {
         Losing::begin(self.port, &lossy, percent)
     }
 
-    /// Everything passes again.
+    /// Removes all faults from all flows.
     pub(crate) fn heal(&self) {
         for flow in self.links().flows.values() {
             flow.set(Mode::default());

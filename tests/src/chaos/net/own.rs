@@ -7,10 +7,10 @@ use std::process::Command;
 
 use crate::machine::{is_installed, is_root, starts};
 
-/// Set for a process that is in a network of its own.
+/// The environment variable that marks a process as running in the private namespace.
 const MARK: &str = "MUSTER_CHAOS_NETWORK";
 
-/// What a network of one's own, and losing packets in it, need that this machine lacks.
+/// Returns a requirement for creating a namespace and dropping packets that this machine does not meet, if any.
 pub(crate) fn lacking() -> Option<&'static str> {
     if !is_root() {
         return Some("root, for a network of its own");
@@ -25,15 +25,17 @@ pub(crate) fn lacking() -> Option<&'static str> {
     (!works).then_some("a kernel that allows network namespaces and nftables in them")
 }
 
-/// Whether this process is in a network of its own.
+/// Returns whether this process runs in the private network namespace.
 pub(crate) fn is_own() -> bool {
     env::var_os(MARK).is_some()
 }
 
-/// Starts this program again in a network of its own, in place of this process. Nothing is done if it is in one.
+/// Re-executes this process in a private network namespace. If it is already in one, only brings up the loopback
+/// interface.
 ///
 /// # Errors
-/// It does not come back unless that fails.
+/// Fails if the process cannot be re-executed or the interface cannot be brought up. A successful re-execution does not
+/// return.
 pub fn enter_own_network() -> io::Result<()> {
     if is_own() {
         let up = starts("ip", &["link", "set", "lo", "up"]);

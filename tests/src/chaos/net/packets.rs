@@ -11,21 +11,21 @@ use super::own;
 
 const TABLE: &str = "muster_chaos";
 
-/// The links on which packets are lost are told from others by the address of their proxy: packets to it, and packets from it.
+/// The links on which packets are dropped, identified by the addresses of their proxies.
 pub(super) struct Lossy {
-    /// Of connections that the sending node opened.
+    /// Packets to these proxies are dropped. They belong to connections that the sending node opened.
     pub(super) to: Vec<IpAddr>,
-    /// Of those that the other one opened.
+    /// Packets from these proxies are dropped. They belong to connections that the receiving node opened.
     pub(super) from: Vec<IpAddr>,
 }
 
-/// Packets are lost until it is dropped.
+/// A guard that keeps the packet loss active until it is dropped.
 pub(crate) struct Losing {
     table: &'static str,
 }
 
 impl Losing {
-    /// Loses so many of a hundred packets of these links, chosen by chance.
+    /// Starts dropping a random `percent` percent of the packets on `links`.
     pub(super) fn begin(port: u16, links: &Lossy, percent: u32) -> io::Result<Self> {
         if !own::is_own() {
             return Err(io::Error::other("packets are lost in a network of one's own alone"));
@@ -50,7 +50,7 @@ impl Losing {
         Ok(Self { table: TABLE })
     }
 
-    /// How many were lost so far.
+    /// Returns the number of packets that have been dropped so far.
     pub(crate) fn count(&self) -> io::Result<u64> {
         let counter = nft(&format!("list counter ip {} lost", self.table))?;
         let mut words = counter.split_whitespace().skip_while(|word| *word != "packets").skip(1);
@@ -61,7 +61,7 @@ impl Losing {
 
 impl Drop for Losing {
     fn drop(&mut self) {
-        // Were it still there, the next loss could not begin, and would say so.
+        // If the deletion fails, the next packet loss fails to start and reports the error.
         let _ = nft(&format!("delete table ip {}", self.table));
     }
 }

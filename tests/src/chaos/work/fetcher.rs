@@ -12,10 +12,10 @@ use super::library::result;
 use crate::chaos::world::World;
 
 const NAME: &str = "fetcher";
-/// Between two heartbeats, and between two fetches.
+/// The delay between two heartbeats, and between two fetches.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Works for a tenant until the run is over.
+/// Fetches and runs one tenant's jobs until the run is over.
 pub(super) async fn run(world: Arc<World>, number: usize, tenant: &str) {
     let client = world.client(number).with_tenant(tenant).expect("a good name");
     let log = world.recorder.worker(NAME);

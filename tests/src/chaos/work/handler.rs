@@ -8,45 +8,46 @@ use muster_sim::history::{How, Id, WorkerLog};
 use crate::chaos::load::CALM;
 use crate::chaos::world::World;
 
-/// All kinds of job.
+/// All job kinds.
 pub(super) const KINDS: [&str; 7 + CALM.len()] = [
     "work", "long", "flaky", "moody", "fatal", "doomed", "stuck", CALM[0], CALM[1], CALM[2], CALM[3],
 ];
-/// Wait of a job that is put off.
+/// The delay of a job that is snoozed or throttled.
 pub(super) const SNOOZE: Duration = Duration::from_millis(200);
 
-/// An attempt as a worker got it.
+/// An attempt that a worker has received.
 #[derive(Clone, Debug)]
 pub(super) struct Attempt {
     pub(super) job: Id,
     pub(super) fence: u64,
     pub(super) number: u32,
     pub(super) kind: String,
-    /// Number in the payload.
+    /// The number at the start of the payload.
     pub(super) argument: u32,
 }
 
 impl Attempt {
-    /// Number in a payload, with which it begins.
+    /// Parses the number at the start of a payload.
     pub(super) fn argument(payload: &[u8]) -> u32 {
         let text = std::str::from_utf8(payload).ok();
         let first = text.and_then(|text| text.split(' ').next());
         first.and_then(|number| number.parse().ok()).unwrap_or(0)
     }
 
-    /// Runs the job: uses the resource at the beginning and at the end, and says how it ended. `stop`: a cancel was
-    /// asked for.
+    /// Runs the attempt and returns its outcome. Writes to the fenced resource at the start and at the end. `stop`
+    /// completes when cancellation is requested.
     pub(super) async fn run(&self, world: &World, log: &WorkerLog, stop: impl Future<Output = ()>) -> How {
         log.started(self.job, self.fence, self.number);
         self.write(world, log);
         let time = match self.kind.as_str() {
             "work" => u64::from(self.argument),
-            // Not every time: some workers send no heartbeats, and would lose it again and again.
+            // Only the first attempts are long. Some workers send no heartbeats, so the job could otherwise time out on
+            // every attempt.
             "long" if self.number <= 2 => u64::from(self.argument),
             "stuck" => 60_000,
             _ => 10,
         };
-        // So that the grace of some cancels ends.
+        // Some attempts ignore cancellation, so that the grace period expires.
         let deaf = self.kind != "stuck" && (self.fence >> 24).is_multiple_of(3);
         tokio::select! {
             () = tokio::time::sleep(Duration::from_millis(time)) => {}
@@ -57,7 +58,7 @@ impl Attempt {
             "flaky" if self.number <= self.argument => How::Failed {
                 retry_after_ms: if self.number == 1 { 250 } else { 0 },
             },
-            // Fences of a job's attempts differ, so it is not put off for ever.
+            // Each attempt has a different fencing token, so the job is not postponed forever.
             "moody" => match (self.fence >> 24) % 3 {
                 0 => How::Succeeded,
                 1 => How::Snoozed,

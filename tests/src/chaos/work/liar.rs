@@ -17,25 +17,25 @@ use super::session::{Session, attempt, report};
 use super::{EFFECT, TTL};
 use crate::chaos::world::World;
 
-/// Attempts at once.
+/// The worker's concurrency.
 const ROOM: u32 = 24;
 
-/// What it can be told to do.
+/// An instruction that makes the worker misbehave or stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// Drop the connection as soon as jobs are running, and forget everything.
+    /// Drop the connection as soon as jobs are running, and discard all state.
     Die,
-    /// Say nothing for so long, the connection open and the handlers running, then go on.
+    /// Send nothing for the given time, while the connection stays open and the handlers keep running. Then continue.
     Hang(Duration),
     /// Send the next reports twice.
     Repeat,
-    /// Keep the next reports until their leases are lost, then send them.
+    /// Hold back the next reports until their leases are lost, then send them.
     Delay,
-    /// End.
+    /// Stop the worker.
     Stop,
 }
 
-/// The worker's end for orders.
+/// A handle for sending instructions to a faulty worker.
 pub(crate) struct Liar {
     orders: mpsc::Sender<(Order, oneshot::Sender<bool>)>,
 }
@@ -48,7 +48,7 @@ impl Liar {
         Self { orders }
     }
 
-    /// Gives an order and waits until it is seen to have had an effect: true; or has had time enough.
+    /// Sends an instruction and waits for its effect. Returns `false` if no effect was observed in time.
     pub(crate) async fn obey(&self, order: Order) -> bool {
         let (seen, effect) = oneshot::channel();
         if self.orders.send((order, seen)).await.is_err() {
@@ -59,22 +59,22 @@ impl Liar {
     }
 }
 
-/// An order under way.
+/// An instruction that is being carried out.
 struct Ordered {
     order: Order,
     seen: oneshot::Sender<bool>,
     until: Instant,
 }
 
-/// A report without its answer.
+/// A report that has not been acknowledged yet.
 struct Unanswered {
     job: Id,
     how: How,
-    /// How often it was sent and not answered.
+    /// The number of sent copies that have not been acknowledged.
     copies: u32,
 }
 
-/// An attempt that runs.
+/// A running attempt.
 struct Running {
     task: JoinHandle<()>,
     slots: u32,
@@ -91,13 +91,13 @@ struct Life {
     ends: mpsc::UnboundedSender<(Attempt, How)>,
     ended: mpsc::UnboundedReceiver<(Attempt, How)>,
     unanswered: HashMap<u64, Unanswered>,
-    /// Reports kept back, and when they go.
+    /// Reports that are being held back, with the time at which each is sent.
     late: Vec<(Instant, Attempt, How)>,
     leases_lost: u64,
     credits: u32,
 }
 
-/// How a session ended.
+/// The reason why a session ended.
 enum End {
     Broken,
     Stopped,
@@ -141,7 +141,8 @@ impl Life {
         }
     }
 
-    /// Serves until the stream breaks. What was not answered is sent again on the next one.
+    /// Serves a session until its stream breaks or the worker is stopped. First resends the reports that were not
+    /// acknowledged in the previous session.
     async fn serve(&mut self, mut session: Session) -> End {
         let taken: u32 = self.running.values().map(|running| running.slots).sum();
         self.credits = ROOM.saturating_sub(taken);
@@ -158,7 +159,8 @@ impl Life {
         loop {
             tokio::select! {
                 biased;
-                // First, so that after a silence reports go out before the news that their leases are gone.
+                // Poll this branch first, so that after a hang the reports are sent before the worker learns that their
+                // leases are lost.
                 Some((attempt, how)) = self.ended.recv() => {
                     if !self.on_end(&session, attempt, how) {
                         return End::Broken;
@@ -194,7 +196,7 @@ impl Life {
                             return End::Broken;
                         }
                         if let Order::Hang(time) = order {
-                            // Nothing is read, nothing is said; the handlers know nothing of it.
+                            // The worker neither reads nor sends, but its handlers keep running.
                             tokio::time::sleep(time).await;
                         }
                     }
@@ -212,7 +214,7 @@ impl Life {
         });
     }
 
-    /// An order had its effect, or not.
+    /// Completes the current instruction, and reports whether it took effect.
     fn fulfil(&mut self, effect: bool) {
         if let Some(ordered) = self.ordered.take() {
             let _ = ordered.seen.send(effect);
@@ -231,7 +233,7 @@ impl Life {
         self.ordered.as_ref().is_some_and(|ordered| ordered.order == order)
     }
 
-    /// With jobs running; nothing of them is kept.
+    /// Simulates a crash: aborts the running attempts and discards all pending reports.
     fn die(&mut self) {
         self.fulfil(true);
         for (_, running) in self.running.drain() {
@@ -261,7 +263,8 @@ impl Life {
             running.task.abort();
             let slots = running.slots;
             match stop.job_id.parse() {
-                // A cancel gets a report, unless the attempt has ended meanwhile: what comes first counts.
+                // Report the cancellation. If the attempt has already finished, its earlier outcome is reported
+                // instead.
                 Ok(job) if stop.reason() == v1::stop_attempt::Reason::Cancel => {
                     let attempt = Attempt {
                         job,
@@ -309,14 +312,15 @@ impl Life {
         }
     }
 
-    /// An attempt ended: reports it, once, twice or later. False: the stream is gone.
+    /// Reports a finished attempt once, twice or late, depending on the current instruction. Returns `false` if the
+    /// stream is broken.
     fn on_end(&mut self, session: &Session, attempt: Attempt, how: How) -> bool {
         let Some(Running { slots, .. }) = self.running.remove(&attempt.fence) else {
             return true;
         };
         self.credits += slots;
         if self.is_ordered(Order::Delay) && self.late.len() < 3 {
-            // Longer than any attempt may take.
+            // The delay is longer than any attempt timeout.
             self.late.push((Instant::now() + Duration::from_secs(5), attempt, how));
             return true;
         }
@@ -328,7 +332,7 @@ impl Life {
         reports.into_iter().all(|one| self.send(session, vec![one]))
     }
 
-    /// Writes down that a report is about to be sent.
+    /// Records that a report is about to be sent, and returns the report.
     fn note(&mut self, attempt: &Attempt, how: How, copies: u32) -> v1::AttemptReport {
         let Attempt { job, fence, .. } = *attempt;
         self.log.ended(job, fence, how);

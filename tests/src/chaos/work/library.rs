@@ -17,10 +17,10 @@ use super::handler::{Attempt, KINDS, SNOOZE};
 use crate::chaos::load::{API, PROFILE, id, new_job, now_ms};
 use crate::chaos::world::World;
 
-/// Attempts at once.
+/// The worker's concurrency.
 const CONCURRENCY: u32 = 16;
 
-/// A worker that is killed now and then, and comes back.
+/// A worker that is occasionally killed and restarted.
 pub(super) struct Library {
     world: Arc<World>,
     number: usize,
@@ -46,7 +46,8 @@ impl Library {
         }
     }
 
-    /// Kills it, its connection included, and starts another. Returns how many attempts it was running; `None`: none, and it lives on.
+    /// Kills the worker, including its connection, and starts a replacement. Returns the number of attempts that it was
+    /// running. An idle worker is not killed, and yields `None`.
     pub(super) async fn kill_if_busy(&self) -> Option<u64> {
         let mut life = self.life.lock().await;
         let running = (life.running.borrow())();
@@ -59,7 +60,7 @@ impl Library {
         Some(running)
     }
 
-    /// Lets it end what it runs.
+    /// Stops the worker gracefully, letting it finish its running attempts.
     pub(super) async fn stop(&self) {
         let mut life = self.life.lock().await;
         life.stop.send_replace(true);
@@ -120,7 +121,7 @@ async fn handle(world: Arc<World>, log: WorkerLog, payload: RawPayload, context:
         kind: context.kind().to_owned(),
         argument: Attempt::argument(&payload.data),
     };
-    // Also of attempts that fail, which must leave none.
+    // Add children even in attempts that fail, to check that a failed attempt enqueues none.
     if attempt.kind == "flaky" && attempt.argument == 1 {
         for child in PROFILE.children(context.tenant(), now_ms(), &mut Rng::new(attempt.fence)) {
             context.enqueue_on_success_with(new_job(&child))?;
@@ -137,7 +138,7 @@ async fn handle(world: Arc<World>, log: WorkerLog, payload: RawPayload, context:
     result(how)
 }
 
-/// Tells progress, and keeps checkpoints and steps, until it is dropped.
+/// Reports progress and saves checkpoints and steps, until the future is dropped.
 async fn talk(context: &Context) -> Infallible {
     let mut done = 0_u64;
     loop {
@@ -146,7 +147,7 @@ async fn talk(context: &Context) -> Infallible {
         context
             .checkpoint(format!("{} {done}", context.fence()))
             .expect("a small one");
-        // The log tells whether it was kept.
+        // The recorded log shows whether the step was saved.
         let _ = context
             .step(&format!("step-{}", done / 4), || async {
                 Ok::<_, JobError>(context.fence())
@@ -156,7 +157,7 @@ async fn talk(context: &Context) -> Infallible {
     }
 }
 
-/// What a handler returns that ends so.
+/// Converts an outcome to the value that a handler returns.
 pub(super) fn result(how: How) -> Result<Bytes, JobError> {
     match how {
         How::Succeeded => Ok(Bytes::new()),

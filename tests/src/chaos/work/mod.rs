@@ -19,21 +19,21 @@ use library::Library;
 use crate::chaos::load::TENANTS;
 use crate::chaos::world::World;
 
-/// Silence after which the cluster gives up a session.
+/// The session TTL: the period of silence after which the cluster closes a session.
 pub(crate) const TTL: Duration = Duration::from_secs(2);
 /// The start of the name of the only worker that is drained, so that the others keep up with the load.
 pub(crate) const DRAINED_WORKER: &str = "library-0-";
-/// Time for a fault of a worker to show its effect.
+/// How long to wait for a worker fault to take effect.
 const EFFECT: Duration = Duration::from_secs(12);
 
-/// All workers.
+/// All workers of a run.
 pub(crate) struct Workers {
     library: Vec<Library>,
     liars: Vec<Liar>,
 }
 
 impl Workers {
-    /// Starts them.
+    /// Starts all workers.
     pub(crate) fn start(world: &Arc<World>) -> Self {
         for (number, tenant) in TENANTS.iter().enumerate() {
             tokio::spawn(fetcher::run(Arc::clone(world), number, tenant.name));
@@ -44,13 +44,14 @@ impl Workers {
         }
     }
 
-    /// One of those that do as they are told.
+    /// Returns a random faulty worker.
     pub(crate) fn some_liar(&self, rng: &mut StdRng) -> &Liar {
         &self.liars[rng.random_range(0..self.liars.len())]
     }
 
-    /// Kills a worker of the library as soon as one runs a job: under other faults all may be idle for seconds. Returns which it was and
-    /// how many attempts it ran; `None`: none ran any in time.
+    /// Kills a client library worker as soon as one is running a job. Other faults may leave all of them idle for
+    /// seconds. Returns the worker's index and its number of running attempts, or `None` if no worker became busy in
+    /// time.
     pub(crate) async fn kill_busy(&self, rng: &mut StdRng) -> Option<(usize, u64)> {
         let end = Instant::now() + EFFECT;
         while Instant::now() < end {
@@ -63,7 +64,7 @@ impl Workers {
         None
     }
 
-    /// Ends all, in order where possible.
+    /// Stops all workers, gracefully where possible.
     pub(crate) async fn stop(&self) {
         for worker in &self.library {
             worker.stop().await;

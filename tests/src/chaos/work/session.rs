@@ -18,7 +18,7 @@ use super::TTL;
 use super::handler::{Attempt, KINDS, SNOOZE};
 use crate::chaos::load::{API, id};
 
-/// Time to open one.
+/// The timeout for opening a session.
 const OPEN: Duration = Duration::from_secs(3);
 
 /// An open session.
@@ -28,7 +28,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Opens one on this node, for all tenants and kinds.
+    /// Opens a session for all tenants and kinds on the node at `address`.
     pub(super) async fn open(address: &str, name: &str) -> Result<Self, Status> {
         let opening = async {
             let service = WorkerServiceClient::connect(address.to_owned()).await;
@@ -57,7 +57,7 @@ impl Session {
         opened.unwrap_or_else(|_| Err(Status::deadline_exceeded("no session")))
     }
 
-    /// Sends a frame. False: the stream is gone, or takes nothing.
+    /// Sends a frame. Returns `false` if the stream is closed or its buffer is full.
     pub(super) fn send(&self, frame: v1::WorkerFrame) -> bool {
         let frame = v1::WorkRequest {
             frame: Some(Request::Work(frame)),
@@ -65,7 +65,7 @@ impl Session {
         self.outgoing.try_send(frame).is_ok()
     }
 
-    /// The next frame with work; `None`: the stream is gone. Cancel-safe.
+    /// Returns the next work frame, or `None` if the stream is closed. This method is cancel-safe.
     pub(super) async fn next(&mut self) -> Option<v1::NodeFrame> {
         loop {
             match self.incoming.message().await {
@@ -87,7 +87,7 @@ fn kind(kind: &str) -> v1::WorkerKind {
     }
 }
 
-/// An attempt out of a frame.
+/// Converts a leased job to an attempt.
 pub(super) fn attempt(leased: &v1::LeasedJob) -> Option<Attempt> {
     let job: JobId = leased.id.parse().ok()?;
     let payload = leased.payload.as_ref().map_or(&[][..], |payload| &payload.data[..]);
@@ -100,7 +100,7 @@ pub(super) fn attempt(leased: &v1::LeasedJob) -> Option<Attempt> {
     })
 }
 
-/// The report of an attempt that ended so.
+/// Builds the report for an attempt with the given outcome.
 pub(super) fn report(job: Id, fence: u64, how: How) -> v1::AttemptReport {
     let failed = |not_retryable, after: u64| {
         Outcome::Failed(v1::Failed {

@@ -15,14 +15,14 @@ use tonic::{Code, Request, Status};
 use tonic_types::StatusExt;
 
 const LONG: Duration = Duration::from_mins(1);
-/// The least that can be set.
+/// The smallest valid `lag_max`, in milliseconds.
 const LAG_MAX: u64 = 100;
-/// How long the majority stands still: longer than commands may wait, shorter than an election takes.
+/// How long the followers are frozen: longer than `lag_max`, but shorter than the election timeout.
 const STILL: Duration = Duration::from_millis(400);
-/// Between two calls meanwhile, whatever becomes of the earlier ones.
+/// The interval between calls while the followers are frozen. A call does not wait for earlier calls to complete.
 const BETWEEN: Duration = Duration::from_millis(2);
 
-/// One call, not repeated; the id of the job.
+/// Enqueues a job without retrying, and returns its id.
 async fn enqueue(mut jobs: JobServiceClient<Channel>) -> Result<String, Status> {
     let job = v1::JobSpec {
         kind: "lag".into(),
@@ -34,7 +34,7 @@ async fn enqueue(mut jobs: JobServiceClient<Channel>) -> Result<String, Status> 
     Ok(answer.job.expect("an accepted job").id)
 }
 
-/// Holds a refusal against what is promised of it. True: it is for `lag_max`.
+/// Asserts that a rejection has the documented code and details, and returns whether `lag_max` caused it.
 fn is_for_lag(status: &Status) -> bool {
     assert_eq!(status.code(), Code::ResourceExhausted, "{status:?}");
     let details = status.get_error_details();
@@ -51,7 +51,7 @@ fn is_for_lag(status: &Status) -> bool {
     true
 }
 
-/// Ids of all jobs.
+/// Returns the ids of all jobs.
 async fn there(client: &Client) -> HashSet<String> {
     let mut filter = ListJobs {
         page_size: 1_000,
@@ -101,7 +101,7 @@ async fn no_new_jobs_are_taken_while_commands_wait_longer_than_lag_max() {
     }
     let again = || async { enqueue(jobs.clone()).await.ok() };
     accepted.push(eventually("jobs are accepted again", LONG, again).await);
-    // What was accepted is there, what was refused is not.
+    // Every accepted job exists, and no rejected job does.
     let found = there(&cluster.client_at(leader).await).await;
     assert_eq!(found, accepted.into_iter().collect());
 }

@@ -39,7 +39,7 @@ async fn jobs_of(client: &Client, enqueued: Vec<Enqueued>) -> Vec<JobInfo> {
     jobs
 }
 
-/// A limit by the command line, as an operator uses it: set, look, ask why, take out.
+/// Follows an operator's use of the command line: sets, lists, explains and deletes a limit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_operator_sets_a_limit_and_is_told_what_it_does() {
     let cluster = Cluster::start().await;
@@ -80,7 +80,8 @@ async fn an_operator_sets_a_limit_and_is_told_what_it_does() {
         .bad(&["there is no limit"]);
 }
 
-/// Asserts that no window has more tokens than the limit has for it, and returns how long all of it took.
+/// Asserts that the starts, given as (time in ms, cost), exceed the rate limit in no time window. Returns the time from
+/// the first start to the last.
 fn check_rate(what: &str, rate: RateLimit, mut starts: Vec<(u128, u128)>) -> Duration {
     starts.sort_unstable();
     for first in 0..starts.len() {
@@ -99,7 +100,8 @@ fn check_rate(what: &str, rate: RateLimit, mut starts: Vec<(u128, u128)>) -> Dur
     Duration::from_millis(u64::try_from(length).unwrap())
 }
 
-/// Asserts that no more than `limit` of the jobs ran at one time. A job may start at the instant at which another ends.
+/// Asserts that at most `limit` of the jobs ran concurrently. A job may start in the same millisecond in which another
+/// finishes.
 fn check_concurrency(what: &str, limit: i32, jobs: &[&JobInfo]) {
     let ends = jobs.iter().map(|job| (ms(job.ended_at), false));
     let starts = jobs.iter().map(|job| (ms(job.started_at), true));
@@ -137,7 +139,7 @@ async fn rates_and_concurrency_hold_through_kills_of_the_leader() {
     ] {
         limited.set_limit(&rule).await.unwrap();
     }
-    // Every third job calls the service, for one to three tokens; the others are of an account.
+    // Every third job uses the `api` key at a cost of one to three tokens. The other jobs use an account's key.
     let cost = |number: usize| 1 + number as u32 % 3;
     let options = |number: usize| match number % 3 {
         0 => Enqueue::new().limit_key_costing("api", cost(number / 3)),
@@ -175,15 +177,15 @@ async fn rates_and_concurrency_hold_through_kills_of_the_leader() {
         let jobs: Vec<_> = jobs.map(|(_, job)| job).collect();
         check_concurrency(&format!("account {account}"), 2, &jobs);
     }
-    // And the limit is used: 160 tokens take 10.3 s, two elections of about a second apart.
+    // The full rate is also used: 160 tokens take 10.3 s, plus about a second for each of the two elections.
     assert!(length < 20 * SECOND, "the last call began after {length:?}");
     cluster.agree().await;
 }
 
-/// What eleven workers did.
+/// The activity of the eleven workers.
 #[derive(Default)]
 struct Blips {
-    /// Nodes whose workers run a job now, by fence.
+    /// The node id and fencing token of each running attempt.
     holders: Mutex<Vec<(u64, u64)>>,
     begun: AtomicUsize,
     refused: AtomicUsize,
@@ -217,7 +219,8 @@ impl Blips {
     }
 }
 
-/// Runs jobs one at a time in sessions at one node. What could not be reported in one session is reported in the next.
+/// Runs one job at a time on one node, and opens a new session whenever the current one fails. A report that could not
+/// be sent is retried in the next session.
 async fn work_at(address: String, blips: Arc<Blips>) {
     let mut late: Option<LeasedJob> = None;
     loop {
@@ -247,8 +250,8 @@ async fn work_at(address: String, blips: Arc<Blips>) {
     }
 }
 
-/// A node stands still for longer than its workers' sessions live: their jobs go to others, and their reports come all the
-/// same. Limiters that are given back by whoever ends let one more job run after each of them.
+/// Freezes a node for longer than the TTL of its sessions, so that their jobs are reassigned and their reports arrive
+/// late. A limiter that released a permit on every report would let one extra job run after each late report.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blips_of_heartbeats_let_no_more_than_one_run() {
     const JOBS: usize = 40;
@@ -334,8 +337,8 @@ async fn a_throttled_key_stays_closed_through_a_kill_of_the_leader() {
             }
         }
     };
-    // One at a time, so that nothing of the key has started when the first one finds it throttled. If its session was on
-    // the node that is killed, the room that it had there is gone after its time to live.
+    // Run one job at a time, so that no other job with the key has started when the first is throttled. If the session
+    // is on the node that is killed, its free slot is discarded when the short TTL expires.
     let worker = Worker::builder(&client)
         .concurrency(1)
         .session_ttl(SECOND)

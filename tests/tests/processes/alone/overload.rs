@@ -20,20 +20,23 @@ use tonic::{Code, Request};
 use tonic_types::StatusExt;
 
 const LONG: Duration = Duration::from_mins(1);
-/// Bound on the memory of each process.
+/// The memory limit of each node process.
 const MEMORY_LIMIT: u64 = 512 << 20;
 const PAYLOAD: usize = 16 << 10;
-/// Jobs of one call: 1 MiB.
+/// The number of jobs per call. Their payloads total 1 MiB.
 const CALL: usize = 64;
-/// Producers of the greedy tenant on each node. They come back at once, whatever they are told.
+/// The number of the greedy tenant's producers per node. They send the next call immediately, and ignore retry delays.
 const FLOODS: usize = 8;
-/// Worker time of each of its jobs, and how many it does at once: 200 a second at most.
+/// The run time of each job on the greedy tenant's slow worker. With the concurrency below, the worker completes at
+/// most 200 jobs per second.
 const PAUSE: Duration = Duration::from_millis(10);
 const SLOW: u32 = 2;
-/// The flood ends when so many of its jobs were refused, and each follower's worker reported so often meanwhile.
+/// The flood stops once `MIN_REJECTED` of its jobs have been rejected, and each follower's worker has sent
+/// `MIN_REPORTS` reports since the first rejection.
 const REFUSED: u64 = 50_000;
 const REPORTED: u64 = 50;
-/// After the flood others are answered again within this time; after the backlog is gone its tenant is.
+/// The time within which other tenants must be served after the flood stops, and the greedy tenant after its backlog
+/// has drained.
 const RECOVERY: Duration = Duration::from_secs(5);
 
 fn client_of(cluster: &Cluster, tenant: &str) -> Client {
@@ -41,7 +44,7 @@ fn client_of(cluster: &Cluster, tenant: &str) -> Client {
     client.deadline(LONG).connect_lazy().unwrap()
 }
 
-/// The most memory that a process ever had resident, in bytes, as its kernel noted it.
+/// Returns the peak resident memory of a process in bytes, as reported by the kernel.
 fn resident_most(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the node runs");
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
@@ -49,7 +52,7 @@ fn resident_most(pid: u32) -> u64 {
     kib.expect("a number") * 1024
 }
 
-/// Works for the client's tenant, each job for `pause`.
+/// Starts a worker for the client's tenant. Each job takes `pause`.
 fn work(client: &Client, concurrency: u32, pause: Duration) -> Working {
     let handler = move |_: RawPayload, _: Context| async move {
         tokio::time::sleep(pause).await;
@@ -59,7 +62,7 @@ fn work(client: &Client, concurrency: u32, pause: Duration) -> Working {
     Working::run(worker.raw_handler("load", handler).build().unwrap())
 }
 
-/// What became of the greedy tenant's jobs.
+/// The outcomes of the greedy tenant's enqueues, counted in jobs.
 #[derive(Default)]
 struct Counts {
     offered: AtomicU64,
@@ -75,12 +78,13 @@ impl Counts {
     }
 }
 
-/// Offers jobs to one node, call after call, and holds every refusal against what is promised of it.
+/// A producer that continuously enqueues jobs on one node, and checks that every rejection has the documented code and
+/// details.
 struct Flood {
     jobs: JobServiceClient<Channel>,
-    /// Bytes of each job.
+    /// The payload size of each job, in bytes.
     payload: usize,
-    /// Does not compress.
+    /// Incompressible data from which the payloads are sliced.
     noise: Bytes,
     random: StdRng,
     counts: Arc<Counts>,
@@ -105,7 +109,7 @@ impl Flood {
         let key: u128 = self.random.random();
         v1::JobSpec {
             kind: "load".into(),
-            // Keys take memory, too.
+            // Keys also use memory.
             idempotency_key: format!("call:{key:032x}"),
             ordering_key: format!("account:{key:032x}"),
             payload: Some(v1::Payload {
@@ -116,7 +120,7 @@ impl Flood {
         }
     }
 
-    /// One call; how many of its jobs were accepted.
+    /// Enqueues `jobs` jobs in one call, and returns how many were accepted.
     async fn offer(&mut self, jobs: usize) -> u64 {
         let jobs: Vec<_> = (0..jobs).map(|_| self.job()).collect();
         let offered = jobs.len() as u64;
@@ -163,7 +167,7 @@ impl Flood {
                 0
             }
             Err(status) => {
-                // Only a deadline may leave a caller in doubt.
+                // Only an exceeded deadline may leave the outcome unknown.
                 assert_eq!(status.code(), Code::DeadlineExceeded, "{status:?}");
                 count(&self.counts.unknown, offered);
                 0
@@ -178,7 +182,8 @@ impl Flood {
     }
 }
 
-/// Does one job after the other on one node; how often it reported while jobs were refused, and the longest wait for an answer.
+/// Runs one job at a time until the flood stops. From the first rejection onwards, counts the reports in `reports` and
+/// measures their latency. Returns the highest latency.
 async fn report(mut worker: RawWorker, counts: Arc<Counts>, reports: Arc<AtomicU64>) -> Duration {
     let mut slowest = Duration::ZERO;
     while !counts.stop.load(Ordering::Relaxed) {
@@ -222,7 +227,7 @@ async fn a_flood_is_refused_and_leaves_nothing_behind() {
         }
     }
 
-    // The modest tenant brings in one job after the other, and none of them is refused for good.
+    // The modest tenant enqueues one job at a time, and every enqueue eventually succeeds.
     let modest = client_of(&cluster, "modest");
     let began = Instant::now();
     let (mut brought, mut slowest, mut used_most, mut limit) = (0, Duration::ZERO, 0, 0);
@@ -245,7 +250,7 @@ async fn a_flood_is_refused_and_leaves_nothing_behind() {
         flood.await.unwrap();
     }
     let over = Instant::now();
-    // Its workers wait for one more job each.
+    // Each of the modest tenant's workers is waiting for one more job.
     for _ in &followers {
         let job = RawJob::new("load", &b"x"[..]);
         modest.enqueue_raw(job, Enqueue::new()).await.unwrap();
@@ -280,11 +285,11 @@ async fn a_flood_is_refused_and_leaves_nothing_behind() {
     for (id, bytes) in cluster.ids().into_iter().zip(&resident) {
         assert!(*bytes < MEMORY_LIMIT, "node {id} had {bytes} bytes resident");
     }
-    // Four fifths are the greedy tenant's, and it used them.
+    // The greedy tenant may use four fifths of the limit, and must have come close to that.
     assert!(used_most > limit / 4 * 3, "live jobs took {used_most} of {limit}");
     assert!(offered > 10 * done, "it was offered ten times what it can do");
 
-    // Recovery: with workers that keep up the backlog goes, and each node takes jobs of the greedy tenant again.
+    // Recovery: a faster worker drains the backlog, and every node accepts the greedy tenant's jobs again.
     let strong = work(&client_of(&cluster, "greedy"), 200, Duration::from_millis(1));
     eventually("the backlog is gone", LONG, || async {
         let tenant = admin.get_tenant("greedy").await.ok()?;
@@ -308,7 +313,7 @@ async fn a_flood_is_refused_and_leaves_nothing_behind() {
         drained.elapsed()
     );
 
-    // Nothing accepted is lost, and nothing came in that was not asked for.
+    // No accepted job was lost, and no rejected job was enqueued.
     eventually("all jobs are done", LONG, || async {
         let tenant = admin.get_tenant("greedy").await.ok()?;
         (tenant.live() == 0).then_some(())
@@ -327,13 +332,14 @@ async fn a_flood_is_refused_and_leaves_nothing_behind() {
     cluster.agree().await;
 }
 
-/// Calls nearly as large as they may be, and so many of them at once that they would fill the memory.
+/// The number of concurrent calls. Each is close to the maximum size, and together they would exceed the memory limit.
 const LARGE_CALLS: u64 = 40;
 const LARGE_PAYLOAD: usize = 1 << 20;
 const LARGE_JOBS: usize = 15;
-/// Each producer comes back so often.
+/// The number of calls per producer.
 const ROUNDS: usize = 5;
-/// What a call has sent and the node has not read yet: its window, which is beside the bound.
+/// The HTTP/2 flow-control window of a stream: data that a client has sent but the node has not yet read. It does not
+/// count towards the memory limit.
 const WINDOW: u64 = 4 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

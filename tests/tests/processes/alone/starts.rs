@@ -19,7 +19,7 @@ async fn enqueue(client: &Client, kind: &str, options: Enqueue) -> JobId {
     client.enqueue_raw(job, options).await.unwrap().id
 }
 
-/// The start that is told is the one that comes, to within the tick that makes it.
+/// The job starts at the time that `explain` predicts, apart from the latency of the tick that starts it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_start_that_waits_for_tokens_comes_when_it_was_told() {
     let cluster = Cluster::start().await;
@@ -51,8 +51,8 @@ async fn a_start_that_waits_for_tokens_comes_when_it_was_told() {
     assert!(late < Duration::from_secs(1), "it began {late:?} late");
 }
 
-/// One worker for two tenants, each with more to do than it can run: what it runs first is three parts of one and one of the other, and
-/// so it is between the queues of the first.
+/// One worker serves two tenants that both have a backlog. The first starts are divided 3:1 between the tenants, and
+/// 3:1 between the queues of the larger tenant.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_time_goes_by_the_weights_of_tenants_and_of_their_queues() {
     const RUN: usize = 64;
@@ -101,7 +101,8 @@ async fn worker_time_goes_by_the_weights_of_tenants_and_of_their_queues() {
         count("large", "imports"),
         count("small", "mail"),
     );
-    // 36, 12 and 16 if all ran for exactly as long; 16, 16 and 32 if weights counted for nothing. A stall of the machine counts as work.
+    // The counts would be 36, 12 and 16 if all jobs took equally long, and 16, 16 and 32 if weights were ignored. The
+    // bounds are loose because a stall of the machine counts as run time.
     assert!(
         2 * mail >= 3 * imports && 2 * (mail + imports) >= 3 * small && imports > 0 && small > 0,
         "of {RUN} starts: {mail} {imports} {small}"

@@ -14,10 +14,10 @@ use rand::RngCore;
 use tempfile::TempDir;
 
 const LONG: Duration = Duration::from_secs(40);
-/// Small, so that everything there is to sync is synced soon: flushes, purges, snapshots.
+/// Short intervals and a small log, so that flushes, purges and snapshots all cause syncs early in the test.
 const TABLES: &str = "\n[store]\nflush_interval = \"300ms\"\n[raft]\nlog_keep_bytes = \"1MiB\"\n[server.checkpoint]\npause_max = \"100ms\"\n";
 
-/// One node that is a cluster, with the shim before its C library.
+/// A single-node cluster that runs with the sync shim in `LD_PRELOAD`.
 struct Bench {
     cluster: Cluster,
     log: PathBuf,
@@ -56,7 +56,7 @@ impl Bench {
         let _gone = std::fs::remove_file(&self.armed);
     }
 
-    /// Waits for the end of the node, and checks how and when it came.
+    /// Waits for the node to exit, and checks its exit code and that it exited within a second of the failed sync.
     async fn ends(&mut self, what: &str) {
         let status = eventually("the node ends", LONG, || {
             let ended = self.cluster.ended(1);
@@ -83,18 +83,18 @@ fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64
 }
 
-/// What callers were told: ids, and when each call began that was acknowledged.
+/// The id of each acknowledged job, with the time in Unix milliseconds at which its call started.
 #[derive(Clone, Default)]
 struct Told(Arc<Mutex<Vec<(JobId, u64)>>>);
 
-/// Enqueues until the node is gone.
+/// Spawns a task that enqueues jobs until it is aborted.
 fn load(client: &Client) -> (Told, tokio::task::JoinHandle<()>) {
     let told = Told::default();
     let (kept, client) = (told.clone(), client.clone());
     let task = tokio::spawn(async move {
         loop {
             let began = now();
-            // Noise, so that the log grows by as much.
+            // Random data does not compress, so the log grows by the full payload size.
             let mut payload = vec![0; 100_000];
             rand::rng().fill_bytes(&mut payload);
             let job = RawJob::new("echo", payload);
@@ -113,7 +113,7 @@ fn load(client: &Client) -> (Told, tokio::task::JoinHandle<()>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_kind_of_sync_fails_once_under_load() {
     let mut bench = Bench::new();
-    // What there is to sync while a node runs.
+    // Discover which kinds of sync a running node performs.
     bench.start("");
     bench.cluster.leader().await;
     let client = bench.cluster.client().await;
@@ -166,7 +166,7 @@ async fn every_kind_of_sync_fails_once_under_load() {
     }
 }
 
-/// Fails the N-th sync of a start, for the N of `pick`.
+/// Fails the n-th sync during startup, once for each n that `pick` selects.
 async fn failing_starts(pick: impl Fn(usize) -> bool) {
     let mut bench = Bench::new();
     bench.start("");
@@ -209,8 +209,8 @@ async fn all_syncs_of_a_start_fail_in_turn() {
     failing_starts(|_| true).await;
 }
 
-/// Syncs of a refill, by snapshot and log: a node with damaged data is started again and again, and each time another of its
-/// syncs fails.
+/// Covers the syncs of a refill from a snapshot and the log. A node with corrupt data is started repeatedly, and a
+/// different sync fails each time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refill_goes_on_after_any_failed_sync() {
     let dir = tempfile::Builder::new().prefix("muster-test-").tempdir().unwrap();
@@ -219,7 +219,7 @@ async fn a_refill_goes_on_after_any_failed_sync() {
     let client = cluster.client().await;
     let (told, loading) = load(&client);
     let victim = cluster.follower().await;
-    // What the victim needs is not in the others' logs any more.
+    // Wait until the other nodes have purged the log entries that the victim would need.
     let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != victim).collect();
     eventually("purges", LONG, || async {
         let purged = |id: &u64| cluster.log(*id).contains("purged the log");
@@ -259,7 +259,7 @@ async fn a_refill_goes_on_after_any_failed_sync() {
             if Syncs::read(&log).failed.is_none() {
                 break;
             }
-            // It failed while the damaged data was looked at, which is damaged anyway.
+            // The sync failed while the node was inspecting data that is already corrupt, so the node continued.
             cluster.kill(victim);
             continue;
         };

@@ -1,4 +1,4 @@
-//! What commands print: untrusted text is escaped, and scripts get JSON.
+//! Tests command output: untrusted text is escaped, and scripts receive JSON.
 
 use muster_client::{Context, Enqueue, JobError, RawJob, RawPayload, Worker};
 use muster_tests::{Cluster, Working, eventually};

@@ -1,4 +1,5 @@
-//! Credentials as proxies and identity providers send them, and what the audit log records about their callers.
+//! Tests credentials in the forms that proxies and identity providers send, and how the audit log records their
+//! callers.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,5 @@
-//! Schedule files are applied completely or not at all, and cron patterns keep their meaning across an upgrade.
+//! Tests that schedule files are applied completely or not at all, and that cron patterns keep their meaning across an
+//! upgrade.
 
 #![allow(clippy::expect_used, reason = "test helpers")]
 

@@ -5,7 +5,7 @@ use tokio::process::Command;
 
 use super::LONG;
 
-/// Starts one node of a cluster, which is enough to serve the port.
+/// Starts a single node of a cluster, which is enough to serve the metrics port.
 async fn start(tls: &str) -> Cluster {
     let mut cluster = Cluster::prepare(&format!("[tls]\nmetrics = true\n{tls}"));
     for line in [

@@ -12,7 +12,8 @@ use super::{LONG, mail_worker, set_rule, value};
 const MANUAL: &str = include_str!("../../../../docs/reference/metrics.md");
 const MAIL: &str = r#"tenant="default",queue="default",kind="mail""#;
 
-/// Scrapes a node until it reports the expected values. `MAIL` in a series stands for that kind's labels.
+/// Scrapes a node until it reports the expected values. `MAIL` in a series is a placeholder for the labels of the kind
+/// `mail`.
 async fn until(cluster: &Cluster, node: u64, expected: &[(&str, u32)]) -> String {
     eventually(&format!("node {node} reports {expected:?}"), LONG, || async {
         let scrape = cluster.figures(node).await?;

@@ -58,7 +58,7 @@ impl Receiver {
         Self { url, state, task }
     }
 
-    /// Changes the behavior and forgets earlier requests.
+    /// Changes the behavior and clears the recorded requests.
     pub fn reset(&self, behavior: Behavior) {
         *self.state.lock().unwrap() = (behavior, Vec::new());
     }

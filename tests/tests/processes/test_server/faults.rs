@@ -1,4 +1,4 @@
-//! Faults on demand.
+//! Tests fault injection in the test server.
 
 use std::sync::{Arc, Mutex};
 
@@ -7,7 +7,8 @@ use muster_client::{Enqueue, JobState};
 
 use super::*;
 
-/// What a handler with two steps, a checkpoint and a child did under a fault, and how its attempts ended.
+/// Runs a handler with two steps, a checkpoint and a child job under `fault`. Returns the handler's side effects and
+/// the outcome of each attempt.
 async fn run_with(fault: Fault) -> (Vec<&'static str>, Vec<AttemptEnd>) {
     let server = start().await;
     let effects = Arc::new(Mutex::new(Vec::new()));

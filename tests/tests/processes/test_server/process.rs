@@ -1,4 +1,4 @@
-//! The server's process, its isolation and its handling of invalid input.
+//! Tests the test server's process lifetime, its isolation and its handling of invalid input.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -26,7 +26,8 @@ async fn spawn(script: &str, temporary: &Path) -> (Child, BufReader<ChildStdout>
     (shell, output, ready)
 }
 
-/// Waits until the server has closed its output by exiting, and checks that it printed and left nothing more.
+/// Waits until the server exits and closes its output, and checks that it printed nothing more and left no files
+/// behind.
 async fn assert_exits(mut output: BufReader<ChildStdout>, temporary: &Path) {
     let mut rest = String::new();
     tokio::time::timeout(MINUTE, output.read_to_string(&mut rest))

@@ -1,4 +1,4 @@
-//! Time travel.
+//! Tests advancing the test server's clock.
 
 use std::sync::{Arc, Mutex};
 
@@ -22,7 +22,7 @@ async fn retain_for(server: &TestServer, time: Duration) {
     server.client().set_history(change).await.unwrap();
 }
 
-/// The start of each attempt of a job that fails 20 times and then succeeds.
+/// Returns the start time of each attempt of a job that fails 20 times and then succeeds.
 async fn retry_times(seed: u64) -> Vec<Duration> {
     let server = builder().seed(seed).start().await.unwrap();
     retain_for(&server, 60 * DAY).await;

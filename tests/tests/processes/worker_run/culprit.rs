@@ -1,4 +1,4 @@
-//! A job that kills its worker must not take other jobs with it.
+//! Tests that a job that kills its worker does not cause other jobs to die.
 
 use std::time::Duration;
 

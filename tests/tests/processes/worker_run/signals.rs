@@ -9,8 +9,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{LONG, wait_until_killed};
 
-/// Records the IDs of the worker, the command and its child, and runs until the file `go` exists. The payload is its action on
-/// SIGTERM. The outer shell waits for the inner one without handling SIGTERM if it is told to `fork`.
+/// Records the PIDs of the worker, the command and the command's child, and runs until the job's `.go` file exists. The
+/// payload is the script's SIGTERM handler. With the argument `fork`, the script runs in an inner shell, and the outer
+/// shell waits for it without handling SIGTERM.
 const SCRIPT: &str = r#"
 cd "$1"
 if [ "$2" = fork ]; then WORKER=$PPID sh "$0" "$1"; exit; fi
@@ -27,12 +28,13 @@ struct Scene {
     job: JobId,
     client: Client,
     go: PathBuf,
-    /// The IDs of the worker, the command and the command's child.
+    /// The PIDs of the worker, the command and the command's child.
     pids: [u32; 3],
 }
 
 impl Scene {
-    /// Each scene has its own kind, so that it does not receive a job that an earlier one handed back.
+    /// Starts a worker and waits until its command runs. Each fixture uses a unique kind, so that its worker does not
+    /// receive a job that an earlier worker handed back.
     async fn start(cluster: &Cluster, options: &str, argument: &str, on_term: &'static str) -> Self {
         let (client, dir, job) = (cluster.client().await, cluster.path().display(), JobId::new());
         std::fs::write(cluster.path().join("job.sh"), SCRIPT).unwrap();
@@ -65,7 +67,7 @@ impl Scene {
 }
 
 fn kill(signal: &str, pids: &[u32]) {
-    // A process may have exited in response to the signal to an earlier one.
+    // Ignore failures: a process may already have exited because an earlier one received the signal.
     let mut kill = Command::new("sh");
     kill.args(["-c", r#"kill -"$0" "$@""#, signal])
         .args(pids.iter().map(u32::to_string));
@@ -120,7 +122,7 @@ async fn signal_to_the_whole_service_hands_commands_back() {
     let cluster = Cluster::start().await;
     for on_term in ["exit 0", "exit 1", "-"] {
         let scene = Scene::start(&cluster, "--drain 10m", "", on_term).await;
-        // As systemd does with `KillMode=control-group`: the main process first, and then the others.
+        // Signal the main process first and then the others, as systemd does with `KillMode=control-group`.
         let [worker, command, child] = scene.pids;
         let helpers = children(worker).into_iter().filter(|pid| *pid != command);
         kill(

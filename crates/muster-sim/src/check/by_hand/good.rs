@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// A succeeds, B fails once and then succeeds, C is cancelled, a fourth is refused; a second call for B is a repeat.
+/// Returns a history in which A succeeds, B fails once and then succeeds, C is cancelled, and a fourth job is rejected.
+/// The enqueue of B is retried once.
 pub fn good() -> Vec<Record> {
     let ok = |job| enqueued(Some((job, false)));
     let first = |index, effects| {
@@ -284,7 +285,7 @@ pub fn good() -> Vec<Record> {
     history
 }
 
-/// Makes an accepted job one of an ordering key and a workflow, and one that has to start and to end within a second.
+/// Gives an accepted job an ordering key, a workflow, an `on_cancel` job, and an expiry and timeouts of one second.
 fn in_order_and_time(mut effect: Effect) -> Effect {
     if let Effect::Accepted(job) = &mut effect {
         job.claims.ordering_key = Some("own".into());

@@ -15,11 +15,11 @@ pub const C: Id = Id(3);
 pub const REFUSED: Id = Id(4);
 /// The session of all grants.
 pub const SESSION: Id = Id(77);
-/// Wall clock at time 0, milliseconds.
+/// The wall-clock time at the start of the history, in milliseconds since the Unix epoch.
 pub const EPOCH: u64 = 1_700_000_000_000;
-/// Replicated time from index 9 on.
+/// The replicated time of the entries from index 9 onwards.
 pub const NOW: u64 = EPOCH + 40;
-/// Wait after a failure, milliseconds.
+/// The backoff delay after a failure, in milliseconds.
 pub const WAIT: u64 = 10;
 
 type Change<'a> = &'a dyn Fn(&mut Vec<Record>);
@@ -37,7 +37,7 @@ fn header() -> Header {
     }
 }
 
-/// Asserts that the good history passes and that each change makes it a bad one.
+/// Asserts that the checker accepts the valid history, and finds a violation after each change in `bad`.
 pub fn prove(check: fn(&Facts, &mut Findings), bad: &[Change<'_>]) {
     assert!(bad.len() >= 3, "three bad histories at least");
     let checker = ALL
@@ -58,7 +58,7 @@ pub fn prove(check: fn(&Facts, &mut Findings), bad: &[Change<'_>]) {
     }
 }
 
-/// Asserts that a change leaves the good history a good one, and one that is judged.
+/// Asserts that the checker examines the changed history and finds no violation.
 pub fn accept(check: fn(&Facts, &mut Findings), change: Change<'_>) {
     let mut records = good();
     change(&mut records);
@@ -129,7 +129,7 @@ fn call(at: [Micros; 2], process: u32, call: u32, operation: Operation, outcome:
     ]
 }
 
-/// A call as late as possible in the history.
+/// Returns a successful call that comes after all other calls in the history.
 fn late(process: u32, number: u32, operation: Operation, answer: Answer, index: u64) -> [Record; 2] {
     call(
         [100_000, 101_000],
@@ -167,7 +167,7 @@ pub fn enqueue_at(at: Micros, process: u32, number: u32, args: JobArgs, answer: 
     )
 }
 
-/// Two jobs that are to be accepted together; which were, by the answer.
+/// Returns an all-or-nothing enqueue of two jobs. `accepted` specifies which of them the response reports as accepted.
 pub fn enqueue_whole(process: u32, number: u32, jobs: [Id; 2], accepted: [bool; 2]) -> [Record; 2] {
     let operation = Operation::EnqueueMany {
         jobs: jobs.map(|job| args(job, None)).to_vec(),
@@ -198,7 +198,7 @@ pub fn read(process: u32, number: u32, job: Id, state: JobState, version: u64) -
     late(process, number, get, Answer::Job(Some(seen)), 12)
 }
 
-/// The live jobs of a queue, as told as of an index.
+/// Returns a call that reads the live job counts of a queue as of `index`.
 pub fn count(process: u32, number: u32, queue: &str, live: Counts, index: u64) -> [Record; 2] {
     let operation = Operation::Stats {
         tenant: "t".into(),
@@ -251,7 +251,7 @@ fn rule(level: LimitLevel, names: &str, rate: Option<RateLimit>, concurrency: u3
     }
 }
 
-/// A client sets a limit before anything else.
+/// Adds a call that sets a limit at the start of the history.
 pub fn limit(history: &mut Vec<Record>, level: LimitLevel, names: &str, rate: Option<RateLimit>, concurrency: u32) {
     let set = Operation::SetLimit(rule(level, names, rate, concurrency));
     history.extend(call([0, 500], 70, 1, set, Outcome::Ok(Answer::Done), 0));
@@ -288,7 +288,7 @@ fn attempt([began, over, told]: [Micros; 3], job: Id, fence: u64, number: u32, h
     ]
 }
 
-/// Replaces an attempt by one at other times, its report taken.
+/// Replaces an attempt with one that starts, ends and has its report accepted at `times`.
 pub fn redo(history: &mut Vec<Record>, times: [Micros; 3], job: Id, fence: u64, how: How) {
     let other = |one: Id, under: u64| (one, under) != (job, fence);
     history.retain(|record| match record {
@@ -313,7 +313,7 @@ pub fn watched(at: Micros, job: Id, state: JobState, index: u64) -> Record {
     watched_by(4, at, job, state, index)
 }
 
-/// By client 4, which is to see every change, or 6, which is to see the latest.
+/// Returns a watch delivery. Client 4 watches all changes, and client 6 watches the latest state.
 pub fn watched_by(process: u32, at: Micros, job: Id, state: JobState, index: u64) -> Record {
     Record::Watched(Watched {
         at,
@@ -360,7 +360,7 @@ pub fn applied(index: u64, effects: Vec<Effect>) -> Record {
     })
 }
 
-/// An entry at `NOW` and so many milliseconds.
+/// Returns an entry that is applied `wait` milliseconds after `NOW`.
 pub fn later(index: u64, wait: u64, effects: Vec<Effect>) -> Record {
     Record::Applied(Applied {
         effects,
@@ -381,7 +381,7 @@ pub fn change_applied(history: &mut [Record], index: u64, change: impl Fn(&mut A
     }
 }
 
-/// The session, and that its worker takes jobs like those of [`accepted`].
+/// Opens the session, whose worker matches the jobs that [`accepted`] creates.
 pub fn opened() -> Effect {
     Effect::SessionOpened {
         session: SESSION,
@@ -399,7 +399,7 @@ pub fn opened() -> Effect {
     }
 }
 
-/// What each job counts for the quota.
+/// The size of each job for the purposes of the quota.
 pub const JOB_BYTES: u64 = 100;
 
 pub fn accepted(job: Id, due: u64) -> Effect {
@@ -482,7 +482,7 @@ pub fn limited(level: LimitLevel, names: &str, rate: Option<RateLimit>, concurre
     Effect::Limit(rule(level, names, rate, concurrency))
 }
 
-/// A job that differs from most, accepted.
+/// Returns the acceptance of a default job that `change` has modified.
 pub fn accepted_as(job: Id, change: impl FnOnce(&mut AcceptedJob)) -> Effect {
     let mut effect = accepted(job, 0);
     if let Effect::Accepted(job) = &mut effect {
@@ -491,7 +491,7 @@ pub fn accepted_as(job: Id, change: impl FnOnce(&mut AcceptedJob)) -> Effect {
     effect
 }
 
-/// A job with a limit key, accepted.
+/// Returns the acceptance of a job with a limit key.
 pub fn with_key(job: Id, key: &str, cost: u32) -> Effect {
     accepted_as(job, |job| job.claims.limit_keys = vec![(key.into(), cost)])
 }
@@ -508,7 +508,7 @@ pub fn unique(job: Id, until: Until, on_conflict: OnConflict) -> Effect {
     })
 }
 
-/// A call that went well.
+/// Returns a successful call of the given kind, with `what` as its target.
 pub fn other(kind: OperationKind, what: &str) -> [Record; 2] {
     let what = what.into();
     late(9, 1, Operation::Other { kind, what }, Answer::Done, 0)
@@ -519,7 +519,7 @@ pub fn batch(id: Id, parent: Option<Id>, occasions: &[Occasion]) -> Effect {
     Effect::Batch(id, Box::new(BatchEffect::Opened { parent, occasions }))
 }
 
-/// An event `paid` of which these rules made these jobs.
+/// Returns the publication of a `paid` event. `jobs` lists each matching rule with the job that it created.
 pub fn published(id: &str, jobs: &[(&str, Id)]) -> Effect {
     Effect::Published(Box::new(Published {
         tenant: "t".into(),
@@ -538,7 +538,7 @@ pub fn kind_paused(kind: &str, paused: bool) -> Effect {
     }
 }
 
-/// A tick whose job this is.
+/// Returns a schedule tick that created `job`.
 pub fn ticked(instant: u64, job: Id) -> Effect {
     Effect::Ticked {
         schedule: 1,
