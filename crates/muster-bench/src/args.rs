@@ -46,7 +46,7 @@ pub enum Scenario {
 }
 
 impl Scenario {
-    /// It needs a cluster of our own with settings of its own.
+    /// Returns whether the scenario needs a spawned cluster with special settings.
     pub(crate) fn is_upkeep(self) -> bool {
         matches!(self, Self::Restart | Self::Snapshot | Self::Backup)
     }
@@ -134,7 +134,7 @@ pub struct BenchArgs {
 }
 
 impl BenchArgs {
-    /// Checks what clap cannot.
+    /// Checks the constraints that clap cannot express.
     pub(crate) fn validate(&self) -> Result<()> {
         if !self.spawn && !self.allow_remote {
             for address in &self.address {

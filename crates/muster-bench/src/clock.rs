@@ -6,16 +6,17 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// Ticks at a fixed rate, from a thread of its own: timers of the runtime have steps of a millisecond, which is as long as what is measured.
+/// Ticks at a fixed rate on a dedicated thread. The runtime's timers have a resolution of one millisecond, which is as
+/// long as the latencies being measured.
 #[derive(Debug)]
 pub struct Clock(mpsc::Receiver<Instant>);
 
 impl Clock {
-    /// The first tick is due at once. `rate`: ticks a second, not 0.
+    /// Starts a clock whose first tick is due immediately. `rate` is in ticks per second and must not be 0.
     pub fn start(rate: u32) -> io::Result<Self> {
         let (ticks, receiver) = mpsc::channel(1_024);
         let begun = Instant::now();
-        // Ends at the first tick after the clock was dropped.
+        // The thread exits at the first tick after the clock is dropped.
         std::thread::Builder::new().name("clock".to_owned()).spawn(move || {
             for number in 0.. {
                 let due = begun + Duration::from_nanos(number * 1_000_000_000 / u64::from(rate));
@@ -28,7 +29,8 @@ impl Clock {
         Ok(Self(receiver))
     }
 
-    /// When the next tick was due. Ticks that nobody waited for come at once, one after the other.
+    /// Waits for the next tick, and returns the time at which it was due. Missed ticks are delivered immediately, one
+    /// per call.
     pub async fn tick(&mut self) -> Instant {
         self.0.recv().await.unwrap_or_else(Instant::now)
     }

@@ -12,37 +12,37 @@ use muster_client::{Client, ClientBuilder};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-/// From the start of the processes to a leader.
+/// The maximum time from starting the processes until a leader is elected.
 const START_TIME: Duration = Duration::from_secs(30);
 const LOG_LINES: usize = 20;
 
-/// What the nodes of a cluster are set up for.
+/// The configuration of a cluster's nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Setup {
-    /// All is as by default.
+    /// Default settings.
     Plain,
-    /// Restarts, snapshots and backups.
+    /// Settings for the restart, snapshot and backup scenarios.
     Upkeep,
-    /// TLS on all connections, and a key with each call.
+    /// TLS on all connections, and an API key for every call.
     Secure,
 }
 
-/// Running nodes. Dropping it ends them, by their ids, and removes their data.
+/// A running cluster. Dropping it kills its node processes and removes their data.
 pub struct Cluster {
     server: PathBuf,
     config: PathBuf,
     nodes: Vec<Child>,
-    /// Of its public interface, node by node.
+    /// The API address of each node.
     pub addresses: Vec<String>,
-    /// Of the administrator, if keys are asked for.
+    /// The administrator's key, if the cluster requires authentication.
     key: Option<String>,
-    // Dropped after the nodes are ended.
+    // Dropped after the nodes have been killed.
     dir: TempDir,
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // The data goes away with them, so there is nothing to be saved by an orderly end.
+        // The data is about to be deleted, so a graceful shutdown has no benefit.
         for node in &mut self.nodes {
             let _ = node.kill();
         }
@@ -53,10 +53,11 @@ impl Drop for Cluster {
 }
 
 impl Cluster {
-    /// Starts `count` nodes of `server` under `parent` and waits for their leader.
+    /// Starts `count` nodes of `server` in a directory under `parent`, and waits until they have elected a leader.
     pub async fn start(server: Option<&Path>, count: u32, parent: &Path, setup: Setup) -> Result<Self> {
         let server = match server {
-            // Commands run in the cluster's directory. A bare name is looked for in PATH.
+            // Make the path absolute, because commands run in the cluster's directory. A bare name is looked up in
+            // `PATH`.
             Some(server) => server.canonicalize().unwrap_or_else(|_| server.to_owned()),
             None => std::env::current_exe().context("locating the current executable")?,
         };
@@ -108,7 +109,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// How clients reach it.
+    /// Returns a client builder that is configured for this cluster.
     pub(crate) fn client(&self) -> ClientBuilder {
         let client = Client::builder().addresses(&self.addresses);
         match &self.key {
@@ -129,7 +130,7 @@ impl Cluster {
         command
     }
 
-    /// What a command of the nodes' program prints in the cluster's directory.
+    /// Runs the server binary with these arguments in the cluster's directory, and returns its standard output.
     fn command(&self, line: &str) -> Result<String> {
         let mut command = Command::new(&self.server);
         let output = command.args(line.split(' ')).current_dir(self.path()).output();
@@ -139,7 +140,7 @@ impl Cluster {
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
-    /// Makes it as soon as a node answers.
+    /// Creates the first administrator key, retrying until a node responds.
     async fn first_key(&self) -> Result<String> {
         let deadline = Instant::now() + START_TIME;
         loop {
@@ -151,7 +152,7 @@ impl Cluster {
         }
     }
 
-    /// Starts a node, counted from 0, that is new or was killed.
+    /// Starts a new node or restarts a killed one. `node` is a zero-based index.
     pub(crate) fn spawn(&mut self, node: usize) -> Result<()> {
         let log = self.log(node as u32 + 1);
         let log = File::options()
@@ -177,7 +178,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// SIGKILL.
+    /// Kills a node with SIGKILL, and waits for it to exit.
     pub(crate) fn kill(&mut self, node: usize) -> Result<()> {
         let node = self.nodes.get_mut(node).context("no such node")?;
         node.kill().context("killing a node")?;
@@ -185,22 +186,22 @@ impl Cluster {
         Ok(())
     }
 
-    /// The program that the nodes run.
+    /// Returns the path of the binary that the nodes run.
     pub(crate) fn server(&self) -> &Path {
         &self.server
     }
 
-    /// Their configuration.
+    /// Returns the path of the configuration file.
     pub(crate) fn config(&self) -> PathBuf {
         self.config.clone()
     }
 
-    /// What a node, counted from 0, has logged.
+    /// Returns the log output of a node. `node` is a zero-based index.
     pub(crate) fn log_text(&self, node: usize) -> String {
         fs::read_to_string(self.log(node as u32 + 1)).unwrap_or_default()
     }
 
-    /// A configuration of the same nodes with other data directories, to restore into.
+    /// Writes a configuration for the same nodes with new data directories to restore into, and returns its path.
     pub(crate) fn restored_config(&self, number: usize) -> Result<PathBuf> {
         let text = fs::read_to_string(&self.config).context("reading cluster.toml")?;
         let data = format!("{}/node-", self.path().display());
@@ -210,7 +211,7 @@ impl Cluster {
         Ok(file)
     }
 
-    /// Ends all nodes; those started from now on are of another configuration.
+    /// Kills all nodes. Nodes that are started afterwards use `config`.
     pub(crate) fn switch_to(&mut self, config: &Path) -> Result<()> {
         for node in 0..self.nodes.len() {
             self.kill(node)?;
@@ -219,12 +220,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// Where everything of it lies.
+    /// Returns the directory that contains all of the cluster's files.
     pub fn path(&self) -> &Path {
         self.dir.path()
     }
 
-    /// Process ids of its nodes.
+    /// Returns the process ids of the nodes.
     pub fn pids(&self) -> Vec<u32> {
         self.nodes.iter().map(Child::id).collect()
     }
@@ -263,7 +264,7 @@ impl Cluster {
     }
 }
 
-/// Ports that are free now. All are held until all are known, so they differ.
+/// Returns ports that are currently free. They are distinct, because all of them are bound at the same time.
 pub fn free_ports(count: usize) -> Result<Vec<u16>> {
     let listeners: Vec<_> = (0..count)
         .map(|_| TcpListener::bind("127.0.0.1:0"))

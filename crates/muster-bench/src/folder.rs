@@ -9,7 +9,7 @@ use crate::plot::{Plot, Scale};
 use crate::report::{Figures, Report};
 
 impl Report {
-    /// Writes `report.txt`, `report.json` and plots into a folder, which is made when there is none.
+    /// Writes `report.txt`, `report.json` and the plots to a directory, which is created if necessary.
     pub(crate) fn save(&self, folder: &Path) -> Result<()> {
         let write = |file: &str, text: String| {
             let path = folder.join(file);
@@ -24,7 +24,7 @@ impl Report {
         Ok(())
     }
 
-    /// Quantiles of what was measured, one plot for acknowledgements and one for starts.
+    /// Returns plots of the latency quantiles: one for enqueue latency and one for start latency.
     fn latencies(&self) -> Vec<Plot> {
         let plot = |file, title: &str, pick: fn(&Figures) -> Option<Quantiles>| {
             let series: Vec<_> = (self.figures.iter())

@@ -6,23 +6,23 @@ use anyhow::{Context, Result};
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-/// Times from 1 µs to 1 h, to three digits.
+/// A histogram of durations from 1 µs to 1 h, with three significant digits.
 pub struct Times(Histogram<u64>);
 
 impl Times {
-    /// Nothing noted yet.
+    /// Creates an empty histogram.
     pub fn new() -> Result<Self> {
         Ok(Self(
             Histogram::new_with_bounds(1, 3_600_000_000, 3).context("creating a histogram")?,
         ))
     }
 
-    /// Notes a time.
+    /// Records a duration.
     pub fn add(&mut self, time: Duration) {
         self.0.saturating_record(time.as_micros() as u64);
     }
 
-    /// `None` when nothing was noted.
+    /// Returns the quantiles, or `None` if nothing was recorded.
     pub fn quantiles(&self) -> Option<Quantiles> {
         let at = |quantile| self.0.value_at_quantile(quantile) as f64 / 1_000.0;
         (!self.0.is_empty()).then(|| Quantiles {
@@ -35,18 +35,18 @@ impl Times {
     }
 }
 
-/// In milliseconds.
+/// Latency quantiles, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Quantiles {
-    /// Half are faster.
+    /// The median.
     pub p50: f64,
-    /// 9 of 10 are faster.
+    /// The 90th percentile.
     pub p90: f64,
-    /// 99 of 100 are faster.
+    /// The 99th percentile.
     pub p99: f64,
-    /// 999 of 1,000 are faster.
+    /// The 99.9th percentile.
     pub p999: f64,
-    /// The slowest.
+    /// The maximum.
     pub max: f64,
 }
 

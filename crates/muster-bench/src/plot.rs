@@ -8,23 +8,23 @@ const LEFT: f64 = 70.0;
 const RIGHT: f64 = 20.0;
 const TOP: f64 = 40.0;
 const BOTTOM: f64 = 50.0;
-/// Told apart also by those who see colours differently (Okabe and Ito).
+/// A palette that remains distinguishable with colour blindness (Okabe and Ito).
 const COLOURS: [&str; 7] = [
     "#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#000000",
 ];
 
-/// How values become places, and their unit.
+/// The mapping from values to axis positions, and the unit of the values.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Scale {
-    /// From 0.
+    /// A linear scale that starts at 0.
     Linear(&'static str),
-    /// Powers of ten.
+    /// A base-10 logarithmic scale.
     Log(&'static str),
-    /// Quantiles below 1: as much room from 0.9 to 0.99 as from 0.99 to 0.999.
+    /// A scale for quantiles below 1, on which 0.9 to 0.99 is as wide as 0.99 to 0.999.
     Nines,
 }
 
-/// A plot and the file it is for.
+/// A plot and the name of its file.
 #[derive(Clone, Debug)]
 pub(crate) struct Plot {
     pub file: &'static str,
@@ -43,7 +43,7 @@ impl Scale {
         }
     }
 
-    /// The first and the last place.
+    /// Returns the positions of the two ends of the axis.
     fn range(self, values: impl Iterator<Item = f64> + Clone) -> (f64, f64) {
         let places = values.map(|value| self.place(value));
         let most = places.clone().fold(f64::NEG_INFINITY, f64::max);
@@ -58,7 +58,7 @@ impl Scale {
         }
     }
 
-    /// Places that get a line, with what stands there.
+    /// Returns the position and label of each grid line.
     fn ticks(self, (least, most): (f64, f64)) -> Vec<(f64, String)> {
         match self {
             Self::Linear(_) => {
@@ -86,7 +86,7 @@ impl Scale {
     }
 }
 
-/// About five steps to the end, each 1, 2 or 5 times a power of ten.
+/// Returns a step of 1, 2 or 5 times a power of ten that divides `most` into about five intervals.
 fn nice_step(most: f64) -> f64 {
     let rough = most / 5.0;
     let power = 10_f64.powf(rough.log10().floor());
@@ -98,7 +98,7 @@ fn short(value: f64) -> String {
     if value >= 10_000.0 {
         format!("{}k", value / 1_000.0)
     } else {
-        // Without the noise of the last digit.
+        // Round away floating-point noise.
         ((value * 1e6).round() / 1e6).to_string()
     }
 }

@@ -160,7 +160,7 @@ fn give_to_server(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Looks in `MUSTER_POSTGRES_BIN`, the `PATH` and Debian's directories.
+/// Finds the directory of PostgreSQL's programs in `MUSTER_POSTGRES_BIN`, the `PATH` or Debian's directories.
 fn find_programs() -> Result<PathBuf> {
     let given = std::env::var_os("MUSTER_POSTGRES_BIN").map(PathBuf::from);
     let path = std::env::var_os("PATH").unwrap_or_default();

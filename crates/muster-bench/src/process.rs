@@ -5,12 +5,13 @@ use std::fs;
 /// Clock ticks per second in `/proc/<pid>/stat`: 100 on every Linux (`USER_HZ`).
 const TICKS: f64 = 100.0;
 
-/// CPU time used by the processes so far, in seconds. `None` when one cannot be read.
+/// Returns the total CPU time that the processes have used so far, in seconds, or `None` if that of any process cannot
+/// be read.
 pub fn cpu_seconds(pids: &[u32]) -> Option<f64> {
     Some(cpu_seconds_of_each(pids)?.iter().sum())
 }
 
-/// The same of each process.
+/// Returns the CPU time that each process has used so far, in seconds.
 pub fn cpu_seconds_of_each(pids: &[u32]) -> Option<Vec<f64>> {
     if pids.is_empty() {
         return None;
@@ -18,7 +19,7 @@ pub fn cpu_seconds_of_each(pids: &[u32]) -> Option<Vec<f64>> {
     pids.iter().map(|pid| cpu_of(&pid.to_string())).collect()
 }
 
-/// CPU time used by this process so far, in seconds.
+/// Returns the CPU time that this process has used so far, in seconds.
 pub fn own_cpu_seconds() -> Option<f64> {
     cpu_of("self")
 }
@@ -27,7 +28,8 @@ fn cpu_of(pid: &str) -> Option<f64> {
     ticks(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?).map(|ticks| ticks / TICKS)
 }
 
-/// utime + stime. The name, in parentheses, may hold blanks and parentheses, so counting starts behind its end.
+/// Returns `utime + stime`. The process name is in parentheses and can itself contain spaces and parentheses, so fields
+/// are counted from the last closing parenthesis.
 fn ticks(stat: &str) -> Option<f64> {
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_whitespace().skip(11);
@@ -36,7 +38,7 @@ fn ticks(stat: &str) -> Option<f64> {
     Some((user + system) as f64)
 }
 
-/// How many threads were running or waiting to run over the last minute; 0 where it cannot be read.
+/// Returns the one-minute load average, or 0 if it cannot be read.
 pub fn load_average() -> f64 {
     let text = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     text.split_whitespace()
@@ -45,7 +47,7 @@ pub fn load_average() -> f64 {
         .unwrap_or(0.0)
 }
 
-/// Resident memory of the processes together, in MiB.
+/// Returns the total resident memory of the processes, in MiB.
 pub fn memory_mib(pids: &[u32]) -> Option<f64> {
     if pids.is_empty() {
         return None;
@@ -60,7 +62,7 @@ pub fn memory_mib(pids: &[u32]) -> Option<f64> {
         .sum()
 }
 
-/// Bytes that the processes have caused to be written to disks so far.
+/// Returns the total number of bytes that the processes have written to disk so far.
 pub fn written_bytes(pids: &[u32]) -> Option<u64> {
     if pids.is_empty() {
         return None;

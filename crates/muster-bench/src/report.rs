@@ -7,45 +7,45 @@ use serde::Serialize;
 use crate::measure::Quantiles;
 use crate::plot::Plot;
 
-/// One measurement.
+/// The results of one measurement.
 #[derive(Clone, Debug, Serialize)]
 pub struct Figures {
     /// Scenario and its parameters, e.g. `enqueue, 64 callers`.
     pub name: String,
-    /// Jobs done.
+    /// The number of jobs processed.
     pub jobs: u64,
     /// Time taken in seconds.
     pub seconds: f64,
     /// Jobs per second.
     pub rate: f64,
-    /// Calls that failed; their jobs are not counted.
+    /// The number of failed calls. Their jobs are not counted in `jobs`.
     pub errors: u64,
-    /// From call to acknowledgement.
+    /// Enqueue latency: the time from the call to its acknowledgement.
     pub acknowledged_ms: Option<Quantiles>,
-    /// From call to the start of the handler.
+    /// Start latency: the time from the call to the start of the handler.
     pub started_ms: Option<Quantiles>,
-    /// Jobs per entry of the replicated log, whatever the entries were for: what each sync is shared by.
+    /// Jobs per Raft log entry, counting entries of every type. This shows how many jobs share each sync.
     pub jobs_per_log_entry: Option<f64>,
     /// CPU time of all servers per 100,000 jobs, in seconds.
     pub server_cpu_seconds_per_100k: Option<f64>,
-    /// The same of each server: the leader has most.
+    /// CPU time of each server per 100,000 jobs, in seconds. The leader uses the most.
     pub each_server_cpu_seconds_per_100k: Vec<f64>,
-    /// CPU time of this program per 100,000 jobs, in seconds.
+    /// CPU time of the benchmark process per 100,000 jobs, in seconds.
     pub client_cpu_seconds_per_100k: Option<f64>,
-    /// Bytes that all servers caused to be written to disks, per job.
+    /// Bytes written to disk per job, summed over all servers.
     pub server_written_bytes_per_job: Option<f64>,
     /// Resident memory of all servers at the end, in MiB.
     pub server_memory_mib: Option<f64>,
 }
 
-/// Something that was measured a few times.
+/// An operation that was measured several times.
 #[derive(Clone, Debug, Serialize)]
 pub struct Operation {
-    /// What.
+    /// A description of the operation.
     pub name: String,
     /// Unit of the values.
     pub unit: &'static str,
-    /// In the order in which they were measured.
+    /// The measured values, in the order in which they were taken.
     pub values: Vec<f64>,
 }
 
@@ -58,7 +58,7 @@ impl Operation {
         }
     }
 
-    /// Adds the 0.99 quantile of calls, unless there were none.
+    /// Records the 99th percentile of the call latencies, unless no call succeeded.
     pub(crate) fn add_p99(&mut self, (quantiles, _failed): (Option<Quantiles>, u64)) {
         self.values.extend(quantiles.map(|quantiles| quantiles.p99));
     }
@@ -79,37 +79,37 @@ impl Operation {
     }
 }
 
-/// All measurements and what they were made on.
+/// All measurements, and the environment in which they were taken.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// Version of the answering node.
+    /// The version of the node that responded to the status request.
     pub version: String,
-    /// Nodes of the cluster.
+    /// The number of nodes in the cluster.
     pub nodes: usize,
-    /// What an acknowledgement means, by the cluster's word.
+    /// The durability guarantee of an acknowledgement, as reported by the cluster.
     pub durability: String,
-    /// Appends of 4 KiB with fdatasync per second.
+    /// The number of 4 KiB appends per second that the disk sustains, each followed by `fdatasync`.
     pub disk_syncs_per_second: f64,
-    /// Where that was measured.
+    /// The directory in which the disk's sync rate was measured.
     pub disk_probe_dir: String,
-    /// Bytes of a payload.
+    /// The size of each payload, in bytes.
     pub payload_bytes: u32,
-    /// Processors that this program may use.
+    /// The number of processors available to the benchmark process.
     pub processors: usize,
-    /// Load average of the machine at the beginning and at the end, this program and its servers included.
+    /// The machine's load average at the start and at the end, including the load of the benchmark and its servers.
     pub load_average: [f64; 2],
-    /// Jobs queued during the operations.
+    /// The number of jobs that were queued while the operations were measured.
     pub queued_jobs: Option<u64>,
-    /// The measurements.
+    /// The throughput and latency measurements.
     pub figures: Vec<Figures>,
-    /// Times of operations.
+    /// The measurements of individual operations.
     pub operations: Vec<Operation>,
     #[serde(skip)]
     pub(crate) plots: Vec<Plot>,
 }
 
 impl Report {
-    /// For people.
+    /// Formats the report as a human-readable table.
     pub fn table(&self) -> String {
         let mut rows = vec![
             [
@@ -203,7 +203,7 @@ impl Report {
     }
 }
 
-/// CPU time of all servers, and that of each, greatest first.
+/// Formats the total CPU time of the servers, followed by that of each server in descending order.
 fn cpu(figures: &Figures) -> String {
     let mut each = figures.each_server_cpu_seconds_per_100k.clone();
     each.sort_by(|a, b| b.total_cmp(a));
@@ -220,7 +220,7 @@ fn number(value: Option<f64>, digits: usize) -> String {
     value.map_or_else(|| "–".to_owned(), |value| format!("{value:.digits$}"))
 }
 
-/// A whole number with thousands apart.
+/// Formats a value as an integer with thousands separators.
 fn grouped(value: f64) -> String {
     let digits = format!("{value:.0}");
     let mut text = String::new();

@@ -17,7 +17,7 @@ use crate::scenario::{
     worker_kill,
 };
 
-/// Measures and prints to standard output.
+/// Runs the benchmark and prints the report to standard output.
 pub fn run(args: BenchArgs) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {
     // Boxed here, so that the scenarios are compiled with this crate: an `async fn` is compiled with its callers.
     Box::pin(print(args))
@@ -38,7 +38,8 @@ async fn print(args: BenchArgs) -> Result<()> {
     Ok(())
 }
 
-/// Measures. The load runs on one thread of its own, so that it leaves the processors to the servers.
+/// Runs the benchmark and returns the report. The load is generated on a single dedicated thread, which leaves the
+/// other processors to the servers.
 pub async fn measure(args: BenchArgs) -> Result<Report> {
     args.validate()?;
     let (done, report) = tokio::sync::oneshot::channel();
@@ -50,14 +51,14 @@ pub async fn measure(args: BenchArgs) -> Result<Report> {
                 Ok(runtime) => runtime.block_on(on_this_thread(&args)),
                 Err(error) => Err(error).context("starting a runtime"),
             };
-            // Nobody waits any more when the caller was dropped.
+            // The send fails only if the caller's future was dropped.
             let _ = done.send(result);
         })
         .context("starting a thread")?;
     report.await.context("the benchmark thread exited early")?
 }
 
-/// Work that ends with an error at a signal to stop.
+/// Runs `work`, but returns an error if a shutdown signal arrives first.
 async fn unless_interrupted<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::select! {
         result = work => result,
@@ -68,7 +69,7 @@ async fn unless_interrupted<T>(work: impl Future<Output = Result<T>>) -> Result<
 async fn on_this_thread(args: &BenchArgs) -> Result<Report> {
     let (mut bench, mut cluster, mut report) = unless_interrupted(begin(args)).await?;
     let measured = unless_interrupted(scenarios(args, &mut bench, cluster.as_mut(), &mut report)).await;
-    // A cluster of its own goes away with all that is in it.
+    // A spawned cluster is deleted together with its jobs, so only an external cluster needs cleaning up.
     if measured.is_err() && cluster.is_none() {
         muster_print::remark("cancelling the remaining jobs; interrupt to leave them in the cluster");
         match unless_interrupted(bench.cancel_leftover()).await {
@@ -79,7 +80,7 @@ async fn on_this_thread(args: &BenchArgs) -> Result<Report> {
     measured.map(|()| report)
 }
 
-/// Connects to the cluster, or to one of its own, and begins a report.
+/// Connects to the given cluster or spawns a new one, and creates an empty report.
 async fn begin(args: &BenchArgs) -> Result<(Bench, Option<Cluster>, Report)> {
     let dir = args.dir.clone().unwrap_or_else(std::env::temp_dir);
     let disk_syncs_per_second = probe::syncs_per_second(&dir)?;
@@ -120,7 +121,7 @@ async fn begin(args: &BenchArgs) -> Result<(Bench, Option<Cluster>, Report)> {
     Ok((Bench::new(client, clients, pids, args), cluster, report))
 }
 
-/// Measures one scenario after the other.
+/// Runs the selected scenarios in sequence.
 async fn scenarios(
     args: &BenchArgs,
     bench: &mut Bench,

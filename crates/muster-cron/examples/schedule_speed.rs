@@ -17,7 +17,7 @@ use muster_core::{
     Priority, Quota, ScheduleCommand, ScheduleSpec, TenantChanges, Timestamp, Timing,
 };
 
-/// Schedules that one command of a leader takes; as in `muster-node`.
+/// The number of schedules in one of the leader's commands, as in `muster-node`.
 const TOGETHER: usize = 500;
 const BEGIN: Timestamp = 1_767_225_600_000;
 
@@ -59,7 +59,7 @@ fn spec() -> ScheduleSpec {
     }
 }
 
-/// Resident memory of this process, in bytes.
+/// Returns the resident memory of this process in bytes.
 fn resident() -> u64 {
     let status = std::fs::read_to_string("/proc/self/statm").unwrap();
     status.split(' ').nth(1).unwrap().parse::<u64>().unwrap() * 4_096
@@ -83,7 +83,8 @@ impl Log {
         self.core.take_changes();
     }
 
-    /// What the leader does when schedules are due: time for instants, time for `apply`, and how many there were.
+    /// Advances all due schedules, as the leader does. Returns the time spent computing ticks, the time spent in
+    /// `apply`, and the number of schedules.
     fn look(&mut self) -> (Duration, Duration, usize) {
         let (mut found, mut applied, mut count) = (Duration::ZERO, Duration::ZERO, 0);
         loop {

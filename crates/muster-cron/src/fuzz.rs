@@ -12,7 +12,7 @@ pub type Target = (&'static str, fn(&[u8]));
 /// The targets of this crate.
 pub const TARGETS: &[Target] = &[("cron-pattern", pattern)];
 
-/// A pattern that parses has a description, and its next time is in the future.
+/// Checks that a pattern that parses has a description, and that its next time is in the future.
 fn pattern(bytes: &[u8]) {
     let Ok(cron) = parse(&String::from_utf8_lossy(bytes)) else {
         return;

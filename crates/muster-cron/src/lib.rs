@@ -1,14 +1,16 @@
-//! The instants of schedules: cron patterns, time zones, intervals, and days that are left out.
+//! Computes the tick times of schedules from cron patterns, time zones, intervals and excluded days.
 //!
 //! This crate is internal to Muster and has no stable API.
 //!
-//! This runs on the leader, and for previews on any node whose zone rules are those in force; never in `apply`, since programs of another
-//! version may have other rules. The zone database is built in, so the machine's own does not count.
+//! This code runs on the leader, and for previews on any node that has the cluster's active time zone rules. It never
+//! runs in `apply`, because other versions may have different rules. The time zone database is built in, so the
+//! system's database is not used.
 //!
 //! # Daylight saving
-//! A pattern that fires every hour, or several times within an hour, follows elapsed time, and so does every interval. Any other
-//! pattern, such as `0 2 * * *`, fires once per local time: at the end of the gap if the clocks skip that time, and at the first
-//! occurrence if they repeat it. Patterns stored by release 0.2 follow elapsed time if their hour is written `*`, `*/n` or `0-23`.
+//! A pattern that fires every hour, or several times within an hour, follows elapsed time, and so does every interval.
+//! Any other pattern, such as `0 2 * * *`, fires once per local time: at the end of the gap if the clocks skip that
+//! time, and at the first occurrence if they repeat it. Patterns stored by release 0.2 follow elapsed time if their
+//! hour is written `*`, `*/n` or `0-23`.
 
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]

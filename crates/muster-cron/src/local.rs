@@ -8,50 +8,51 @@ use muster_core::{Day, Timestamp, is_name};
 
 use crate::zone::zone;
 
-/// `None` beyond the year 9999.
+/// Converts a timestamp to an `Instant`. Returns `None` after the year 9999.
 pub(crate) fn instant(at: Timestamp) -> Option<Instant> {
     Instant::from_millisecond(i64::try_from(at).ok()?).ok()
 }
 
-/// `None` before 1970.
+/// Converts an `Instant` to a timestamp. Returns `None` before 1970.
 pub(crate) fn millis(at: Instant) -> Option<Timestamp> {
     u64::try_from(at.as_millisecond()).ok()
 }
 
-/// When the clocks show a time first, or if they skip it, the first instant after the gap.
+/// Returns the first occurrence of the local time `shown`. If the clocks skip that time, returns the end of the gap.
 pub(crate) fn first_instant(zone: &TimeZone, shown: DateTime) -> Option<Instant> {
     match zone.to_ambiguous_timestamp(shown).offset() {
         AmbiguousOffset::Unambiguous { offset } | AmbiguousOffset::Fold { before: offset, .. } => {
             offset.to_timestamp(shown).ok()
         }
         AmbiguousOffset::Gap { after, .. } => {
-            // By the clocks of afterwards the skipped time lies before the change.
+            // With the offset that applies after the gap, the skipped time falls before the transition.
             let before = after.to_timestamp(shown).ok()?;
             Some(zone.following(before).next()?.timestamp())
         }
     }
 }
 
-/// The day that a calendar on the wall shows.
+/// Returns the local date at `at`.
 pub(crate) fn day(zone: &TimeZone, at: Instant) -> Option<Day> {
     let midnight = zone.to_datetime(at).start_of_day();
     let seconds = Offset::UTC.to_timestamp(midnight).ok()?.as_second();
     Day::try_from(seconds.div_euclid(86_400)).ok()
 }
 
-/// The first instant of the day after.
+/// Returns the start of the local day after `at`.
 pub(crate) fn next_day(zone: &TimeZone, at: Instant) -> Option<Instant> {
     first_instant(zone, zone.to_datetime(at).start_of_day().tomorrow().ok()?)
 }
 
-/// A day that people wrote, e.g. `2026-12-25`.
+/// Parses a date such as `2026-12-25`.
 pub fn day_of(text: &str) -> Option<Day> {
     let date: Date = text.parse().ok()?;
     let midnight = Offset::UTC.to_timestamp(date.at(0, 0, 0, 0)).ok()?;
     Day::try_from(midnight.as_second().div_euclid(86_400)).ok()
 }
 
-/// Checks a calendar as the cluster would, and returns its days as the cluster lists them: sorted, and each once.
+/// Validates a calendar as the cluster would, and returns its days as the cluster lists them: sorted and without
+/// duplicates.
 pub fn calendar_days(name: &str, days: &[String]) -> Result<Vec<String>, String> {
     if !is_name(name) {
         return Err("the name must have 1 to 128 characters from A-Z a-z 0-9 . _ -".to_owned());
@@ -76,7 +77,8 @@ pub fn day_text(day: Day) -> String {
     Offset::UTC.to_datetime(midnight).date().to_string()
 }
 
-/// An instant as the clocks of a zone show it, e.g. `2026-03-29T03:00:00+02:00`. Empty beyond the year 9999, and for an unknown zone.
+/// Formats a timestamp as local time in the zone `name`, such as `2026-03-29T03:00:00+02:00`. Returns an empty string
+/// after the year 9999 or for an unknown zone.
 pub fn local_text(name: &str, at: Timestamp) -> String {
     let (Some(at), Some(zone)) = (instant(at), zone(name)) else {
         return String::new();

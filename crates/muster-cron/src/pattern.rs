@@ -71,7 +71,7 @@ const FIELDS: [Field; 6] = [
 const FORM: &str = "five fields, or six with seconds first, such as `0 2 * * MON-FRI`";
 const NO_YEAR: &str = "a pattern without a year; limit the schedule with --start and --end (starts_at and ends_at)";
 
-/// A pattern in words.
+/// A human-readable description of a pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
     /// When the pattern fires, for example "At 09:00, on Monday".
@@ -112,7 +112,8 @@ pub fn describe(text: &str) -> Option<Description> {
     Some(Description { text, warnings })
 }
 
-/// Whether the pattern is valid but release 0.2 cannot parse it, so that it must not be stored while such a node may lead.
+/// Returns true if the pattern is valid but release 0.2 cannot parse it. Such a pattern must not be stored while a node
+/// of that release could become the leader.
 pub fn needs_third_release(text: &str) -> bool {
     strict(text).is_none() && parse(text).is_ok()
 }
@@ -140,7 +141,7 @@ fn strict(text: &str) -> Option<Cron> {
     parser.build().parse(text).ok()
 }
 
-/// The six fields of a pattern, starting with the seconds.
+/// Splits a pattern into six fields, starting with the seconds.
 fn split(text: &str) -> Result<[&str; 6], String> {
     let fields: Vec<&str> = text.split_whitespace().collect();
     let first = fields

@@ -4,10 +4,12 @@ use muster_core::{Advance, CatchUp, DueSchedule, LATE, NEVER, Timestamp};
 
 use crate::times::Times;
 
-/// Instants of [`LATE`] at one a second, and one more by which it is known that there are earlier ones.
+/// The maximum number of ticks within [`LATE`] at one tick per second, plus one more to detect whether earlier ticks
+/// exist.
 const IN_TIME: usize = (LATE / 1_000) as usize + 2;
 
-/// Which instants of a schedule are to run at this time of day, and the next one.
+/// Determines which ticks of a schedule must run at the wall-clock time `now`, which were missed, and when the next
+/// tick is due.
 pub fn advance(due: &DueSchedule, now: Timestamp) -> Advance {
     let row = &due.row;
     let mut found = Advance {
@@ -22,7 +24,8 @@ pub fn advance(due: &DueSchedule, now: Timestamp) -> Advance {
         return found;
     }
     let Ok(times) = Times::of(&row.spec, due.except.clone()) else {
-        // It has a zone that only newer programs know: one of them may lead soon.
+        // The schedule uses a time zone that only newer versions know. A node with such a version may soon become the
+        // leader.
         found.next = 0;
         return found;
     };
@@ -41,16 +44,17 @@ pub fn advance(due: &DueSchedule, now: Timestamp) -> Advance {
     };
     let most = IN_TIME + catch_up + (row.spec.jitter / 1_000) as usize;
     let mut come: Vec<Timestamp> = times.latest(due.done, now, most).into();
-    // What was worked out by the zone rules in force counts, also if this program has older ones.
+    // The stored next tick was computed with the cluster's active zone rules, so it applies even if this version has
+    // older rules.
     if come.len() < most && come.first().is_none_or(|earliest| *earliest > first) {
         come.insert(0, first);
     }
-    // In their order: one that jitter puts off holds up those behind it.
+    // Ticks run in order, so a tick that jitter delays also delays the later ticks.
     if let Some(first) = come.iter().position(|instant| row.due(*instant) > now) {
         come.truncate(first);
     }
     let last = come.last().copied().unwrap_or(first);
-    // One that was held up is not late by that.
+    // Only the leading ticks can be late, so a tick does not become late by waiting behind a delayed one.
     let is_late = |instant: &&Timestamp| row.due(**instant).saturating_add(LATE) < now;
     let late = come.iter().take_while(is_late).count();
     let runs_late = match row.spec.catch_up {

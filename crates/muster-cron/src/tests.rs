@@ -67,7 +67,7 @@ fn at(text: &str) -> Timestamp {
     millis(at).expect("after 1970")
 }
 
-/// The next instants, as their zone shows them.
+/// Returns the next `count` tick times after `from`, formatted in the schedule's time zone.
 fn next(spec: &ScheduleSpec, from: &str, count: usize) -> Vec<String> {
     let (times, zone) = (
         Times::of(spec, vec![]).expect("valid"),
@@ -83,12 +83,15 @@ fn next(spec: &ScheduleSpec, from: &str, count: usize) -> Vec<String> {
     shown
 }
 
-/// What the clocks of a zone show, as `cron` takes it.
+/// Converts a wall-clock time to seconds as if it were UTC, which is the form that `cron` expects.
 fn naive(shown: Shown) -> i64 {
     Offset::UTC.to_timestamp(shown).expect("in range").as_second()
 }
 
-/// Instants of a pattern around a change of the clocks, by definition: what each minute shows, and the highest shown until then.
+/// Computes the expected tick times of a pattern around an offset transition, by brute force.
+///
+/// Each element of `minutes` holds a timestamp, its wall-clock time, and the highest wall-clock time up to that
+/// timestamp.
 fn expected(pattern: &str, fixed: bool, minutes: &[(Timestamp, i64, i64)]) -> BTreeSet<Timestamp> {
     let pattern = cron::Schedule::from_str(&format!("0 {pattern}")).expect("a pattern");
     let (from, until) = (minutes[0].1, minutes[minutes.len() - 1].2);
@@ -98,7 +101,7 @@ fn expected(pattern: &str, fixed: bool, minutes: &[(Timestamp, i64, i64)]) -> BT
         .map(|at| at.timestamp())
         .take_while(|at| *at <= until);
     if fixed {
-        // The first minute at which the clocks show this or more, or did before.
+        // Find the first minute at which the wall clock has reached or passed the wanted time.
         let reached = |wanted: i64| minutes.partition_point(|(_, _, highest)| *highest < wanted);
         return wanted.map(|wanted| minutes[reached(wanted)].0).collect();
     }
@@ -110,7 +113,7 @@ fn expected(pattern: &str, fixed: bool, minutes: &[(Timestamp, i64, i64)]) -> BT
         .collect()
 }
 
-/// Patterns with a fixed hour, and others.
+/// Test patterns, each with a flag that is true if the pattern has a fixed hour.
 const PATTERNS: [(&str, bool); 9] = [
     ("30 2 * * *", true),
     ("*/10 2 * * *", true),
@@ -123,7 +126,9 @@ const PATTERNS: [(&str, bool); 9] = [
     ("10 * 1-31/2 * *", false),
 ];
 
-/// A day around each change of a zone's clocks in ten years. Many zones change alike: those that were `seen` are only counted.
+/// Checks the day before and after each of a zone's offset transitions over ten years, and returns the number of
+/// transitions. Many zones share transitions, so a transition that is already in `seen` is counted but not checked
+/// again.
 fn check(name: &str, seen: &mut BTreeSet<(Timestamp, [Offset; 2])>) -> usize {
     let zone: TimeZone = zone(name).expect(name);
     let (from, until) = (at("2016-01-01T00:00:00Z"), at("2026-01-01T00:00:00Z"));
@@ -267,7 +272,8 @@ fn due(spec: ScheduleSpec, done: Timestamp, next: Timestamp) -> DueSchedule {
     }
 }
 
-/// What is to run at `now` of an hourly schedule whose instants up to midnight are decided: missed ones, those that run, and the next.
+/// Advances an hourly schedule whose ticks up to midnight are already processed. Returns the range of missed ticks, the
+/// ticks to run and the next tick. All times are relative to midnight.
 fn planned(catch_up: CatchUp, now: Timestamp, next: Timestamp) -> (Option<(u64, u64)>, Vec<u64>, u64) {
     let midnight = at("2026-01-01T00:00:00Z");
     let mut spec = cron("0 * * * *", "UTC");
@@ -311,12 +317,12 @@ fn late_ticks_run_as_the_schedule_says() {
             (None, vec![HOUR, 2 * HOUR], 3 * HOUR),
         ),
     ] {
-        // Whether the next instant was worked out before or not.
+        // The result is the same whether or not the next tick time is already computed.
         for next in [0, HOUR] {
             assert_eq!(planned(catch_up, now, next), expected, "{catch_up:?} at {now}");
         }
     }
-    // Worked out by newer zone rules than these.
+    // The stored next tick time was computed with newer time zone rules than the built-in ones.
     let (missed, run, next) = planned(last, 30 * MINUTE, 30 * MINUTE);
     assert_eq!((missed, run, next), (None, vec![30 * MINUTE], HOUR));
     assert_ne!(next, NEVER);

@@ -13,10 +13,10 @@ use crate::local::{day, first_instant, instant, millis, next_day};
 use crate::pattern::parse;
 use crate::zone::zone;
 
-/// First look back for the latest instants; further ones reach four times as far.
+/// The initial search window of `latest`. Each further window is four times as long.
 const LOOK_BACK: Millis = 60_000;
 
-/// A schedule whose pattern and zone were read.
+/// A schedule with its pattern parsed and its time zone resolved.
 #[derive(Debug)]
 pub struct Times {
     pattern: Pattern,
@@ -28,18 +28,18 @@ pub struct Times {
 
 #[derive(Debug)]
 enum Pattern {
-    /// Once for each time that the clocks show.
+    /// Ticks once for each matching wall-clock time, even if an offset transition repeats or skips that time.
     Fixed(Cron),
-    /// Whenever the clocks show such a time.
+    /// Ticks whenever the wall clock matches: twice for a repeated time and never for a skipped time.
     Elapsed(Cron),
     Every(Millis),
 }
 
 impl Times {
-    /// Reads a schedule; `except`: the days of the calendars that it names.
+    /// Parses a schedule. `except` holds the excluded days of each calendar that the schedule names.
     ///
     /// # Errors
-    /// A pattern or zone that is none, with the field's name.
+    /// Fails if the pattern or the time zone is invalid. The error names the field.
     pub fn of(spec: &ScheduleSpec, except: Vec<Arc<[Day]>>) -> Result<Self, OutOfRange> {
         let unknown = || fault("zone", &spec.zone, "an IANA time zone such as Europe/Berlin, or UTC");
         Ok(Self {
@@ -54,7 +54,7 @@ impl Times {
         })
     }
 
-    /// The first instant after this one.
+    /// Returns the first tick time after `after`.
     pub fn after(&self, after: Timestamp) -> Option<Timestamp> {
         let mut after = after.max(self.starts_at.saturating_sub(1));
         loop {
@@ -69,7 +69,7 @@ impl Times {
         }
     }
 
-    /// The last `max` instants after one and up to another.
+    /// Returns the last `max` tick times that are later than `after` and no later than `until`.
     pub fn latest(&self, after: Timestamp, until: Timestamp, max: usize) -> VecDeque<Timestamp> {
         let mut window = LOOK_BACK;
         loop {
@@ -90,7 +90,8 @@ impl Times {
         }
     }
 
-    /// Whether the day of an instant is left out: then the first instant of the day after, if there is one.
+    /// Returns `None` if the day that contains `at` is not excluded. Otherwise, the inner value is the start of the
+    /// next day, if there is one.
     #[allow(
         clippy::option_option,
         reason = "a day that is not left out, and one that nothing follows"
@@ -117,7 +118,8 @@ impl Times {
         }
     }
 
-    /// Times that the clocks show follow each other as their first instants do, so the first one found is the next.
+    /// Returns the next tick of a `Fixed` pattern. Wall-clock times have the same order as their first occurrences, so
+    /// the first match after `after` is the next tick.
     fn fixed(&self, cron: &Cron, after: Instant) -> Option<Instant> {
         let mut shown = self.zone.to_datetime(after);
         loop {
@@ -129,7 +131,8 @@ impl Times {
         }
     }
 
-    /// Between two changes of a zone's clocks they run evenly.
+    /// Returns the next tick of an `Elapsed` pattern. The UTC offset is constant between two transitions, so the search
+    /// covers one such interval at a time.
     fn elapsed(&self, cron: &Cron, after: Instant) -> Option<Instant> {
         let (mut from, mut inclusive) = (after, false);
         loop {
@@ -171,10 +174,11 @@ fn fault(field: &str, value: &str, allowed: &str) -> OutOfRange {
     }
 }
 
-/// Refuses a jitter by which ticks would run into each other. Zone, calendars, start and end do not count, so the answer is the same all year.
+/// Rejects a jitter that exceeds the shortest interval between two ticks. The check ignores the time zone, calendars,
+/// start and end, so the result is the same all year.
 ///
 /// # Errors
-/// That, or a pattern that is none.
+/// Fails if the jitter is too large or the pattern is invalid.
 pub fn check_jitter(spec: &ScheduleSpec) -> Result<(), OutOfRange> {
     const LOOKED_AT: usize = 100;
     if spec.jitter == 0 {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-/// The pages load nothing from elsewhere, run no script but their own, and are shown in no frame.
+/// The content security policy: pages load no external resources, run only their own script and cannot be framed.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
@@ -19,7 +19,7 @@ pub(crate) struct File {
     plain: Bytes,
     /// The content in gzip format, compressed on first use. Empty if compression failed.
     packed: OnceLock<Bytes>,
-    /// Names the content: a browser that has it gets no second copy.
+    /// A hash of the content, used in the `ETag` so that browsers can revalidate a cached copy.
     tag: String,
 }
 
@@ -43,7 +43,7 @@ impl File {
         let form = if packed { "gzip" } else { "plain" };
         let answer = Response::builder()
             .header(header::ETAG, format!("\"{}-{form}\"", self.tag))
-            // The next version of the program has other files under the same addresses.
+            // The next version of Muster serves different files at the same URLs.
             .header(header::CACHE_CONTROL, "no-cache")
             .header(header::VARY, "accept-encoding")
             .header(header::CONTENT_SECURITY_POLICY, POLICY)
@@ -62,7 +62,7 @@ impl File {
     }
 }
 
-/// The builder fails on headers that cannot be sent, and these can.
+/// Builds the response. The builder fails only on invalid headers, and all headers set here are valid.
 fn finish(answer: Builder, body: Body) -> Response<Body> {
     answer.body(body).unwrap_or_default()
 }

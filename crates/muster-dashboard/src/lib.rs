@@ -17,8 +17,8 @@ use axum::routing::get;
 
 use file::File;
 
-/// Addresses of the pages. All lead to the one document, which draws the page that its address names. They have one segment each, so
-/// that relative addresses mean the same on every page, also below a path of a proxy.
+/// The paths of the pages. They all serve the same document, which renders the page that matches its path. Each path
+/// has one segment, so that relative URLs resolve identically on every page, even under a proxy's path prefix.
 const PAGES: &[&str] = &[
     "/",
     "/find",
@@ -49,7 +49,7 @@ const PAGES: &[&str] = &[
     "/audit",
 ];
 
-/// Answers the addresses of the pages, and of the files that they need.
+/// Returns a router that serves the pages and their assets.
 pub fn router() -> Router {
     let page = File::new("text/html; charset=utf-8", include_bytes!("../built/index.html"));
     let script = File::new("text/javascript; charset=utf-8", include_bytes!("../built/app.js"));

@@ -54,7 +54,7 @@ async fn the_first_page_is_small_and_comes_once() {
     assert!(all < 75_000, "the first page takes {all} bytes");
 }
 
-/// What the files in `built` were made from: as `ui/build.mjs` computes it.
+/// Hashes the sources of the files in `built`, in the same way as `ui/build.mjs`.
 fn sources() -> String {
     let ui = Path::new(env!("CARGO_MANIFEST_DIR")).join("ui");
     let mut files = vec![ui.join("build.mjs"), ui.join("package-lock.json")];

@@ -11,18 +11,19 @@ use anyhow::{Context, Result, anyhow, bail};
 use muster_client::Client;
 use tempfile::TempDir;
 
-/// From the start of the processes to a leader, on a slow machine. One that ends is noticed at once.
+/// Maximum time from starting the processes to the first leader, sized for a slow machine. A process that exits is
+/// detected immediately.
 const START_TIME: Duration = Duration::from_mins(2);
 const LOG_LINES: usize = 20;
 
-/// Running nodes. Dropping it ends them, each by its process id.
+/// The running nodes. Dropping this value kills each node by its process id.
 pub struct Cluster {
     binary: PathBuf,
     config: PathBuf,
     /// API address of each node.
     addresses: BTreeMap<u64, String>,
     nodes: BTreeMap<u64, Child>,
-    /// Removed last; kept when something went wrong.
+    /// The nodes' data directory. Declared last so that it is removed last; it is kept if the run fails.
     dir: Option<TempDir>,
 }
 
@@ -36,8 +37,8 @@ impl Drop for Cluster {
 }
 
 impl Cluster {
-    /// Starts all nodes of the configuration at `source` with their data in a temporary directory under `parent`, on
-    /// the ports it names, or on free ones if one of those is taken.
+    /// Starts all nodes of the configuration at `source`, with their data in a temporary directory under `parent`. Uses
+    /// the configured ports, or free ports if any configured port is in use.
     pub fn start(binary: &Path, source: &Path, parent: &Path) -> Result<Self> {
         let text = fs::read_to_string(source).with_context(|| format!("reading {}", source.display()))?;
         let dir = tempfile::Builder::new()
@@ -81,7 +82,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends a node by SIGKILL and waits until it is gone.
+    /// Kills a node with SIGKILL and waits for it to exit.
     pub fn kill(&mut self, id: u64) -> Result<()> {
         let mut node = self
             .nodes
@@ -100,12 +101,12 @@ impl Cluster {
         self.addresses.get(&id).map(String::as_str)
     }
 
-    /// Process ids by node.
+    /// Returns each node's id and process id.
     pub fn pids(&self) -> Vec<(u64, u32)> {
         self.nodes.iter().map(|(id, node)| (*id, node.id())).collect()
     }
 
-    /// Fails with the end of its log if a node has ended by itself.
+    /// Fails if a node has exited unexpectedly. The error includes the end of the node's log.
     pub fn check(&mut self) -> Result<()> {
         for (id, node) in &mut self.nodes {
             if let Some(status) = node.try_wait().context("checking a node's process")? {
@@ -139,7 +140,7 @@ impl Cluster {
         }
     }
 
-    /// Keeps data and logs, and says where.
+    /// Keeps the data and logs after the run, and returns their directory.
     pub fn keep(&mut self) -> Option<PathBuf> {
         self.dir.take().map(TempDir::keep)
     }
@@ -149,7 +150,8 @@ impl Cluster {
     }
 }
 
-/// The configuration with its data under `dir`, and with other ports if one of its own is taken.
+/// Rewrites the configuration to store the data under `dir`, and to use other ports if any configured port is in use.
+/// Also returns each node's API address.
 fn adapt(text: &str, dir: &Path) -> Result<(String, BTreeMap<u64, String>)> {
     const PORTS: [&str; 3] = ["api", "peer", "metrics"];
     let mut config: toml::Table = text.parse()?;
@@ -161,7 +163,7 @@ fn adapt(text: &str, dir: &Path) -> Result<(String, BTreeMap<u64, String>)> {
         let address = node.get(key)?.as_str()?.parse::<SocketAddr>().ok()?;
         TcpListener::bind(address).ok()
     };
-    // All are held until all are tried, so equal ports are noticed and free ones differ.
+    // Hold every listener until all ports have been tried, so that duplicate ports are detected.
     let held: Vec<_> = nodes
         .iter()
         .flat_map(|node| PORTS.map(|key| listens(node, key)))

@@ -6,22 +6,23 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-/// Larger files are left out.
+/// Files larger than this are skipped.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// Directory entries looked at before the search is given up.
+/// Maximum number of directory entries that the search visits.
 const ENTRIES_MAX: usize = 200_000;
-/// Files of a group at most: a larger folder is merged in parts, so that a merge's payload stays far below 1 MiB.
+/// Maximum number of files in a group. A larger folder is merged in parts, so that the input of a merge job stays far
+/// below 1 MiB.
 const GROUP_MAX: usize = 200;
 
-/// A folder, or a part of one.
+/// A folder, or one part of a large folder.
 #[derive(Debug)]
 pub struct Group {
     pub name: String,
-    /// Sorted.
+    /// The files, sorted by name.
     pub files: Vec<PathBuf>,
 }
 
-/// The first `limit` text files under `root` in the order of their names.
+/// Collects the first `limit` text files under `root`, in name order.
 pub fn collect(root: &Path, limit: usize) -> Result<Vec<Group>> {
     let mut search = Search {
         limit,
@@ -56,7 +57,7 @@ impl Search {
             if self.files >= self.limit || self.entries > ENTRIES_MAX {
                 break;
             }
-            // Links are not followed, so the walk ends.
+            // Symbolic links are not followed, so the walk terminates.
             match entry.file_type() {
                 Ok(kind) if kind.is_dir() => below.push(entry.path()),
                 Ok(kind) if kind.is_file() && is_text(&entry.path()) => {
@@ -83,7 +84,7 @@ impl Search {
             if self.files >= self.limit || self.entries > ENTRIES_MAX {
                 break;
             }
-            // A folder that may not be read is left out.
+            // Skip unreadable folders.
             let _ = self.folder(&folder);
         }
         Ok(())
@@ -96,7 +97,7 @@ fn is_text(path: &Path) -> bool {
         && fs::read(path).is_ok_and(|bytes| !bytes.contains(&0) && std::str::from_utf8(&bytes).is_ok())
 }
 
-/// The installed Rust documentation when there is any, else `/usr/share`.
+/// Returns the directory of the installed Rust documentation if it exists, or else `/usr/share`.
 pub fn default_root() -> PathBuf {
     let docs = Command::new("rustc")
         .args(["--print", "sysroot"])

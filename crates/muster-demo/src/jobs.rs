@@ -4,10 +4,10 @@ use muster_client::Job;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// Reads a text file and reports what is in it.
+/// A job that reads a text file and computes its statistics.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct IndexFile {
-    /// Where it lies.
+    /// The path of the file.
     pub path: String,
 }
 
@@ -17,14 +17,14 @@ impl Job for IndexFile {
     type Output = FileIndex;
 }
 
-/// What is in a file.
+/// The statistics of one file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileIndex {
     pub words: u64,
     pub lines: u64,
-    /// In characters.
+    /// The length of the longest line, in characters.
     pub longest_line: u64,
-    /// In hexadecimal.
+    /// The hash of the file, in hexadecimal.
     pub sha256: String,
 }
 
@@ -39,10 +39,11 @@ impl FileIndex {
     }
 }
 
-/// Merges what is in the files of a folder, once all of them are read: it gets that from its parents.
+/// A job that merges the statistics of a folder's files after all of them are indexed. Its input is the output of its
+/// parent jobs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MergeFolder {
-    /// The folder, and which part of it if it has many files.
+    /// The name of the folder, with the part number if the folder is split.
     pub folder: String,
 }
 
@@ -52,14 +53,14 @@ impl Job for MergeFolder {
     type Output = FolderIndex;
 }
 
-/// What is in a folder.
+/// The combined statistics of a folder's files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FolderIndex {
     pub files: u64,
     pub words: u64,
     pub lines: u64,
     pub longest_line: u64,
-    /// Of the files' hashes, one after another.
+    /// The hash of the concatenated file hashes.
     pub sha256: String,
 }
 
@@ -79,7 +80,7 @@ impl FolderIndex {
     }
 }
 
-/// A small job of the steady trickle that shows when the cluster acknowledges and when not.
+/// A small job that is enqueued at a steady rate to reveal gaps in the cluster's acknowledgements.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Pulse {
     pub number: u64,

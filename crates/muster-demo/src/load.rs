@@ -17,28 +17,28 @@ use crate::record::Record;
 use crate::run_timeout::RunTimeout;
 use crate::tenants::PULSES;
 
-/// Workflows of a tenant that are sent, and jobs that are waited for, at once. All workflows are sent first; the waits then
-/// follow in the order in which the jobs were accepted.
+/// Maximum numbers of concurrent workflow submissions and of concurrent waits, per tenant. All workflows are submitted
+/// first; the waits then follow in the order in which the jobs were accepted.
 const WORKFLOWS_AT_ONCE: usize = 16;
 const WAITS_AT_ONCE: usize = 128;
 const PULSE_EVERY: Duration = Duration::from_millis(10);
 const PULSES_AT_ONCE: usize = 1_000;
 
-/// What every part of the load needs.
+/// State shared by the load generators.
 #[derive(Clone)]
 pub struct Load {
     pub client: Client,
     pub record: Record,
     pub patience: RunTimeout,
-    /// Files whose result has come.
+    /// The number of files whose result has arrived.
     pub results: Arc<AtomicU64>,
 }
 
-/// What the cluster says is in the files, and in the folders.
+/// The file and folder statistics that the cluster returned.
 #[derive(Debug, Default)]
 pub struct Results {
     pub files: BTreeMap<PathBuf, FileIndex>,
-    /// The files that went in, in order, and what came out.
+    /// For each merge job, its input files in order and its output.
     pub folders: Vec<(Vec<PathBuf>, FolderIndex)>,
 }
 
@@ -47,7 +47,8 @@ impl Load {
         self.patience.left(self.client.tenant() == PULSES)
     }
 
-    /// Makes a call until the cluster answers. It names the same id each time.
+    /// Retries a call while its outcome is unknown or the cluster is unavailable, until the run times out. The call
+    /// must use the same id each time.
     async fn until_answered<T, F: Future<Output = Result<T, Error>>>(&self, call: impl Fn() -> F) -> Result<T, Error> {
         loop {
             match call().await {
@@ -63,7 +64,7 @@ impl Load {
     async fn wait<J: Job>(&self, id: JobId) -> Result<J::Output> {
         loop {
             match self.client.wait_output::<J>(id, self.left()).await {
-                // Others have moved meanwhile.
+                // Other jobs have made progress in the meantime, so keep waiting.
                 Err(Error::StillLive { .. }) if !self.left().is_zero() => {}
                 Err(error @ Error::StillLive { .. }) => return Err(error).context(self.patience.why_over()),
                 ended => return ended.with_context(|| format!("waiting for job {id} of kind {}", J::KIND)),
@@ -71,7 +72,8 @@ impl Load {
         }
     }
 
-    /// Runs a group as a workflow: a job for each file, and one that the cluster starts with their results. Returns those, and that one.
+    /// Submits a group as a workflow: one job per file, and a merge job that receives their results. Returns the ids of
+    /// the file jobs and of the merge job.
     async fn run_group(&self, group: &Group) -> Result<(Vec<JobId>, JobId)> {
         let mut workflow = Workflow::new("index");
         for (at, path) in group.files.iter().enumerate() {
@@ -99,7 +101,7 @@ impl Load {
         Ok((jobs, merge))
     }
 
-    /// Has the groups' files indexed and merged, and collects all results.
+    /// Runs the index and merge jobs of all groups and collects their results.
     pub async fn index(&self, groups: Vec<Group>) -> Result<Results> {
         let accepted: Vec<_> = futures::stream::iter(groups)
             .map(|group| async move { anyhow::Ok((self.run_group(&group).await?, group.files)) })
@@ -124,10 +126,11 @@ impl Load {
         })
     }
 
-    /// Enqueues a pulse every 10 ms until `stop`, then waits for all of them. Returns how many gave a wrong answer.
+    /// Enqueues a pulse every 10 ms until `stop` is cancelled, then waits for all pulses. Returns the number of wrong
+    /// results.
     pub async fn pulses(&self, stop: CancellationToken) -> Result<u64> {
         let mut every = tokio::time::interval(PULSE_EVERY);
-        // After a stall, one at a time again: a rush would hide how the cluster comes back.
+        // Do not catch up after a stall: a burst of pulses would hide how the cluster recovers.
         every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let numbers = futures::stream::unfold((every, 0), |(mut every, number)| async move {
             every.tick().await;

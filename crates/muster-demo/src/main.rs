@@ -26,7 +26,7 @@ async fn main() -> ExitCode {
     let args = args::Args::parse();
     let ended = tokio::select! {
         ended = run::run(args) => ended,
-        // Leaving this function ends the nodes and removes their data.
+        // Returning from this function kills the nodes and removes their data.
         () = muster_client::shutdown_signal() => Err(anyhow::anyhow!("interrupted")),
     };
     match ended {

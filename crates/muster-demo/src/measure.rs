@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::record::{Acknowledged, Events, Execution};
 
-/// Longest time between two acknowledgements, and when it began.
+/// Returns the longest gap between two consecutive acknowledgements, and the time at which it started.
 pub fn longest_gap(acknowledged: &[Acknowledged]) -> (Duration, Duration) {
     let mut times: Vec<_> = acknowledged.iter().map(|acknowledged| acknowledged.at).collect();
     times.sort_unstable();
@@ -13,7 +13,7 @@ pub fn longest_gap(acknowledged: &[Acknowledged]) -> (Duration, Duration) {
     pairs.max_by_key(|(gap, _)| *gap).unwrap_or_default()
 }
 
-/// Most instants (in milliseconds) within any second.
+/// Returns the largest number of timestamps that fall within any one-second window.
 pub fn most_in_a_second(times_ms: &[u64]) -> usize {
     let mut times = times_ms.to_vec();
     times.sort_unstable();
@@ -28,7 +28,7 @@ pub fn most_in_a_second(times_ms: &[u64]) -> usize {
     most
 }
 
-/// Jobs that ran more than once.
+/// Counts the jobs that ran more than once.
 pub fn run_again(executions: &[Execution]) -> usize {
     let mut runs: HashMap<_, u32> = HashMap::new();
     for execution in executions {
@@ -46,7 +46,7 @@ pub struct Shares {
 }
 
 impl Shares {
-    /// Share of the first in percent.
+    /// Returns the first tenant's share, in percent.
     pub fn first_percent(&self) -> f64 {
         let both = (self.first + self.second).as_secs_f64();
         if both == 0.0 {
@@ -57,10 +57,11 @@ impl Shares {
     }
 }
 
-/// Shares of worker time within the longest span in which both tenants always had at least `slots` jobs that waited.
+/// Measures the shares of worker time over the longest interval in which each tenant had at least `slots` waiting jobs
+/// throughout.
 pub fn shares(events: &Events, tenants: [&str; 2], slots: i64) -> Shares {
     let [first, second] = tenants;
-    // Changes of each tenant's backlog in order of time: +1 at an acknowledgement, −1 at a job's first start.
+    // Changes to each tenant's backlog: +1 at an acknowledgement, −1 at a job's first start.
     let mut changes: Vec<(Duration, usize, i64)> = Vec::new();
     let index = |tenant: &str| tenants.iter().position(|name| *name == tenant);
     for acknowledged in &events.acknowledged {
@@ -163,7 +164,7 @@ mod tests {
     #[test]
     fn shares_count_only_while_both_wait() {
         let mut events = Events::default();
-        // Both have two jobs; `b`'s second starts at 400, and from then on only `a` waits.
+        // The last job of `b` starts at 400. From then on, only `a` has a backlog.
         for tenant in ["a", "b", "a", "b", "a", "a", "a"] {
             events.acknowledged.push(acknowledged(tenant, 0));
         }

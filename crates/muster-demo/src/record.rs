@@ -7,22 +7,24 @@ use muster_client::{Context, JobId};
 
 use crate::tenants::PULSES;
 
-/// Shared by producers and workers.
+/// The event recorder, shared by producers and workers.
 #[derive(Clone)]
 pub struct Record {
-    /// Times count from here.
+    /// The origin of all recorded times.
     begun: Instant,
     events: Arc<Mutex<Events>>,
 }
 
-/// All that was seen.
+/// All recorded events.
 #[derive(Clone, Debug, Default)]
 pub struct Events {
     pub acknowledged: Vec<Acknowledged>,
     pub executions: Vec<Execution>,
-    /// Calls that were repeated by the demo with the same id, because their outcome was unknown or no node answered.
+    /// The number of calls that the demo retried with the same id, because their outcome was unknown or no node
+    /// responded.
     pub repeats: u64,
-    /// The last acknowledgement, begin or end of an execution: of pulses, and of all others.
+    /// The time of the last acknowledgement, execution start or execution end: first for pulses, then for all other
+    /// jobs.
     moved: [Duration; 2],
 }
 
@@ -46,7 +48,7 @@ pub struct Execution {
     pub job: JobId,
     pub tenant: String,
     pub from: Duration,
-    /// `None`: it was dropped (its lease was lost).
+    /// The end time, or `None` if the handler was dropped because its lease was lost.
     pub to: Option<Duration>,
 }
 
@@ -77,7 +79,7 @@ impl Record {
         self.lock().repeats += 1;
     }
 
-    /// The begin of an execution; returns its number for [`Self::ran`].
+    /// Records the start of an execution and returns its number for [`Self::ran`].
     pub fn runs(&self, context: &Context) -> usize {
         let from = self.now();
         let mut events = self.lock();
@@ -101,14 +103,15 @@ impl Record {
         }
     }
 
-    /// For how long nothing has been acknowledged, begun or ended; pulses count only if they are to.
+    /// Returns the time since the last acknowledgement, execution start or execution end. Pulses count only if
+    /// `with_pulses` is set.
     pub fn still_for(&self, with_pulses: bool) -> Duration {
         let [pulses, work] = self.lock().moved;
         let last = if with_pulses { pulses.max(work) } else { work };
         self.now().saturating_sub(last)
     }
 
-    /// When the last enqueue was acknowledged.
+    /// Returns the time of the last acknowledgement.
     pub fn last_acknowledged(&self) -> Option<Duration> {
         self.lock()
             .acknowledged
@@ -117,12 +120,12 @@ impl Record {
             .max()
     }
 
-    /// Everything so far.
+    /// Returns a copy of the events recorded so far.
     pub fn events(&self) -> Events {
         self.lock().clone()
     }
 
-    /// The lists stay true if a thread panics between two pushes.
+    /// Locks the events, ignoring poisoning: the lists remain valid if a thread panics between two pushes.
     fn lock(&self) -> MutexGuard<'_, Events> {
         self.events.lock().unwrap_or_else(PoisonError::into_inner)
     }

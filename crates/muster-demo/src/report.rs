@@ -7,20 +7,20 @@ use std::fmt;
 struct Line {
     what: String,
     value: String,
-    /// What was expected, when something was.
+    /// The expected value, or a remark.
     expected: String,
-    /// `None`: only told, not judged.
+    /// Whether the check passed, or `None` for an informational line.
     good: Option<bool>,
 }
 
-/// Facts and verdicts.
+/// The table of measurements and check results.
 #[derive(Debug, Default)]
 pub struct Report {
     lines: Vec<Line>,
 }
 
 impl Report {
-    /// A fact that is not judged.
+    /// Adds an informational line.
     pub fn tell(&mut self, what: impl Into<String>, value: impl Into<String>, remark: impl Into<String>) {
         self.lines.push(Line {
             what: what.into(),
@@ -30,7 +30,7 @@ impl Report {
         });
     }
 
-    /// A fact with what it must be.
+    /// Adds the result of a check, with the expected value.
     pub fn judge(
         &mut self,
         what: impl Into<String>,
@@ -46,7 +46,7 @@ impl Report {
         });
     }
 
-    /// True when every verdict is good.
+    /// Returns true if every check passed.
     pub fn is_good(&self) -> bool {
         self.lines.iter().all(|line| line.good != Some(false))
     }

@@ -22,17 +22,17 @@ use crate::verify::{self, Verdict};
 use crate::work::Workers;
 use crate::{corpus, measure};
 
-/// The leader is killed when so many percent of the files are indexed.
+/// The leader is killed when this percentage of the files has been indexed.
 const KILL_AT_PERCENT: u64 = 30;
-/// The killed node stays away for so long.
+/// The time from killing the node to restarting it.
 const AWAY: Duration = Duration::from_secs(3);
-/// For the restarted node to come closer to the others.
+/// How long to wait for the restarted node to reduce its lag before giving up.
 const CATCH_UP: Duration = Duration::from_secs(20);
-/// A share may differ from its weight by so many percentage points.
+/// Maximum difference between a measured share and the share implied by the weights, in percentage points.
 const SHARE_TOLERANCE: f64 = 10.0;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Runs the demo; false when something was not as it must be.
+/// Runs the demo. Returns false if a check failed.
 pub async fn run(args: Args) -> Result<bool> {
     let begun = Instant::now();
     let stage = |text: String| {
@@ -182,8 +182,8 @@ async fn drive(
     Ok(table(args, &events, &facts))
 }
 
-/// Waits until a part of the work is done, kills the leader by SIGKILL, waits for acknowledgements to go on, and starts
-/// the node again.
+/// Waits until part of the work is done, kills the leader with SIGKILL, waits for acknowledgements to resume, and
+/// restarts the node.
 async fn kill_leader(
     cluster: &mut Cluster,
     client: &Client,
@@ -234,17 +234,17 @@ async fn until(patience: &RunTimeout, what: &str, mut come: impl FnMut() -> bool
     Ok(())
 }
 
-/// Jobs by the cluster's own count.
+/// Job counts as reported by the cluster.
 #[derive(Debug, Default)]
 struct Counted {
     succeeded: u64,
     ended_otherwise: u64,
     live: u64,
-    /// Acknowledged jobs that the cluster does not know as succeeded.
+    /// The number of acknowledged jobs that the cluster does not list as succeeded.
     lost: u64,
 }
 
-/// Asks the cluster for its counts, and for every single acknowledged job through the list of succeeded ones.
+/// Fetches the cluster's job counts, and looks up every acknowledged job in the list of succeeded jobs.
 async fn count(client: &Client, events: &Events) -> Result<Counted> {
     let mut counted = Counted::default();
     for tenant in client.tenants().await? {
@@ -267,7 +267,7 @@ async fn count(client: &Client, events: &Events) -> Result<Counted> {
     Ok(counted)
 }
 
-/// All succeeded jobs of a tenant.
+/// Lists all succeeded jobs of the client's tenant.
 async fn list(client: &Client) -> Result<Vec<muster_client::JobInfo>> {
     let mut filter = ListJobs {
         states: vec![JobState::Succeeded],
@@ -285,8 +285,8 @@ async fn list(client: &Client) -> Result<Vec<muster_client::JobInfo>> {
     }
 }
 
-/// Most starts of the limited tenant in any second, by the cluster's own clock. Of a job that ran more than once the
-/// last start counts.
+/// Returns the rate-limited tenant's peak number of starts in one second, by the cluster's clock. For a job that ran
+/// more than once, only the last start counts.
 async fn starts_of_limited(client: &Client) -> Result<usize> {
     let jobs = list(&client.with_tenant(DOCS)?).await?;
     let times: Vec<u64> = jobs
@@ -297,7 +297,8 @@ async fn starts_of_limited(client: &Client) -> Result<usize> {
     Ok(measure::most_in_a_second(&times))
 }
 
-/// Waits until all nodes report the same applied index with the same hash of the state.
+/// Waits until all nodes report the same applied index and state hash, and returns both. Returns `None` if the nodes
+/// stop converging.
 async fn agree(cluster: &mut Cluster, client: &Client) -> Result<Option<(u64, u64)>> {
     let (mut deadline, mut least) = (Instant::now() + CATCH_UP, u64::MAX);
     let ids: Vec<u64> = cluster.pids().iter().map(|(id, _)| *id).collect();
@@ -320,7 +321,7 @@ async fn agree(cluster: &mut Cluster, client: &Client) -> Result<Option<(u64, u6
         if seen.len() == ids.len() && states.len() == 1 {
             return Ok(states.pop());
         }
-        // Of nodes that do not answer nothing is known.
+        // A node that does not respond counts as being at index 0.
         let indexes = || ids.iter().map(|id| seen.get(id).map_or(0, |(index, _)| *index));
         let behind = indexes().max().unwrap_or(0) - indexes().min().unwrap_or(0);
         if behind < least {
@@ -333,7 +334,7 @@ async fn agree(cluster: &mut Cluster, client: &Client) -> Result<Option<(u64, u6
     }
 }
 
-/// What is known at the end.
+/// The measurements at the end of the run.
 struct Facts {
     files: u64,
     merges: u64,
@@ -341,9 +342,9 @@ struct Facts {
     wrong_pulses: u64,
     verdict: Verdict,
     counted: Counted,
-    /// Applied index and hash of the state on which all nodes agree.
+    /// The applied index and state hash on which all nodes agree.
     nodes: Option<(u64, u64)>,
-    /// Most starts in any second.
+    /// The rate-limited tenant's peak number of starts in one second.
     limited: usize,
     took: Duration,
 }

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use crate::record::Record;
 
-/// What has not moved for so long will not move by itself.
+/// The demo gives up after this long without progress.
 const STANDSTILL: Duration = Duration::from_mins(1);
 
-/// When to give up.
+/// Tracks how much time the demo has left.
 #[derive(Clone)]
 pub struct RunTimeout {
     record: Record,
@@ -15,12 +15,13 @@ pub struct RunTimeout {
 }
 
 impl RunTimeout {
-    /// `end`: when to give up although work goes on.
+    /// Creates the timeout. `end` is a deadline that applies even while jobs make progress.
     pub fn new(record: Record, end: Option<Instant>) -> Self {
         Self { record, end }
     }
 
-    /// Time left if nothing moves from now on. Pulses come all the time, so that they only count for whoever waits for one: `with_pulses`.
+    /// Returns the time left if there is no further progress. Pulses run continuously, so they count as progress only
+    /// for a caller that waits for a pulse and sets `with_pulses`.
     pub fn left(&self, with_pulses: bool) -> Duration {
         let still = STANDSTILL.saturating_sub(self.record.still_for(with_pulses));
         match self.end {
@@ -29,7 +30,7 @@ impl RunTimeout {
         }
     }
 
-    /// Why there is no time left.
+    /// Describes why the run timed out.
     pub fn why_over(&self) -> String {
         if self.end.is_some_and(|end| end <= Instant::now()) {
             "the --max-time limit was reached".to_owned()

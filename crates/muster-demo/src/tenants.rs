@@ -7,23 +7,23 @@ use muster_client::{Client, Limit, LimitLevel, LimitSelector, NewTenant, RateLim
 
 use crate::corpus::Group;
 
-/// Gets three quarters of the workers while both want them.
+/// The tenant that gets three quarters of the worker time while both tenants have a backlog.
 pub const LIBRARY: &str = "library";
-/// Gets one quarter, and may start only so many jobs per second.
+/// The tenant that gets one quarter of the worker time and has a rate limit.
 pub const DOCS: &str = "docs";
-/// Owner of the pulses: they are to be no part of either share.
+/// The tenant that owns the pulses, which keeps them out of the other tenants' shares.
 pub const PULSES: &str = "default";
 
 pub const LIBRARY_WEIGHT: u32 = 300;
 pub const DOCS_WEIGHT: u32 = 100;
-/// Starts at once that the limited tenant may have.
+/// The burst size of the rate limit on `docs`.
 pub const BURST: u32 = 20;
 
-/// Of ten files, the library's. At 3:1 it is through with its part when `docs` still has more than half of its own,
-/// so that the rate limit shows afterwards.
+/// The library's portion of the files, in tenths. At weights of 3:1, the library finishes while `docs` still has half
+/// of its files left, so that the rate limit becomes visible afterwards.
 const LIBRARY_TENTHS: usize = 6;
 
-/// Share of the library in percent by the weights.
+/// Returns the library's expected share according to the weights, in percent.
 pub fn library_percent() -> f64 {
     100.0 * f64::from(LIBRARY_WEIGHT) / f64::from(LIBRARY_WEIGHT + DOCS_WEIGHT)
 }
@@ -57,7 +57,8 @@ pub async fn create(client: &Client, limit: u32) -> Result<()> {
     Ok(())
 }
 
-/// Deals the groups out: each goes to the tenant that is farther behind its part.
+/// Splits the groups between the tenants, giving each group to the tenant that is further below its portion of the
+/// files.
 pub fn deal(groups: Vec<Group>) -> (Vec<Group>, Vec<Group>) {
     let (mut library, mut docs) = (Vec::new(), Vec::new());
     let (mut of_library, mut of_docs) = (0, 0);

@@ -7,12 +7,12 @@ use anyhow::{Context, Result};
 use crate::jobs::{FileIndex, FolderIndex};
 use crate::load::Results;
 
-/// What the comparison found.
+/// The result of the comparison.
 #[derive(Debug, Default)]
 pub struct Verdict {
     pub wrong_files: u64,
     pub wrong_folders: u64,
-    /// The first that differed.
+    /// The path of the first mismatch.
     pub example: Option<PathBuf>,
 }
 
@@ -22,7 +22,7 @@ impl Verdict {
     }
 }
 
-/// Reads every file again and compares with what the cluster said.
+/// Indexes every file again and compares the results with those from the cluster.
 pub fn verify(results: &[Results]) -> Result<Verdict> {
     let mut verdict = Verdict::default();
     for results in results {

@@ -12,8 +12,8 @@ use crate::jobs::{FileIndex, FolderIndex, IndexFile, MergeFolder, Pulse};
 use crate::record::Record;
 use crate::tenants::{DOCS, LIBRARY, PULSES};
 
-/// Silence after which the cluster gives a worker's jobs to others. Shorter than the default of 10 s, so that the
-/// jobs handed out by the killed node in its last moment are seen to run again soon.
+/// How long a worker can be silent before the cluster reassigns its jobs. This is shorter than the default of 10 s, so
+/// that jobs that the killed node leased just before it died run again soon.
 const SESSION_TTL: Duration = Duration::from_secs(3);
 const WORKERS: u32 = 3;
 
@@ -40,7 +40,7 @@ impl Workers {
         Ok(Self { stop, running })
     }
 
-    /// Lets running jobs end and waits for the workers.
+    /// Lets running jobs finish and waits for the workers to stop.
     pub async fn stop(self) -> Result<()> {
         self.stop.cancel();
         for worker in self.running {
@@ -62,7 +62,7 @@ fn worker(client: &Client, record: &Record, think: Duration) -> muster_client::W
         .handler(move |job: Pulse, context| recorded(pulses.clone(), &context, async move { Ok(job.answer()) }))
 }
 
-/// Runs `work`, with its begin and end on record.
+/// Runs `work` and records its start and end.
 fn recorded<T, W>(
     record: Record,
     context: &muster_client::Context,
@@ -86,7 +86,7 @@ async fn index(job: IndexFile, think: Duration) -> Result<FileIndex, JobError> {
     Ok(index)
 }
 
-/// Parents come in the order in which the workflow has them: that of the files' names.
+/// Merges the parents' results. Parents arrive in workflow order, which is the order of the file names.
 fn merge(context: &muster_client::Context) -> Result<FolderIndex, JobError> {
     let files = context.parents().iter().map(ParentResult::output::<IndexFile>);
     Ok(FolderIndex::of(&files.collect::<Result<Vec<_>, _>>()?))

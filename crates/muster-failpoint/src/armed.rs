@@ -7,23 +7,24 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Names the file; see [`arm`].
+/// The environment variable that names the failpoint file; see [`arm`].
 const FILE: &str = "MUSTER_FAILPOINTS";
-/// Between two looks at it.
+/// The interval at which the failpoint file is polled.
 const LOOK: Duration = Duration::from_millis(10);
-/// Of a pause: longer than a heartbeat, shorter than an election.
+/// The duration of the `pause` action: longer than a heartbeat interval, but shorter than an election timeout.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Arms points as the environment says.
+/// Arms failpoints as specified by the environment.
 ///
-/// `FAILPOINTS` arms them for the whole life of the process, in the language of the crate `fail`:
-/// `log.group.before_write=return(die);proposal.before=3*return(pause)`. `MUSTER_FAILPOINTS` names a file with one
-/// `NAME=ACTIONS` a line, in force from the start and whenever it changes: points that are no longer in it are disarmed.
+/// `FAILPOINTS` arms points for the lifetime of the process, using the syntax of the `fail` crate:
+/// `log.group.before_write=return(die);proposal.before=3*return(pause)`. `MUSTER_FAILPOINTS` names a file with one `NAME=ACTIONS`
+/// entry per line. The file is applied at startup and whenever it changes, and points that are removed from it are
+/// disarmed.
 ///
-/// The actions of Muster are `return(die)`, which ends the process at once as a kill does; `return(error)`, at a point that
-/// can return one; `return(pause)`, which blocks the thread for 100 ms.
+/// Muster defines three actions. `return(die)` terminates the process immediately, as if it were killed.
+/// `return(error)` injects an error at a point that can return one. `return(pause)` blocks the thread for 100 ms.
 pub fn arm() {
-    // Points stay armed as long as the process lives.
+    // Leak the scenario so that the points stay armed until the process exits.
     std::mem::forget(fail::FailScenario::setup());
     let Some(file) = std::env::var_os(FILE).map(PathBuf::from) else {
         return;
@@ -38,7 +39,7 @@ pub fn arm() {
     });
 }
 
-/// Brings what is armed into line with the file. One that is not there arms nothing.
+/// Updates the armed points to match the file. A missing file is treated as empty.
 fn follow(file: &Path, known: &mut BTreeMap<String, String>) {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     let lines = text.lines().filter(|line| !line.trim().is_empty());
@@ -65,7 +66,7 @@ fn follow(file: &Path, known: &mut BTreeMap<String, String>) {
     *known = wanted;
 }
 
-/// Does what the point is armed with. True: an error is to be returned.
+/// Performs the action that the point is armed with. Returns true if the caller must return an error.
 pub(crate) fn act(name: &'static str) -> bool {
     let Some(action) = asked(name) else { return false };
     say(&format!("{name}: {action}"));
@@ -78,20 +79,21 @@ pub(crate) fn act(name: &'static str) -> bool {
     false
 }
 
-/// A point that returns no error was armed with one.
+/// Panics because a point that cannot return an error was armed with `error`.
 pub(crate) fn misused(name: &'static str) -> ! {
     panic!("failpoint {name}: no error can be returned here")
 }
 
-/// The argument of `return(…)`, if the point is armed with it. Other actions of the crate `fail` happen in here.
+/// Evaluates the point and returns the argument of `return(…)`, if it is armed with that action. The `fail` crate
+/// performs its other actions inside this call.
 fn asked(name: &str) -> Option<String> {
     fail::fail_point!(name, |argument: Option<String>| Some(argument.unwrap_or_default()));
     None
 }
 
-/// One line in one write, so that it stays whole beside what other threads say.
+/// Prints a line to standard error with a single write, so that it is not interleaved with the output of other threads.
 fn say(what: &str) {
-    // Nobody reads it any more if it cannot be written.
+    // A failed write means that the reader is gone.
     let _ = std::io::stderr().write_all(format!("failpoint {what}\n").as_bytes());
 }
 

@@ -12,7 +12,7 @@ use std::fmt;
 #[cfg(feature = "failpoints")]
 pub use crate::armed::arm;
 
-/// The error of a point that was armed with `error`.
+/// The error returned by a point that is armed with `error`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Injected(
     /// Name of the point.
@@ -20,7 +20,7 @@ pub struct Injected(
 );
 
 impl Injected {
-    /// What it says, where errors are texts.
+    /// Converts the error to its message, for functions whose error type is `String`.
     pub fn into_text(self) -> String {
         self.to_string()
     }
@@ -40,10 +40,11 @@ impl From<Injected> for std::io::Error {
     }
 }
 
-/// A place that a test can arm. Names are unique, `area.step.when`, as in `log.group.before_write`.
+/// Declares a point that a test can arm. Names are unique and have the form `area.step.when`, as in
+/// `log.group.before_write`.
 ///
-/// `failpoint!("name")` can die or pause. `failpoint!("name", E::from)` can also return the error that the second argument
-/// makes of an [`Injected`]: from the function, closure or async block around it, as `?` does.
+/// `failpoint!("name")` can abort or pause. `failpoint!("name", E::from)` can also return an error, which the second
+/// argument converts from an [`Injected`]. Like `?`, it returns from the enclosing function, closure or async block.
 #[macro_export]
 macro_rules! failpoint {
     ($name:literal) => {
@@ -56,19 +57,20 @@ macro_rules! failpoint {
     };
 }
 
-/// Passes a point that returns no error; see [`failpoint!`].
+/// Evaluates a point that cannot return an error; see [`failpoint!`].
 #[cfg(not(feature = "failpoints"))]
 #[inline]
 pub const fn pass(_name: &'static str) {}
 
-/// Passes a point that can return an error: the one to return, if it is armed with it; see [`failpoint!`].
+/// Evaluates a point that can return an error, and returns the error if the point is armed with `error`; see
+/// [`failpoint!`].
 #[cfg(not(feature = "failpoints"))]
 #[inline]
 pub const fn injected(_name: &'static str) -> Option<Injected> {
     None
 }
 
-/// Passes a point that returns no error; see [`failpoint!`].
+/// Evaluates a point that cannot return an error; see [`failpoint!`].
 #[cfg(feature = "failpoints")]
 pub fn pass(name: &'static str) {
     if armed::act(name) {
@@ -76,7 +78,8 @@ pub fn pass(name: &'static str) {
     }
 }
 
-/// Passes a point that can return an error: the one to return, if it is armed with it; see [`failpoint!`].
+/// Evaluates a point that can return an error, and returns the error if the point is armed with `error`; see
+/// [`failpoint!`].
 #[cfg(feature = "failpoints")]
 pub fn injected(name: &'static str) -> Option<Injected> {
     armed::act(name).then_some(Injected(name))

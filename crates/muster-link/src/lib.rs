@@ -18,33 +18,33 @@ use tokio::time::{Instant, Sleep};
 #[cfg(feature = "server")]
 use tonic::transport::server::Connected;
 
-/// For HTTP/2's own deadline, where [`Watched`] is what decides.
+/// An effectively infinite HTTP/2 keep-alive timeout, for connections on which [`Watched`] detects stalls instead.
 pub const NEVER: Duration = Duration::from_hours(24 * 365);
 
-/// From so many unanswered bytes on, silence may be that of a slow link.
+/// With at least this many bytes written since the last progress, a stall may be caused by a slow link.
 const MUCH: usize = 64 << 10;
-/// Longest silence that slow links are given.
+/// The maximum stall timeout for a slow link.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// A connection that breaks when nothing moves for too long. Whoever uses it sees to it that something is always owed: it asks
-/// when all is quiet.
+/// A connection that fails when it makes no progress for too long. The user must keep an idle connection active, for
+/// example by sending keep-alive pings.
 #[derive(Debug)]
 pub struct Watched<S> {
     stream: S,
     patience: Duration,
-    /// When bytes moved last.
+    /// The time of the last progress.
     moved: Instant,
-    /// Bytes written since then.
+    /// The number of bytes written since the last progress.
     unanswered: usize,
-    /// The socket took no more.
+    /// True if the last write found the socket's send buffer full.
     full: bool,
     alarm: Pin<Box<Sleep>>,
-    /// Told of the end, if it comes by silence.
+    /// The link to notify if the connection times out.
     link: Option<Arc<Link>>,
 }
 
 impl<S> Watched<S> {
-    /// Breaks after so much silence.
+    /// Wraps `stream` so that it fails after `timeout` without progress.
     pub fn new(stream: S, patience: Duration) -> Self {
         Self {
             stream,
@@ -57,7 +57,7 @@ impl<S> Watched<S> {
         }
     }
 
-    /// From now on it may be silent for so long.
+    /// Changes the stall timeout.
     pub fn wait_for(&mut self, patience: Duration) {
         self.patience = patience;
     }
@@ -67,7 +67,7 @@ impl<S> Watched<S> {
         self.unanswered = 0;
     }
 
-    /// To be asked when the stream has nothing and takes nothing. Ready: it has been silent for too long.
+    /// Checks for a stall after a read or write has returned `Pending`. Returns an error once the timeout has passed.
     fn judge(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
         loop {
             ready!(self.alarm.as_mut().poll(cx));
@@ -86,7 +86,7 @@ impl<S> Watched<S> {
     fn written(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         match written {
             Poll::Ready(Ok(bytes)) => {
-                // What goes into the socket has not arrived anywhere, unless it had to wait for room.
+                // A write only reaches the local buffer, so it counts as progress only if that buffer was full before.
                 if std::mem::take(&mut self.full) {
                     self.moves();
                 }
@@ -155,8 +155,10 @@ impl<S: Connected> Connected for Watched<S> {
     }
 }
 
-/// What is known of the way to one place. A connection that was given up with much on its way, and could be made anew at the first
-/// try, was not dead but slow: the next one may be silent for twice as long. So a message of any size arrives over a link of any speed.
+/// The adaptive stall timeout for connections to one destination.
+///
+/// If a connection times out with a lot of data in flight and the first attempt to reconnect succeeds, the link is slow
+/// rather than dead, and the timeout doubles for the next connection. This lets large messages get through slow links.
 #[derive(Debug)]
 pub struct Link {
     least: Duration,
@@ -166,14 +168,14 @@ pub struct Link {
 #[derive(Debug)]
 struct LinkState {
     patience: Duration,
-    /// The last connection was given up with much on its way.
+    /// True if the last connection timed out with a lot of data in flight.
     cut: bool,
-    /// Tries to make the next one.
+    /// The number of connection attempts since the last successful one.
     tries: u32,
 }
 
 impl Link {
-    /// A way of which nothing is known yet. `least`: silence that ends a connection, unless the link has shown to be slow.
+    /// Creates the state for a new destination. `least` is the stall timeout until the link proves to be slow.
     pub fn new(least: Duration) -> Self {
         Self {
             least,
@@ -185,7 +187,7 @@ impl Link {
         }
     }
 
-    /// Makes a connection by `dial`, and watches it.
+    /// Opens a connection with `dial` and watches it for stalls.
     pub async fn connect<S>(self: Arc<Self>, dial: impl Future<Output = io::Result<S>>) -> io::Result<Watched<S>> {
         self.try_again();
         let stream = dial.await?;
@@ -196,12 +198,12 @@ impl Link {
         })
     }
 
-    /// A connection is about to be made.
+    /// Counts a connection attempt.
     fn try_again(&self) {
         self.known.lock().tries += 1;
     }
 
-    /// It is made; for how long it may be silent.
+    /// Records that a connection was established, and returns its stall timeout.
     fn made(&self) -> Duration {
         let mut known = self.known.lock();
         let (cut, tries) = (std::mem::take(&mut known.cut), std::mem::take(&mut known.tries));

@@ -13,42 +13,42 @@ use crate::login::{redeem, revoke};
 use crate::provider::Provider;
 use crate::token::expiry;
 
-/// What a page says when a login begins.
+/// The parameters that a page sends to start a login.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Departure {
-    /// Where the provider sends the browser afterwards. The provider knows which addresses are allowed.
+    /// The URL to which the provider redirects the browser afterwards. The provider enforces which URLs are allowed.
     redirect_uri: String,
-    /// By which the page recognises its own login.
+    /// The value by which the page recognises its own login.
     state: String,
-    /// SHA-256 of what it will show with the code.
+    /// The PKCE challenge: the SHA-256 hash of the verifier that the page later sends with the code.
     challenge: String,
 }
 
-/// What a page shows to get a token.
+/// The grant that a page presents to get a token.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum LoginGrant {
-    /// After a login.
+    /// The authorization code from a completed login.
     Code {
-        /// From the provider.
+        /// The code that the provider issued.
         code: String,
-        /// Of which the challenge was made.
+        /// The PKCE verifier from which the challenge was derived.
         verifier: String,
-        /// As at the departure.
+        /// The same redirect URI as at the start of the login.
         redirect_uri: String,
     },
-    /// Before its token expires.
+    /// A refresh token, presented before the current token expires.
     RefreshToken(String),
 }
 
-/// What it gets.
+/// The tokens that a page receives for a grant.
 pub struct Tokens {
-    /// For the cluster.
+    /// The token for calls to the cluster.
     pub token: String,
-    /// For the next one.
+    /// The token with which to get the next `token`.
     pub refresh_token: Option<String>,
-    /// How long the token is good: the clock of a browser may be wrong.
+    /// The token's remaining lifetime. It is a duration because the browser's clock may be wrong.
     pub good_for: Duration,
 }
 
@@ -70,7 +70,7 @@ impl From<String> for LoginError {
 }
 
 impl Provider {
-    /// The provider's page on which somebody logs in.
+    /// Returns the URL of the provider's login page.
     pub async fn login_page(&self, client: &OAuthClient, departure: &Departure) -> Result<Url, LoginError> {
         let (web, found) = self.described().await?;
         let page = found.authorization_endpoint.as_deref();
@@ -88,7 +88,7 @@ impl Provider {
         Ok(page)
     }
 
-    /// Gets a token. Whether it is good is checked at each call that shows it.
+    /// Exchanges a grant for tokens. The token is not validated here, but on each call that presents it.
     pub async fn redeem(&self, client: &OAuthClient, voucher: &LoginGrant) -> Result<Tokens, LoginError> {
         let (web, found) = self.described().await?;
         let mut form = client.form(&[]);
@@ -114,7 +114,7 @@ impl Provider {
         })
     }
 
-    /// Tells the provider that no further tokens are to come of a login.
+    /// Revokes a login's refresh token at the provider.
     pub async fn end_login(&self, client: &OAuthClient, refresh_token: &str) -> Result<(), LoginError> {
         let (web, found) = self.described().await?;
         Ok(revoke(web, &found, client, refresh_token).await?)

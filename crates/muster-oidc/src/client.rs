@@ -9,12 +9,13 @@ pub struct OAuthClient {
     pub id: String,
     /// The client secret, for providers that require one.
     pub secret: Option<String>,
-    /// The scopes to request, separated by spaces. Default: the useful ones among those that the provider advertises.
+    /// The scopes to request, separated by spaces. Default: `openid`, plus each useful scope that the provider
+    /// advertises.
     pub scope: Option<String>,
 }
 
 impl OAuthClient {
-    /// A form with these fields and the client's credentials (`client_secret_post`).
+    /// Builds a form with these fields and the client's credentials (`client_secret_post`).
     pub(crate) fn form<'a>(&'a self, fields: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
         let mut form = fields.to_vec();
         form.push(("client_id", &self.id));

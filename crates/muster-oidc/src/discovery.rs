@@ -4,27 +4,27 @@ use serde::Deserialize;
 
 use crate::web::Web;
 
-/// What a token is to say, and that it can be replaced: as much of it as the provider offers.
+/// The scopes to request if the provider offers them: identity claims, and `offline_access` for a refresh token.
 const SCOPES: [&str; 4] = ["profile", "email", "groups", "offline_access"];
 
-/// Where it has what.
+/// A provider's metadata, which lists its endpoints.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Discovery {
     issuer: String,
     pub(crate) jwks_uri: String,
     pub(crate) token_endpoint: Option<String>,
-    /// Where people log in with a browser.
+    /// The endpoint for browser logins.
     pub(crate) authorization_endpoint: Option<String>,
-    /// Only if people can log in with a code that they type elsewhere.
+    /// Present only if the provider supports the device authorization flow.
     pub(crate) device_authorization_endpoint: Option<String>,
-    /// Where tokens are given back (RFC 7009).
+    /// The endpoint for revoking tokens (RFC 7009).
     pub(crate) revocation_endpoint: Option<String>,
     #[serde(default)]
     scopes_supported: Vec<String>,
 }
 
 impl Discovery {
-    /// What a login asks for.
+    /// Returns the default scopes of a login, separated by spaces.
     pub(crate) fn scope(&self) -> String {
         let offered = SCOPES
             .iter()

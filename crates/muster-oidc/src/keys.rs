@@ -12,10 +12,10 @@ use ring::signature::{
 use serde::Deserialize;
 use serde_json::Value;
 
-/// More are ignored. Providers have two or three.
+/// Maximum number of keys read from a key set; the rest are ignored. Providers typically have two or three.
 const KEYS_MAX: usize = 100;
 
-/// As a provider sends them.
+/// A JSON Web Key Set, as sent by a provider.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub(crate) struct KeySet {
     keys: Vec<Value>,
@@ -35,23 +35,23 @@ struct Sent {
     y: Option<String>,
 }
 
-/// One that signs.
+/// A public key that verifies a provider's signatures.
 pub(crate) struct Key {
     id: Option<String>,
-    /// The only algorithm that it is for, if the provider says so.
+    /// The only algorithm allowed for this key, if the provider specifies one.
     algorithm: Option<String>,
     public: Public,
 }
 
 enum Public {
-    /// The provider chooses among several algorithms.
+    /// An RSA key, which can be used with several algorithms.
     Rsa(RsaPublicKeyComponents<Vec<u8>>),
-    /// The curve has one.
+    /// An elliptic curve key, with the only algorithm for its curve.
     Curve(&'static str, UnparsedPublicKey<Vec<u8>>),
 }
 
 impl KeySet {
-    /// Those that can be used. A provider may have others, for instance for encryption.
+    /// Returns the usable signing keys. A provider may also publish other keys, for example for encryption.
     pub(crate) fn read(&self) -> Vec<Key> {
         self.keys.iter().take(KEYS_MAX).filter_map(Key::read).collect()
     }
@@ -65,7 +65,7 @@ impl Key {
         let curve = |name, algorithm: &'static dyn VerificationAlgorithm, key| {
             Public::Curve(name, UnparsedPublicKey::new(algorithm, key))
         };
-        // As ring wants a point: its form, then both coordinates.
+        // ring expects an uncompressed point: the tag byte 4, followed by both coordinates.
         let point = || Some([vec![4], bytes(sent.x.as_ref())?, bytes(sent.y.as_ref())?].concat());
         let public = match (&*sent.kty, sent.crv.as_deref()) {
             ("RSA", _) => Public::Rsa(RsaPublicKeyComponents {
@@ -84,7 +84,7 @@ impl Key {
         })
     }
 
-    /// Whether it made this signature, by an algorithm that it is for.
+    /// Returns whether `signature` is valid for this key and `algorithm` is allowed for it.
     pub(crate) fn signed(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
         if self.algorithm.as_ref().is_some_and(|only| only != algorithm) {
             return false;
@@ -96,12 +96,12 @@ impl Key {
     }
 }
 
-/// Whether tokens signed with this algorithm can be verified.
+/// Returns whether tokens signed with this algorithm can be verified.
 pub(crate) fn is_supported(algorithm: &str) -> bool {
     rsa(algorithm).is_some() || matches!(algorithm, "ES256" | "ES384" | "EdDSA")
 }
 
-/// The key that a token names. One that names none is signed with the only key.
+/// Finds the key with a token's key id. A token without a key id matches only if there is exactly one key.
 pub(crate) fn find<'a>(keys: &'a [Key], id: Option<&str>) -> Option<&'a Key> {
     match (id, keys) {
         (Some(id), _) => keys.iter().find(|key| key.id.as_deref() == Some(id)),
@@ -114,7 +114,7 @@ fn bytes(text: Option<&String>) -> Option<Vec<u8>> {
     URL_SAFE_NO_PAD.decode(text?).ok()
 }
 
-/// Some providers begin numbers with a zero, which ring does not take.
+/// Decodes an RSA component and strips leading zeros, which some providers send but ring rejects.
 fn number(text: Option<&String>) -> Option<Vec<u8>> {
     Some(bytes(text)?.into_iter().skip_while(|byte| *byte == 0).collect())
 }
@@ -139,7 +139,8 @@ mod tests {
 
     use super::*;
 
-    /// What an RSA key of 2,048 bits, made for this and thrown away, signed: its modulus with a zero before it, and both ways of padding.
+    /// Test vectors from a throwaway 2,048-bit RSA key: its modulus with a leading zero, and a signature for each
+    /// padding scheme.
     const N: &str = "AOQBGPoYOgrCU3ExcTcXgLM9ya3P9QpPh5FI0qpCYa9wN9Znm85cw5BRO74JJmOm4SAdOuScOhR3Ogt2cExHoMvgcFrIWXnjRtLVnrZcKOROph\
         lvLbkT5Kf_gU4baEvTIiZGxrc-aM9Vbo_GSX88gQrvRKqo-DHTb4azuaxE9LB0Ln0PQfvz0-xulE5n7FTkLC2ecX56XQ6ZoWxAsEXiGoVKGC9i\
         4P6IVg5ZXJlQYxvOsfjz2pYujNgZLAinR0LoK56dnQNcEJedvghpeg0a9QoZRKt6KMtSxrQBwWzLk32aCgpzbe_CzRXZLin_wMo2hkF0XVScL6\

@@ -17,14 +17,14 @@ use crate::discovery::{Discovery, discover};
 use crate::token::expiry;
 use crate::web::{Answer, Web};
 
-/// Between two questions whether the code was typed, unless the provider says otherwise.
+/// The polling interval in seconds, unless the provider specifies one.
 const PAUSE: u64 = 5;
-/// How much longer it gets when the provider wants fewer.
+/// The amount by which the polling interval grows when the provider responds with `slow_down`.
 const SLOWER: Duration = Duration::from_secs(5);
-/// A token that is good for less is replaced before it is used.
+/// A token that expires within this time is renewed before it is used.
 const MARGIN: Duration = Duration::from_mins(1);
 
-/// A login that waits for the code to be typed.
+/// A login that is waiting for the user to enter the code.
 pub struct Login {
     web: Web,
     tokens: Url,
@@ -47,7 +47,7 @@ struct Code {
     interval: Option<u64>,
 }
 
-/// What a login leaves: a token, and how the next one is had. Keep it as you would a password.
+/// The result of a login: a token, and the credentials for renewing it. Protect it like a password.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Session {
     issuer: String,
@@ -55,7 +55,7 @@ pub struct Session {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     client_secret: Option<String>,
     ca: Option<PathBuf>,
-    /// For the cluster.
+    /// The token for calls to the cluster.
     pub token: String,
     refresh_token: Option<String>,
     expires_at: SystemTime,
@@ -70,9 +70,9 @@ pub(crate) struct Given {
 }
 
 impl Given {
-    /// The token for the cluster, and the one by which the next is had.
+    /// Returns the token for the cluster and the refresh token.
     pub(crate) fn tokens(self) -> (String, Option<String>) {
-        // The access token of some providers is for themselves alone, and no text that others could read.
+        // Prefer the ID token, because some providers' access tokens are opaque to everyone but the provider.
         (self.id_token.unwrap_or(self.access_token), self.refresh_token)
     }
 }
@@ -141,7 +141,7 @@ impl Login {
         })
     }
 
-    /// What its user is to do.
+    /// Returns the instructions to show to the user.
     pub fn instruction(&self) -> String {
         let code = &self.code;
         let whole = code.verification_uri_complete.as_ref();
@@ -154,7 +154,7 @@ impl Login {
         )
     }
 
-    /// Waits until it is done.
+    /// Polls the provider until the user has completed the login.
     pub async fn finish(mut self) -> Result<Session, String> {
         let end = Instant::now() + Duration::from_secs(self.code.expires_in.min(3_600));
         let mut pause = Duration::from_secs(self.code.interval.unwrap_or(PAUSE).clamp(1, 60));
@@ -177,7 +177,7 @@ impl Login {
                     "expired_token" => break,
                     _ => return Err(format!("{} rejected the login: {why}", self.session.issuer)),
                 },
-                // Connections break; the code stays good.
+                // The code remains valid after a connection error, so keep polling.
                 Err(error) => {
                     tracing::debug!(error, "the identity provider did not respond");
                     pause += SLOWER;
@@ -189,12 +189,12 @@ impl Login {
 }
 
 impl Session {
-    /// Whether its token is good for a while.
+    /// Returns whether the token is valid for longer than the renewal margin.
     pub fn is_fresh(&self) -> bool {
         self.expires_at > SystemTime::now() + MARGIN
     }
 
-    /// Whether the token has expired.
+    /// Returns whether the token has expired.
     pub fn is_expired(&self) -> bool {
         self.expires_at <= SystemTime::now()
     }
@@ -220,7 +220,7 @@ impl Session {
         }
     }
 
-    /// Tells the provider that no further tokens are to come of this login.
+    /// Revokes this login's refresh token at the provider.
     pub async fn end(&self) -> Result<(), String> {
         let Some(known) = &self.refresh_token else {
             return Ok(());
@@ -234,12 +234,13 @@ impl Session {
         let (token, refresh_token) = given.tokens();
         self.token = token;
         self.expires_at = expiry(&self.token).unwrap_or(UNIX_EPOCH);
-        // Without a new one the old one goes on to count.
+        // If the provider sends no new refresh token, the old one remains valid.
         self.refresh_token = refresh_token.or(self.refresh_token.take());
     }
 }
 
-/// Exchanges a code or a refresh token. Only `invalid_grant` means that the login has ended (RFC 6749, section 5.2).
+/// Exchanges a code or a refresh token. Only `invalid_grant` means that the login is no longer valid (RFC 6749, section
+/// 5.2).
 pub(crate) async fn redeem(web: &Web, found: &Discovery, form: &[(&str, &str)]) -> Result<Given, LoginError> {
     match web.post(&token_endpoint(web, found)?, form).await? {
         Answer::Given(given) => Ok(given),

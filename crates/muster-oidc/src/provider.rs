@@ -16,44 +16,45 @@ use crate::keys::{Key, KeySet};
 use crate::token::{Refusal, Token};
 use crate::web::Web;
 
-/// Between two looks at the provider's keys.
+/// The interval between two refreshes of the provider's keys.
 const PERIOD: Duration = Duration::from_mins(10);
-/// The same after one that failed.
+/// The delay after a failed refresh.
 const RETRY: Duration = Duration::from_secs(30);
-/// Looks because of an unknown key within a minute: anybody can make a token that names one.
+/// Maximum number of refreshes per minute that unknown key ids can trigger, because anyone can forge a token with such
+/// an id.
 const LOOKS_MAX: usize = 2;
 const MINUTE: Duration = Duration::from_mins(1);
-/// Longest wait of a call for such a look.
+/// How long a call waits for such a refresh.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Tokens that are remembered as good. Others are checked at each call.
+/// Maximum number of verified tokens in the cache. Other tokens are verified on every call.
 const TOKENS_MAX: usize = 4_096;
 
-/// Whose tokens count, and which of them.
+/// The issuer and audiences that a token must have.
 #[derive(Clone, Debug)]
 pub struct Issuer {
-    /// The provider's address, as its tokens and its own description have it.
+    /// The provider's URL, exactly as it appears in its tokens and its metadata.
     pub address: String,
-    /// A token must be for one of these.
+    /// A token must have one of these audiences.
     pub audiences: Vec<String>,
 }
 
-/// A provider. Cheap to clone; clones share it.
+/// An identity provider and its cached keys. Cheap to clone; clones share their state.
 #[derive(Clone)]
 pub struct Provider(Arc<Inner>);
 
 struct Inner {
     issuer: Issuer,
     web: Web,
-    /// What it said of itself at the last look.
+    /// The provider's metadata from the last refresh.
     described: ArcSwapOption<Discovery>,
     known: ArcSwap<KeyCache>,
     looks: Mutex<KeyRefreshes>,
     wanted: Notify,
-    /// Changes after each look.
+    /// Notified after each refresh.
     looked: watch::Sender<()>,
 }
 
-/// Keys, and what was found good with them.
+/// The provider's keys, and the tokens that were verified with them.
 #[derive(Default)]
 struct KeyCache {
     sent: Option<KeySet>,
@@ -61,20 +62,20 @@ struct KeyCache {
     tokens: Mutex<HashMap<[u8; 32], Arc<Token>>>,
 }
 
-/// Looks because of unknown keys.
+/// The state of key refreshes, including those triggered by unknown key ids.
 struct KeyRefreshes {
     last: Vec<Instant>,
-    /// One is under way, which does for all who wait.
+    /// True while a refresh is in flight. All waiting calls share it.
     under_way: bool,
     /// Whether the last attempt to fetch the keys succeeded.
     reachable: bool,
 }
 
 impl Provider {
-    /// One that is asked for its keys as soon as [`Self::keep`] runs.
+    /// Creates a provider. Its keys are fetched once [`Self::keep`] runs.
     ///
     /// # Errors
-    /// If its address or the file `ca` cannot be used.
+    /// Fails if the issuer's address or the `ca` file is unusable.
     pub fn new(issuer: Issuer, ca: Option<&Path>) -> Result<Self, String> {
         Ok(Self(Arc::new(Inner {
             web: Web::new(&issuer.address, ca)?,
@@ -91,12 +92,13 @@ impl Provider {
         })))
     }
 
-    /// Whether this can be the address of a provider.
+    /// Checks that `address` is a valid provider URL.
     pub fn check_address(address: &str) -> Result<(), String> {
         crate::web::address(address).map(drop)
     }
 
-    /// Keeps its keys up to date. Old ones count as long as it does not answer. Never ends.
+    /// Keeps the provider's keys up to date, and never returns. The cached keys remain valid while the provider is
+    /// unreachable.
     pub async fn keep(self) {
         let inner = &*self.0;
         loop {
@@ -140,7 +142,7 @@ impl Provider {
             keys = keys.len(),
             "fetched the identity provider's keys"
         );
-        // What an old key signed is checked anew.
+        // Start with an empty token cache, so that tokens signed with a removed key are verified again.
         inner.known.store(Arc::new(KeyCache {
             sent: Some(sent),
             keys,
@@ -149,7 +151,7 @@ impl Provider {
         Ok(())
     }
 
-    /// The way to it, and where it has what.
+    /// Returns the HTTP client and the provider's metadata, fetching the metadata if it is not cached.
     pub(crate) async fn described(&self) -> Result<(&Web, Arc<Discovery>), String> {
         let inner = &*self.0;
         let found = match inner.described.load_full() {
@@ -159,7 +161,7 @@ impl Provider {
         Ok((&inner.web, found))
     }
 
-    /// What a token says, if it is good.
+    /// Verifies a token and returns its claims.
     pub fn check(&self, text: &str) -> Result<Arc<Token>, Refusal> {
         let known = self.0.known.load();
         let hash: [u8; 32] = digest(&SHA256, text.as_bytes()).as_ref().try_into().unwrap_or_default();
@@ -185,7 +187,8 @@ impl Provider {
         Ok(token)
     }
 
-    /// Has the provider asked whether it has a new key, and waits until that is over. False: it was asked too often already, or takes too long.
+    /// Requests a refresh of the provider's keys and waits for it. Returns false if the refresh limit is reached or the
+    /// wait times out.
     pub async fn look_again(&self) -> bool {
         let inner = &*self.0;
         let mut looked = inner.looked.subscribe();

@@ -11,37 +11,37 @@ use serde_json::{Map, Value};
 use crate::keys::{Key, find, is_supported};
 use crate::provider::Issuer;
 
-/// By how much the clocks of provider and node may differ.
+/// The permitted clock skew between the provider and the node.
 const SKEW: Duration = Duration::from_mins(1);
-/// Longest token.
+/// Maximum size of a token.
 const BYTES_MAX: usize = 16 << 10;
 
-/// What a token says, once its signature is found good.
+/// The claims of a verified token.
 #[derive(Debug)]
 pub struct Token {
     claims: Map<String, Value>,
-    /// When it becomes useless.
+    /// The time until which the token is accepted: its expiry plus the permitted clock skew.
     pub until: SystemTime,
 }
 
 /// Why a token is rejected. Errors about its claims, other than the issuer, are reported only after its signature has been verified.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// Its time is over.
+    /// The token has expired.
     #[error("the token has expired; get a new one with `muster login --oidc` or from your identity provider")]
     Expired,
-    /// Its time has not begun.
+    /// The token is not valid yet.
     #[error(
         "the token is not valid yet: the clocks of this node and the identity provider differ by more than a minute"
     )]
     Early,
-    /// It is for another program.
+    /// The token was issued for a different audience.
     #[error("the token is for the audience {0}, not for this cluster")]
     OtherAudience(String),
-    /// Another provider made it.
+    /// The token was issued by a different provider.
     #[error("the token was issued by {0:?}, which this cluster does not trust")]
     OtherIssuer(String),
-    /// Its key is not known, or not yet.
+    /// The token's key is unknown, possibly because it has not been fetched yet.
     #[error("the token is signed with an unknown key")]
     KeyUnknown,
     /// The token's key is unknown, and the provider's current keys cannot be fetched.
@@ -50,7 +50,7 @@ pub enum Refusal {
     /// The token may be valid, but uses a feature that Muster does not support.
     #[error("{0}")]
     Unsupported(String),
-    /// It is something else, or forged.
+    /// The token is malformed or forged.
     #[error("the token is not a valid identity provider token")]
     Stranger,
 }
@@ -59,12 +59,12 @@ pub enum Refusal {
 struct Header {
     alg: String,
     kid: Option<String>,
-    /// What a reader must know to understand the token. This one knows nothing of the kind.
+    /// Critical extensions, which a verifier must understand. Muster supports none.
     crit: Option<Value>,
 }
 
 impl Token {
-    /// Reads one and checks all that makes it good.
+    /// Parses a token and verifies its issuer, signature, validity period and audience.
     pub(crate) fn check(text: &str, issuer: &Issuer, keys: &[Key]) -> Result<Self, Refusal> {
         if text.len() > BYTES_MAX {
             return Err(Refusal::Unsupported(format!(
@@ -75,7 +75,8 @@ impl Token {
         let (signed, header, claims, signature) = parts(text).ok_or(Refusal::Stranger)?;
         let header: Header = read(header).ok_or(Refusal::Stranger)?;
         let claims: Map<String, Value> = read(claims).ok_or(Refusal::Stranger)?;
-        // Nothing of it is to be believed yet. But the keys of one provider say nothing of another's tokens.
+        // The claims are not trusted yet. Check the issuer first anyway, because one provider's keys cannot verify
+        // another provider's tokens.
         match claims.get("iss").and_then(Value::as_str) {
             Some(from) if from == issuer.address => {}
             Some(from) => return Err(Refusal::OtherIssuer(shortened(from))),
@@ -98,7 +99,7 @@ impl Token {
             return Err(Refusal::Stranger);
         }
 
-        // From here on it is the provider's word.
+        // From here on, the claims are authentic.
         let now = SystemTime::now();
         let expires = instant(&claims, "exp");
         let expires = expires.ok_or_else(|| Refusal::Unsupported("the token has no valid `exp` claim".to_owned()))?;
@@ -123,8 +124,9 @@ impl Token {
         Ok(token)
     }
 
-    /// The string values of a claim. `path` is the claim's name, or a path with dots such as `realm_access.roles`; the names on
-    /// the path may contain dots themselves, as in `kubernetes.io.namespace`. `scope` and `scp` are split at spaces.
+    /// Returns the string values of a claim. `path` is the claim's name, or a path with dots such as
+    /// `realm_access.roles`; the names on the path may contain dots themselves, as in `kubernetes.io.namespace`.
+    /// `scope` and `scp` are split at spaces.
     pub fn texts(&self, path: &str) -> Vec<&str> {
         match claim(&self.claims, path) {
             Some(Value::String(text)) if matches!(path, "scope" | "scp") => text.split_whitespace().collect(),
@@ -134,7 +136,8 @@ impl Token {
         }
     }
 
-    /// The holder's name for display: the e-mail address if the provider has verified it, otherwise the user name or the subject.
+    /// Returns the holder's name for display: the e-mail address if the provider has verified it, otherwise the user
+    /// name or the subject.
     pub fn holder(&self) -> Option<&str> {
         // Some providers send the flag as a string.
         let is_verified = self
@@ -147,7 +150,7 @@ impl Token {
     }
 }
 
-/// The recursion is no deeper than the number of dots in the configured path.
+/// Looks up a claim by its dotted path. The recursion is no deeper than the number of dots in the configured path.
 fn claim<'a>(object: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
     object.get(path).or_else(|| {
         path.match_indices('.')
@@ -155,7 +158,7 @@ fn claim<'a>(object: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
     })
 }
 
-/// What is signed, and its parts: header and claims; then the signature.
+/// Splits a token into its signed text, header, claims and signature.
 fn parts(text: &str) -> Option<(&str, &str, &str, &str)> {
     let (signed, signature) = text.rsplit_once('.')?;
     let (header, claims) = signed.split_once('.')?;
@@ -171,13 +174,14 @@ fn instant(claims: &Map<String, Value>, name: &str) -> Option<SystemTime> {
     UNIX_EPOCH.checked_add(since)
 }
 
-/// When a token of one's own expires. Nobody else's is to be judged by this.
+/// Returns a token's expiry without verifying it. Use this only for a token obtained directly from the provider, never
+/// to authenticate a caller.
 pub(crate) fn expiry(text: &str) -> Option<SystemTime> {
     let (_, _, claims, _) = parts(text)?;
     instant(&read(claims)?, "exp")
 }
 
-/// Texts of others go into messages.
+/// Truncates untrusted text for use in an error message.
 fn shortened(text: &str) -> String {
     text[..text.floor_char_boundary(200)].to_owned()
 }

@@ -9,12 +9,12 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use url::{Host, Url, form_urlencoded};
 
-/// Time for one call.
+/// The timeout of one request.
 const TIME: Duration = Duration::from_secs(10);
-/// Longest answer. Keys of large providers take 20 KiB.
+/// Maximum size of a response. The key sets of large providers take 20 KiB.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// What a form brings.
+/// The response to a form: an OAuth error or the expected value.
 #[derive(Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Answer<T> {
@@ -22,10 +22,10 @@ pub(crate) enum Answer<T> {
     Given(T),
 }
 
-/// A refusal, as OAuth has it.
+/// An OAuth error response.
 #[derive(Deserialize)]
 pub(crate) struct Refused {
-    /// For programs.
+    /// The machine-readable error code.
     pub(crate) error: String,
     error_description: Option<String>,
 }
@@ -36,7 +36,7 @@ impl fmt::Display for Refused {
     }
 }
 
-/// The way to one provider.
+/// The HTTP client for one provider.
 #[derive(Clone, Debug)]
 pub(crate) struct Web {
     client: Client,
@@ -44,14 +44,14 @@ pub(crate) struct Web {
 }
 
 impl Web {
-    /// `ca`: a file of certificates that the provider may be vouched for with, beside the usual ones.
+    /// Creates a client. `ca` is a file of CA certificates to trust in addition to the default roots.
     pub(crate) fn new(issuer: &str, ca: Option<&Path>) -> Result<Self, String> {
         let issuer = address(issuer)?;
         let mut client = Client::builder()
             .tls_backend_preconfigured(muster_tls::web_client(ca)?)
             .timeout(TIME)
             .user_agent(concat!("muster/", env!("CARGO_PKG_VERSION")))
-            // What a provider says of itself has one place.
+            // A provider's metadata is at a fixed URL, so redirects are not followed.
             .redirect(redirect::Policy::none());
         if is_local(&issuer) {
             client = client.no_proxy();
@@ -60,7 +60,8 @@ impl Web {
         Ok(Self { client, issuer })
     }
 
-    /// An address that the provider names. It is as safe as the provider's own.
+    /// Parses a URL that the provider advertises. It must use HTTPS or have the issuer's origin, so that it is as
+    /// secure as the issuer's URL.
     pub(crate) fn endpoint(&self, text: &str) -> Result<Url, String> {
         let url: Url = text.parse().map_err(|error| format!("{text:?}: {error}"))?;
         if url.scheme() == "https" || url.origin() == self.issuer.origin() {
@@ -85,12 +86,13 @@ impl Web {
         form: &[(&str, &str)],
     ) -> Result<Answer<T>, String> {
         let (status, body) = self.send_form(url, form).await?;
-        // The body may be a whole page, so it is not quoted. An outage is not a rejection, whatever its body says.
+        // The body may be a whole page, so it is not quoted. A server error is an outage and not a rejection,
+        // regardless of its body.
         let answer = serde_json::from_slice(&body).ok().filter(|_| !status.is_server_error());
         answer.ok_or_else(|| format!("{url} responded with {status}"))
     }
 
-    /// Sends a form whose answer says nothing but that it was taken.
+    /// Posts a form and checks only the status of the response.
     pub(crate) async fn tell(&self, url: &Url, form: &[(&str, &str)]) -> Result<(), String> {
         let (status, _) = self.send_form(url, form).await?;
         if status.is_success() {
@@ -124,7 +126,7 @@ async fn send(request: RequestBuilder) -> Result<(StatusCode, Vec<u8>), String> 
     Ok((response.status(), body))
 }
 
-/// With the cause, which tells more than `error sending request`.
+/// Formats an error with its root cause, which is more informative than `error sending request`.
 fn in_words(error: reqwest::Error) -> String {
     match std::error::Error::source(&error) {
         Some(cause) => format!("{error}: {}", muster_tls::root_cause(cause)),
@@ -132,7 +134,8 @@ fn in_words(error: reqwest::Error) -> String {
     }
 }
 
-/// Where a provider can be: tokens and keys do not travel in plain text.
+/// Parses a provider's URL. Only a loopback address may use HTTP, so that tokens and keys never cross a network in
+/// plaintext.
 pub(crate) fn address(text: &str) -> Result<Url, String> {
     let url: Url = text.parse().map_err(|error: url::ParseError| error.to_string())?;
     match url.scheme() {

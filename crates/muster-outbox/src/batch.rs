@@ -11,7 +11,7 @@ use serde::de::DeserializeSeed;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-/// The error reason of a row that was unconfirmed for longer than the cluster remembers job ids.
+/// The error reason of a row that was unconfirmed for longer than the cluster retains job ids.
 pub(crate) const OUTCOME_UNKNOWN: &str = "OUTCOME_UNKNOWN";
 /// The error reason of a row whose text cannot be converted to UTF-8.
 pub(crate) const ENCODING_INVALID: &str = "ENCODING_INVALID";
@@ -127,13 +127,14 @@ impl Batch {
         }))
     }
 
-    /// Returns the entries of each tenant.
+    /// Returns the entries, grouped by tenant.
     pub(crate) fn by_tenant(&self) -> impl Iterator<Item = &[Entry]> {
         self.entries.chunk_by(|a, b| a.tenant == b.tenant)
     }
 }
 
-/// Converts a row's text columns. `parsed` caches the latest options, because consecutive rows often have the same.
+/// Converts a row's text columns to a job. `parsed` caches the latest options, because consecutive rows often have the
+/// same options.
 fn to_job<'a>(
     row: &'a Row,
     id: Uuid,

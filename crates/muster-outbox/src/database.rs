@@ -16,7 +16,7 @@ use crate::{Database, Error, tls};
 
 /// The time limit for a statement.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time limit for closing a connection in an orderly way.
+/// The time limit for closing a connection gracefully.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between checks that the connected server is still the primary.
 const FAILOVER_CHECK: Duration = Duration::from_secs(5);
@@ -32,7 +32,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Closes the connection in an orderly way, so that the server does not log an error.
+    /// Closes the connection gracefully, so that the server does not log an error.
     pub(crate) async fn close(self) {
         drop(self.client);
         let _ = timeout(CLOSE_TIMEOUT, self.driver).await;

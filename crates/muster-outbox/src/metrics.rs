@@ -67,7 +67,7 @@ pub(crate) fn set_active() {
     gauge!(ACTIVE).set(1);
 }
 
-/// Without a database connection, the state of the table is unknown.
+/// Marks the relay as inactive and the table's gauges as unknown, because there is no database connection.
 pub(crate) fn set_disconnected() {
     gauge!(ACTIVE).set(0);
     set_table(f64::NAN, f64::NAN);

@@ -1,4 +1,4 @@
-//! Backoff for tenants whose rows met a temporary error.
+//! Backoff for tenants whose rows failed with a temporary error.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::metrics;
 
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// The time after its end at which a pause is forgotten.
+/// How long a pause is remembered after it ends.
 const MEMORY: Duration = Duration::from_mins(1);
 
 struct Pause {

@@ -11,7 +11,8 @@ use tokio_postgres::config::TargetSessionAttrs;
 use crate::database::with_timeout;
 use crate::{Connection, Database, Error};
 
-/// One round detects an idle pool. In a busy pool, other clients can make a round pass by chance.
+/// The number of rounds of the check. One round detects an idle pool, but in a busy pool, other clients can make a
+/// round pass by chance.
 const ROUNDS: usize = 10;
 /// The time after which the second connection is assumed to be queued in the pooler.
 const QUEUED: Duration = Duration::from_secs(1);
@@ -35,13 +36,14 @@ pub(crate) async fn require_own_session(database: &Database, connection: &Connec
     Ok(())
 }
 
-/// A pool that reuses the most recent session gives both connections the same backend. A pool that rotates its sessions gives
-/// consecutive queries different backends.
+/// Returns whether the session is shared. A pool that reuses the most recent session gives both connections the same
+/// backend. A pool that rotates its sessions gives consecutive queries different backends.
 async fn is_shared(connection: &Connection, other: &Connection) -> Result<bool, Error> {
     let own = backend(connection).await?;
     let has_moved = || async { Ok::<_, Error>(backend(connection).await? != own || backend(connection).await? != own) };
     for _ in 0..ROUNDS {
-        // A full pool in session mode never serves the second connection. In the other modes, the first one could not overtake it.
+        // A full pool in session mode never serves the second connection. In the other modes, the first connection
+        // could not overtake the second.
         let overtake = async {
             tokio::time::sleep(QUEUED).await;
             has_moved().await

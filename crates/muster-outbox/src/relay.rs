@@ -143,7 +143,8 @@ impl Relay {
     /// Sends a batch and any backlog behind it. While one batch is being sent, the previous one is settled and the next is claimed.
     async fn drain(&mut self, session: &Session, node: &Node, mut batch: Batch) -> Result<(), Error> {
         let mut previous: Option<(Batch, Vec<Outcome>)> = None;
-        // The tenants with rows left over from the previous batch. Their rows in this batch and the next would overtake those.
+        // The tenants with rows left over from the previous batch. Their rows in this batch and the next would overtake
+        // the leftover rows.
         let mut held = HashSet::new();
         loop {
             let mut skipped = self.pauses.tenants(Instant::now());

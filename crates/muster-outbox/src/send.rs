@@ -13,7 +13,7 @@ use crate::cluster::Node;
 const CALL_JOBS: usize = 1_000;
 /// The API's limit for the jobs of one call.
 const CALL_BYTES_MAX: usize = 16 << 20;
-/// A larger job exceeds the largest payload, and a node may not even read its call.
+/// A job above this size exceeds the payload limit, and a node may reject its request without reading it.
 const JOB_BYTES_MAX: usize = 17 << 20;
 /// The time after which a tenant that needs many calls leaves its remaining rows for a later batch, so that other tenants do not wait.
 const TIME_SLICE: Duration = Duration::from_secs(1);

@@ -17,22 +17,22 @@ use bytes::Bytes;
 use memmap2::Mmap;
 use parking_lot::Mutex;
 
-/// Files of a directory.
+/// A set of memory-mapped files in one directory.
 #[derive(Clone, Debug)]
 pub struct Pages {
     dir: PathBuf,
     files: Arc<Mutex<Files>>,
 }
 
-/// The files that are mapped.
+/// Tracks the files that are currently mapped.
 #[derive(Debug, Default)]
 struct Files {
-    /// Lengths by where they begin in memory.
+    /// The length of each mapping, keyed by its start address.
     lengths: BTreeMap<usize, usize>,
     bytes: u64,
 }
 
-/// A mapped file, as long as somebody has bytes of it.
+/// A mapped file, which stays alive while any `Bytes` value refers to it.
 struct File {
     map: Mmap,
     files: Arc<Mutex<Files>>,
@@ -53,7 +53,7 @@ impl Drop for File {
 }
 
 impl Pages {
-    /// Files in this directory, which must be there when something is written.
+    /// Creates an empty set of files in `dir`. The directory must exist by the time data is written.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self {
             dir: dir.into(),
@@ -61,8 +61,8 @@ impl Pages {
         }
     }
 
-    /// Writes all of it into one new file, and returns the same bytes, in the same order, as they are there. Blocks on the disk as far
-    /// as the kernel wants it; nothing is synced.
+    /// Writes all buffers to one new file and returns equivalent buffers, in the same order, that are backed by that
+    /// file. The call may block on disk I/O, but does not sync.
     pub fn write(&self, all: &[Bytes]) -> io::Result<Vec<Bytes>> {
         if all.iter().all(Bytes::is_empty) {
             return Ok(all.to_vec());
@@ -74,8 +74,8 @@ impl Pages {
         }
         writer.flush()?;
         drop(writer);
-        // SAFETY: a mapping must not change under its readers. This file has no name, so no other process can open it, and this one
-        // drops its only handle here without writing again.
+        // SAFETY: The file must not be modified while it is mapped. It is unnamed, so no other process can open it, and
+        // this function drops the only handle without writing again.
         #[allow(unsafe_code, reason = "see above")]
         let map = unsafe { Mmap::map(&file)? };
         {
@@ -90,12 +90,12 @@ impl Pages {
         Ok(all.iter().map(|bytes| rest.split_to(bytes.len())).collect())
     }
 
-    /// Bytes of all files, also of those of which only a part is still in use.
+    /// Returns the total size of all mapped files, including files that are only partly in use.
     pub fn bytes(&self) -> u64 {
         self.files.lock().bytes
     }
 
-    /// Whether these bytes lie in one of the files.
+    /// Returns true if `bytes` points into one of the mapped files.
     pub fn holds(&self, bytes: &Bytes) -> bool {
         let at = bytes.as_ptr() as usize;
         let files = self.files.lock();

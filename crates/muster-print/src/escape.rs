@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 
-/// Whether a character can control a terminal, break a line, or reorder the text around it. A tab is considered safe.
+/// Returns true if a character can control a terminal, break a line, or reorder the text around it. A tab is considered
+/// safe.
 pub fn is_unsafe(char: char) -> bool {
     let changes_layout =
         matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');

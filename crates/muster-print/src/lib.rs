@@ -39,7 +39,7 @@ pub fn bytes(bytes: &[u8]) {
 
 fn write(bytes: &[u8]) {
     let mut out = std::io::stdout().lock();
-    // What stays in the buffer is written at the end of the process, when nobody hears of errors.
+    // Flush now, because errors are ignored when the buffer is flushed at process exit.
     let written = out.write_all(bytes).and_then(|()| out.flush());
     drop(out);
     judge(written);
@@ -50,12 +50,13 @@ pub fn remark(text: impl Display) {
     let _ = std::io::stderr().write_all(escape(&format!("{text}\n")).as_bytes());
 }
 
-/// Whether a write to standard output has found no reader: nothing that only prints need go on.
+/// Returns true if the reader of standard output has closed the pipe. A command that only prints can then stop.
 pub fn reader_is_gone() -> bool {
     READER_GONE.load(Ordering::Relaxed)
 }
 
-/// Whether output was lost although somebody may want to read it. It has been told.
+/// Returns true if a write to standard output failed for a reason other than a closed pipe. The error has already been
+/// reported.
 pub fn is_lost() -> bool {
     LOST.load(Ordering::Relaxed)
 }

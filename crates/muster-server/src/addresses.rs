@@ -12,7 +12,8 @@ use crate::{NodeConfig, ServerConfig};
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval between warnings about a name that does not resolve.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
-/// The warnings stop eventually, because the file may still list a node that has left the cluster.
+/// The maximum number of warnings. They stop eventually, because the file may still list a node that has left the
+/// cluster.
 const WARNINGS_MAX: u32 = 10;
 
 /// An address that a node binds, and the configuration key that determines it.
@@ -50,7 +51,7 @@ impl NodeConfig {
         (!self.peer.is_loopback()).then(|| self.peer.host())
     }
 
-    /// The advertised and listen addresses that are configured, with their keys.
+    /// Returns the configured advertised and listen addresses, with their keys.
     fn addresses(&self) -> impl Iterator<Item = (&'static str, Address)> {
         let addresses = [
             ("api", Some(self.api.clone())),

@@ -40,7 +40,8 @@ pub struct ServerArgs {
 }
 
 impl ServerArgs {
-    /// The join token that was given, in whichever way. A variable without a value is none.
+    /// Returns the join token from `--join` or `--join-file`, if there is one. An empty environment variable counts as
+    /// unset.
     pub(crate) fn token(&self) -> Result<Option<JoinToken>, Error> {
         let join = self.join.as_ref().filter(|text| !text.trim().is_empty());
         let file = self.join_file.as_ref().filter(|file| !file.as_os_str().is_empty());
@@ -103,7 +104,7 @@ pub(crate) fn parse_origin(origin: &str) -> Result<String, String> {
     options.validate().map(|()| origin.to_owned())
 }
 
-/// A help text for each value would spread all options over several lines.
+/// Suppresses the help text of a value. With per-value help, clap would print every option on several lines.
 const NO_HELP: Option<&'static str> = None;
 
 /// Form of what a command prints.

@@ -8,7 +8,7 @@ use tracing::{info, warn};
 
 use crate::{Error, NodeConfig, ServerConfig};
 
-/// Between two looks at how long the certificate is still good.
+/// The interval between checks of the certificate's remaining lifetime.
 const LOOK: Duration = Duration::from_hours(1);
 
 impl ServerConfig {
@@ -16,7 +16,7 @@ impl ServerConfig {
         self.tls.clone().map(|options| options.of_node(node.id))
     }
 
-    /// Reads the certificates of a node. `None`: the file has no `[tls]`.
+    /// Reads a node's certificates. Returns `None` if the configuration has no `[tls]` table.
     pub(crate) fn read_certificates(&self, node: &NodeConfig) -> Result<Option<Tls>, Error> {
         let Some(options) = self.tls_options(node) else {
             return Ok(None);
@@ -39,7 +39,7 @@ impl ServerConfig {
         read.map(Some).map_err(|source| Error::Tls { node: node.id, source })
     }
 
-    /// Whether a node has no certificate yet and gets one with its token.
+    /// Returns whether the node has no certificate yet and can obtain one with its join token.
     pub(crate) fn is_to_enrol(&self, node: &NodeConfig, token: Option<&JoinToken>) -> bool {
         let missing = self
             .tls_options(node)
@@ -48,8 +48,9 @@ impl ServerConfig {
     }
 }
 
-/// Clients that learn the node's name from the cluster verify its certificate against that name. An advertised IP address is
-/// not checked, because clusters with DNS-only certificates advertise IP addresses that their clients never use.
+/// Checks that the node's certificate covers its advertised name, because clients that learn the name from the cluster
+/// verify the certificate against it. An advertised IP address is not checked, because clusters with DNS-only
+/// certificates advertise IP addresses that their clients never use.
 fn check_advertised_name(options: &TlsOptions, node: &NodeConfig) -> Result<(), muster_tls::Error> {
     let file = options.api_certificate.as_ref().unwrap_or(&options.certificate);
     let host = node.api.host();
@@ -66,7 +67,7 @@ fn check_advertised_name(options: &TlsOptions, node: &NodeConfig) -> Result<(), 
     })
 }
 
-/// Gets a new node the certificate with which it joins.
+/// Obtains the certificate with which a new node joins the cluster.
 pub(crate) async fn enrol(config: &ServerConfig, node: &NodeConfig, token: &JoinToken) -> Result<(), Error> {
     let Some(options) = config.tls_options(node) else {
         return Ok(());
@@ -78,7 +79,8 @@ pub(crate) async fn enrol(config: &ServerConfig, node: &NodeConfig, token: &Join
     enrolment.finish(&signed, &options).map_err(failed)
 }
 
-/// Gets the next certificate of a node in time, if a member has the authority's key. Never ends.
+/// Renews the node's certificate before it expires, provided that a member has the certificate authority's key. Never
+/// returns.
 pub(crate) async fn keep_renewed(config: &ServerConfig, node: &NodeConfig, raft: &Raft) {
     let (Some(options), Some(tls)) = (config.tls_options(node), &config.certificates) else {
         return std::future::pending().await;

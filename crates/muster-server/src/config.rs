@@ -19,54 +19,55 @@ use crate::Error;
 use crate::files::{self, FilePlan};
 use crate::memory::MemoryPlan;
 
-/// The whole file.
+/// The contents of `cluster.toml`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ServerConfig {
-    /// Name of the cluster, for people. Required.
+    /// The cluster's display name. Required.
     pub cluster: String,
-    /// The nodes, one table each.
+    /// The nodes, each from one `[[node]]` table.
     #[serde(rename = "node")]
     pub nodes: Vec<NodeConfig>,
-    /// Where this node reaches others that it does not reach at their `peer` address, by id: through a tunnel or proxy of
-    /// its machine. Default: none.
+    /// Addresses, by node id, that this node dials instead of another node's `peer` address, for example to use a local
+    /// tunnel or proxy. Default: none.
     #[serde(default)]
     pub dial: BTreeMap<u64, Address>,
-    /// Certificates. Default: none, and all addresses are on loopback.
+    /// The TLS certificates. Default: none, in which case all addresses must be loopback addresses.
     pub tls: Option<TlsOptions>,
-    /// The replicated log.
+    /// The settings of the Raft log.
     #[serde(default)]
     pub raft: RaftTable,
-    /// The data directory.
+    /// The settings of the data directory.
     #[serde(default)]
     pub store: StoreTable,
-    /// Sessions, actors, checkpoints, local workers.
+    /// The settings of sessions, actors, checkpoints and local workers.
     #[serde(default)]
     pub server: NodeOptions,
-    /// The public interface.
+    /// The settings of the public API.
     #[serde(default)]
     pub api: ApiOptions,
-    /// Who may call.
+    /// The settings for authenticating callers.
     #[serde(default)]
     pub identity: IdentityOptions,
-    /// Who may scrape.
+    /// The settings for authenticating metrics scrapers.
     #[serde(default)]
     pub metrics: MetricsTable,
-    /// Where spans are exported. Default: they are not.
+    /// The destination of exported spans. Default: spans are not exported.
     pub tracing: Option<TracingOptions>,
-    /// Backups and the archive of the log.
+    /// The settings of backups and the log archive.
     #[serde(default)]
     pub backup: BackupOptions,
-    /// Payloads that are too large for the log.
+    /// The storage for payloads that are too large for the log.
     #[serde(default)]
     pub payloads: PayloadOptions,
-    /// Highest feature level that the node is to understand. From the command line, not from the file.
+    /// The highest feature level that the node supports. It is set from the command line, not from the file.
     #[serde(skip)]
     pub level_max: Option<u32>,
-    /// Files and connections that the node may have open. The system says it, not the file; default: the least that is usual.
+    /// The limit on open files and connections. It comes from the operating system, not from the file. Default: 1,024,
+    /// the usual soft limit.
     #[serde(skip)]
     pub open_files: Option<u64>,
-    /// What the files of `tls` said when the node started, and say since.
+    /// The certificates from the files in `tls`, which are loaded at startup and reloaded when they change.
     #[serde(skip)]
     pub certificates: Option<Tls>,
     /// Serves any caller without a key, under any host name. Only `muster dev --insecure-public` sets it.
@@ -77,11 +78,11 @@ pub struct ServerConfig {
     pub test_hooks: Option<TestHooks>,
 }
 
-/// One `[[node]]`.
+/// One `[[node]]` table.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeConfig {
-    /// Identity, from 1; never reused, also not after the node's disk was lost.
+    /// The node's id, starting at 1. An id is never reused, even after the node's disk has been lost.
     pub id: u64,
     /// The address that is advertised to clients and workers.
     pub api: Address,
@@ -91,9 +92,9 @@ pub struct NodeConfig {
     pub api_listen: Option<SocketAddr>,
     /// The address to bind for the other nodes. Default: `peer`, or all IPv4 interfaces if `peer` is a name.
     pub peer_listen: Option<SocketAddr>,
-    /// Where Prometheus scrapes; absent: nowhere.
+    /// The address that Prometheus scrapes. If it is unset, metrics are not served.
     pub metrics: Option<SocketAddr>,
-    /// Data directory; relative to the file.
+    /// The data directory. A relative path is resolved against the directory of the configuration file.
     pub data: PathBuf,
 }
 
@@ -104,26 +105,28 @@ pub struct RaftTable {
     /// Interval of the leader's heartbeats. Default `"100ms"`.
     #[serde(with = "duration")]
     pub heartbeat: Duration,
-    /// Least silence after which a follower stands for election. Default `"500ms"`, at least three heartbeats.
+    /// The minimum election timeout. Default `"500ms"`, at least three heartbeats.
     #[serde(with = "duration")]
     pub election_min: Duration,
-    /// Greatest such silence. Default `"900ms"`.
+    /// The maximum election timeout. Default `"900ms"`.
     #[serde(with = "duration")]
     pub election_max: Duration,
-    /// Log kept for nodes that were away; one that needs more gets a snapshot. Default `"256MiB"`, at least `"1MiB"`.
+    /// How much log is retained so that a node can catch up after downtime. A node that is further behind receives a
+    /// snapshot. Default `"256MiB"`, at least `"1MiB"`.
     #[serde(deserialize_with = "size::deserialize")]
     pub log_keep_bytes: usize,
-    /// Older entries are dropped even if the log is small. Default `"1h"`, at least `"1m"`.
+    /// The age after which entries are purged, even if the log is small. Default `"1h"`, at least `"1m"`.
     #[serde(with = "duration")]
     pub log_keep: Duration,
-    /// Entries between two hashes of the state that the nodes compare. Default 4096, from 1.
+    /// The number of entries between the state hashes that the nodes compare. Default 4096, at least 1.
     pub state_hash_every: u64,
-    /// On the leader: new jobs of a tenant are refused while earlier ones of it wait longer than this for their turn. Default `"1s"`, at least `"100ms"`.
+    /// The leader rejects a tenant's new jobs while its earlier jobs have waited longer than this to be stored. Default
+    /// `"1s"`, at least `"100ms"`.
     #[serde(with = "duration")]
     pub lag_max: Duration,
-    /// Memory that the process is to stay below when more comes in than it can do: live jobs may take what log, cache and
-    /// buffers leave of it. The least of all nodes counts. Default: half of the memory of the machine or of its control group; `"0B"`
-    /// bounds nothing.
+    /// The memory limit that the process stays below under overload. Live jobs use the memory that remains after the
+    /// log, the cache and the buffers, and the smallest node sets the limit for the cluster. Default: half of the
+    /// memory of the machine or its control group. `"0B"` disables the limit.
     #[serde(deserialize_with = "size::deserialize_some")]
     pub memory_limit: Option<usize>,
 }
@@ -148,7 +151,7 @@ impl Default for RaftTable {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct MetricsTable {
-    /// File with the key that scrapers must show. Default: none is asked for.
+    /// The file that contains the key that scrapers must present. Default: no key is required.
     pub key_file: Option<PathBuf>,
 }
 
@@ -156,20 +159,22 @@ pub struct MetricsTable {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StoreTable {
-    /// Newest log entries kept in memory. Default `"16MiB"`.
+    /// The amount of memory for the newest log entries. Default `"16MiB"`.
     #[serde(deserialize_with = "size::deserialize")]
     pub log_tail: usize,
     /// Memory for cached blocks of rows and history. Default `"64MiB"`.
     #[serde(deserialize_with = "size::deserialize")]
     pub cache: usize,
-    /// What live jobs may have in memory before payloads of waiting ones go into files. Default `"512MiB"`; `"0B"`: all stay in memory.
+    /// The memory use of live jobs above which the payloads of waiting jobs move to files. Default `"512MiB"`. `"0B"`
+    /// keeps all payloads in memory.
     #[serde(deserialize_with = "size::deserialize")]
     pub payloads: usize,
-    /// Room that is to stay free on the file system of the data directory. Default: `"512MiB"`, at most 5 % of the file system;
-    /// `"0B"` watches nothing.
+    /// The space to keep free on the file system of the data directory. Default: `"512MiB"`, but at most 5% of the file
+    /// system. `"0B"` disables the check.
     #[serde(deserialize_with = "size::deserialize_some")]
     pub disk_reserve: Option<usize>,
-    /// Longest time between flushes of the state: bounds the replay after a restart. Default `"10s"`, not 0.
+    /// The maximum time between flushes of the state, which bounds the log replay after a restart. Default `"10s"`;
+    /// must not be 0.
     #[serde(with = "duration")]
     pub flush_interval: Duration,
 }
@@ -188,7 +193,7 @@ impl Default for StoreTable {
 }
 
 impl ServerConfig {
-    /// Reads and checks a file. Data directories become absolute or relative to the process.
+    /// Reads and validates a configuration file. Relative paths in it are resolved against the file's directory.
     pub fn load(file: &Path) -> Result<Self, Error> {
         let invalid = |reason: String| Error::Config {
             file: file.to_owned(),
@@ -218,7 +223,7 @@ impl ServerConfig {
         Ok(config)
     }
 
-    /// Checks the files of certificates and keys that a node reads when it starts.
+    /// Checks the certificate and key files that a node reads at startup.
     pub(crate) fn check_files(&self) -> Result<(), String> {
         if let Some(file) = &self.metrics.key_file {
             crate::metrics::key(file)?;
@@ -238,14 +243,14 @@ impl ServerConfig {
         Ok(())
     }
 
-    /// Reads and checks a text. Paths stay as they are.
+    /// Parses and validates a configuration. Relative paths are not resolved.
     pub fn parse(text: &str) -> Result<Self, String> {
         let config: Self = toml::from_str(text).map_err(|error| syntax_error(text, &error))?;
         config.validate()?;
         Ok(config)
     }
 
-    /// Checks relations between values.
+    /// Checks the values and the constraints between them.
     fn validate(&self) -> Result<(), String> {
         if self.cluster.is_empty() || self.cluster.len() > 128 {
             return Err(format!(
@@ -293,7 +298,7 @@ impl ServerConfig {
         self.api.validate().map_err(|error| format!("[api] {error}"))
     }
 
-    /// The table of one node.
+    /// Returns the `[[node]]` table with the given id.
     pub fn node(&self, id: u64) -> Result<&NodeConfig, String> {
         self.nodes.iter().find(|node| node.id == id).ok_or_else(|| {
             let ids: Vec<_> = self.nodes.iter().map(|node| node.id.to_string()).collect();
@@ -304,7 +309,7 @@ impl ServerConfig {
         })
     }
 
-    /// Options of the replicated log for one node.
+    /// Returns the Raft options for one node.
     pub(crate) fn raft_options(&self, id: u64) -> RaftOptions {
         let memory = self.memory();
         let members = self.nodes.iter().map(|node| MemberConfig {
@@ -340,13 +345,13 @@ impl ServerConfig {
         }
     }
 
-    /// How the memory of the process is divided.
+    /// Returns the division of the process's memory limit.
     pub(crate) fn memory(&self) -> MemoryPlan {
         let limit = self.raft.memory_limit.map(|bytes| bytes as u64);
         MemoryPlan::new(limit, (self.store.log_tail + self.store.cache) as u64)
     }
 
-    /// How the files that a node may have open are divided.
+    /// Returns the division of the node's open-file limit.
     pub(crate) fn files(&self) -> FilePlan {
         let limit = self.open_files.unwrap_or(files::USUAL);
         let calls = self
@@ -357,7 +362,7 @@ impl ServerConfig {
         FilePlan::new(limit, calls.sum(), self.api.connections_max)
     }
 
-    /// Options of one node's runtime, which has an HTTP worker for each webhook.
+    /// Returns the options of one node's runtime, which has an HTTP worker for each webhook.
     pub(crate) fn node_options(&self, node: u64) -> NodeOptions {
         let mut options = NodeOptions {
             node,
@@ -370,7 +375,7 @@ impl ServerConfig {
         options
     }
 
-    /// Options of the public interface.
+    /// Returns the options of the public API.
     pub(crate) fn api_options(&self) -> ApiOptions {
         let webhooks = self.server.webhooks.iter().map(|webhook| Webhook {
             name: webhook.name.clone(),
@@ -394,7 +399,7 @@ impl ServerConfig {
         }
     }
 
-    /// Options of the data directory of one node.
+    /// Returns the store options for one node's data directory.
     pub(crate) fn store_options(&self, node: &NodeConfig) -> StoreOptions {
         StoreOptions {
             tail_bytes_max: self.store.log_tail,

@@ -14,7 +14,7 @@ use crate::probes::Readiness;
 use crate::run::{Entry, Running, start_node, stop_signal};
 use crate::{DevArgs, Error, ServerConfig, logs};
 
-/// Longest sleep of a `sleep` job.
+/// The maximum duration of a `sleep` job.
 const SLEEP_MAX: Duration = Duration::from_mins(10);
 
 /// Runs three nodes until SIGTERM or SIGINT.
@@ -24,7 +24,7 @@ pub fn dev(args: DevArgs) -> Running {
 
 async fn serve(args: DevArgs) -> Result<(), Error> {
     let began = Instant::now();
-    // The warnings of openraft are about nodes that start a moment later than others.
+    // Suppress openraft's warnings, which only report nodes that start slightly later than the others.
     let logs = logs::start(args.log_format, "warn,openraft=error");
     let temporary;
     let dir = if let Some(dir) = &args.keep {
@@ -58,7 +58,7 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
     }
 
     let (readiness, exporters) = (Readiness::default(), Exporters::default());
-    // First, or figures of the nodes go nowhere.
+    // Install the metrics recorder before the nodes start, or their metrics would be discarded.
     if let Some(address) = config.nodes[0].metrics {
         crate::metrics::serve(
             config.nodes[0].id,
@@ -68,7 +68,7 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
             exporters.clone(),
         )?;
     }
-    // Started at the same time: a new cluster waits for all of its nodes.
+    // Start the nodes concurrently, because a new cluster waits for all of its nodes.
     let mut starting = JoinSet::new();
     for node in config.nodes.clone() {
         let config = config.clone();
@@ -141,7 +141,7 @@ fn expose(config: &mut ServerConfig) {
             metrics.set_ip(Ipv4Addr::UNSPECIFIED.into());
         }
     }
-    // Not a log line, which RUST_LOG could hide.
+    // Print the warning directly, because `RUST_LOG` could hide a log line.
     muster_print::remark(
         "WARNING: --insecure-public accepts clients on ALL network interfaces without TLS or keys. Anyone who can reach these ports, \
          and any web page that you open, can read, change and delete all jobs. Never use it in production.",
@@ -167,7 +167,7 @@ fn config_text(port: u16, payloads: Option<&Path>) -> String {
 
 fn screen(config: &ServerConfig, dir: &str, kept: bool, took: Duration) -> String {
     let address = format!("http://{}", config.nodes[0].api);
-    // The client commands look at the default port by themselves.
+    // The client commands use the default port without `--address`.
     let option = if config.nodes[0].api.port() == 7001 {
         String::new()
     } else {

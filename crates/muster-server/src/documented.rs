@@ -6,7 +6,7 @@ use crate::ServerConfig;
 
 const PAGE: &str = include_str!("../../../docs/reference/configuration.md");
 
-/// What a file needs besides the keys in question.
+/// The minimal configuration to which the tested keys are added.
 const REQUIRED: &str = r#"
 cluster = "c"
 [[node]]
@@ -16,15 +16,15 @@ peer = "127.0.0.1:7101"
 data = "data"
 "#;
 
-/// One row of a table.
+/// One row of a table in the reference page.
 #[derive(Debug)]
 struct Row {
-    /// As in the file: `[raft]`, `[[server.http_worker]]`.
+    /// The TOML table header, such as `[raft]` or `[[server.http_worker]]`.
     table: &'static str,
     key: &'static str,
-    /// If the page has one value for it.
+    /// The default, if the page gives it as a single value.
     default: Option<&'static str>,
-    /// Quoted values of the row, the default too.
+    /// All quoted values in the row, including the default.
     values: Vec<&'static str>,
 }
 
@@ -54,7 +54,7 @@ fn rows() -> Vec<Row> {
     rows
 }
 
-/// Required keys of a table, and what makes a `[backup]` check its other keys.
+/// Returns the required keys of a table. For `[backup]`, these are the keys that enable validation of the others.
 fn context(table: &str) -> &'static str {
     match table {
         "[[server.http_worker]]" => {

@@ -2,27 +2,27 @@
 
 use std::path::PathBuf;
 
-/// The end of a server process. `docs/reference/exit-codes.md` lists the exit codes.
+/// A fatal error of a server process. `docs/reference/exit-codes.md` lists the exit codes.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The configuration cannot be used.
+    /// The configuration is invalid.
     #[error("{file}: {reason}", file = .file.display())]
     Config {
-        /// Where it stands.
+        /// The file that contains the error.
         file: PathBuf,
-        /// Key, value and what is allowed.
+        /// The key, its value, and the allowed values.
         reason: String,
     },
-    /// A listen address cannot be had.
+    /// A listen address cannot be bound.
     #[error("node {node}: cannot listen on {key} = \"{address}\": {reason}")]
     Listen {
         /// The node.
         node: u64,
-        /// Key in the configuration.
+        /// The configuration key of the address.
         key: &'static str,
-        /// Its value.
+        /// The address.
         address: String,
-        /// The system's word, and what to do.
+        /// The operating system's error, and how to resolve it.
         reason: String,
     },
     /// The data directory cannot be used.
@@ -32,10 +32,10 @@ pub enum Error {
         node: u64,
         /// The directory.
         dir: PathBuf,
-        /// What is wrong with it.
+        /// The store's error.
         source: muster_store::Error,
     },
-    /// It is not known how this node voted, so its data cannot be refilled.
+    /// The record of this node's votes is lost, so its data cannot be refilled.
     #[error(
         "node {node}: data directory {dir}: both copies of the high-water mark are lost: {detail}. This node's votes \
          are unknown, so it must not rejoin under its id. If the directory was moved, is not mounted or was only \
@@ -48,15 +48,15 @@ pub enum Error {
         node: u64,
         /// The directory.
         dir: PathBuf,
-        /// What is wrong with the marks.
+        /// The problem with the high-water marks.
         detail: String,
     },
-    /// The node may not take part in the cluster, or its log failed.
+    /// The node is not allowed to participate in the cluster, or its log failed.
     #[error("node {node}: {source}")]
     Raft {
         /// The node.
         node: u64,
-        /// What is wrong.
+        /// The underlying error.
         source: muster_raft::Error,
     },
     /// The `[backup]` table names a location or a key that cannot be used.
@@ -64,15 +64,15 @@ pub enum Error {
     Backup {
         /// The node.
         node: u64,
-        /// What is wrong.
+        /// The underlying error.
         source: muster_object_storage::Error,
     },
-    /// The `[payloads]` table names a place that cannot be used.
+    /// The `[payloads]` table names a location that cannot be used.
     #[error("node {node}: [payloads] {source}")]
     Payloads {
         /// The node.
         node: u64,
-        /// What is wrong.
+        /// The underlying error.
         source: muster_object_storage::Error,
     },
     /// The `[tls]` table names certificates that cannot be used.
@@ -80,35 +80,36 @@ pub enum Error {
     Tls {
         /// The node.
         node: u64,
-        /// What is wrong.
+        /// The underlying error.
         source: muster_tls::Error,
     },
-    /// Too many files and connections are open, so that something else failed.
+    /// An operation failed because too many files and connections are open.
     #[error("{source}; {} (the current limit is {limit})", muster_net::files::ADVICE)]
     OpenFiles {
-        /// What failed.
+        /// The error of the failed operation.
         source: Box<Self>,
-        /// How many there may be.
+        /// The limit on open files.
         limit: u64,
     },
     /// The test server could not start or serve its controls.
     #[error("test server: {0}")]
     TestServer(String),
-    /// An actor, a checkpoint or a listener failed for good.
+    /// An actor, a checkpoint or a listener failed permanently.
     #[error("node {node}: {reason}")]
     Node {
         /// The node.
         node: u64,
-        /// What failed.
+        /// A description of the failure.
         reason: String,
     },
 }
 
-/// The system's word for too many open files. Databases pass it on as text.
+/// The operating system's message for `EMFILE`. The databases expose this error only as text.
 const TOO_MANY: &str = "Too many open files";
 
 impl Error {
-    /// Names the cause if it is one that shows everywhere: in files, databases and listeners alike.
+    /// Wraps the error in `OpenFiles` if the open-file limit caused it. That limit can surface in file, database and
+    /// listener errors alike.
     pub(crate) fn with_cause(self) -> Self {
         if !self.to_string().contains(TOO_MANY) {
             return self;
@@ -119,8 +120,9 @@ impl Error {
         }
     }
 
-    /// The process's exit code: 2 configuration, 3 address in use, 4 data directory or cluster refused, 5 failed while running, 6 too many
-    /// open files.
+    /// Returns the process exit code: 2 for an invalid configuration, 3 if an address cannot be bound, 4 if the data
+    /// directory is unusable or the cluster rejects the node, 5 for a failure at run time, and 6 for too many open
+    /// files.
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Config { .. } | Self::Backup { .. } | Self::Payloads { .. } | Self::Tls { .. } => 2,

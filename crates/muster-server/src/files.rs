@@ -1,30 +1,32 @@
 //! Divides the open-file limit among databases, peers and clients, so that clients cannot exhaust the descriptors that
 //! the others need.
 
-/// What a system allows that was never told of more.
+/// The usual open-file limit of a system on which it has not been raised.
 pub(crate) const USUAL: u64 = 1_024;
-/// Logs, listeners, threads, backups, calls of the process itself.
+/// The descriptors reserved for logs, listeners, threads, backups and the process's own outgoing calls.
 const BASE: u64 = 192;
-/// Connections of the other nodes, of which each needs four.
+/// The descriptors reserved for connections from other nodes, each of which needs four.
 const PEERS: u64 = 256;
-/// Files of the databases: what is read often, also of a history of terabytes.
+/// The maximum number of descriptors for the databases. This covers the frequently read files even of a history of
+/// several terabytes.
 const DATABASES: u64 = 10_000;
 
-/// Parts of the files that a node may have open.
+/// The division of a node's open-file limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FilePlan {
-    /// All together.
+    /// The total limit.
     pub(crate) limit: u64,
-    /// Files of the databases.
+    /// The number of files that the databases may open.
     pub(crate) databases: usize,
-    /// Connections that other nodes make.
+    /// The number of incoming connections from other nodes.
     pub(crate) peers: usize,
-    /// Connections of clients and workers.
+    /// The number of connections from clients and workers.
     pub(crate) clients: usize,
 }
 
 impl FilePlan {
-    /// `calls`: connections that local workers make. `clients_max`: more of theirs are not wanted.
+    /// Divides `limit`. `calls` is the number of connections that local workers make, and `clients_max` caps the number
+    /// of client connections.
     pub(crate) fn new(limit: u64, calls: u64, clients_max: usize) -> Self {
         let base = (BASE + calls).min(limit / 4);
         let peers = PEERS.min(limit / 4);

@@ -2,10 +2,10 @@
 
 use crate::ServerConfig;
 
-/// A name, and what is to do no harm with any bytes.
+/// A fuzz target: its name, and a function that must not panic on any input.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// All of this crate.
+/// All fuzz targets of this crate.
 pub const TARGETS: &[Target] = &[("server-config", config)];
 
 fn config(bytes: &[u8]) {
@@ -13,7 +13,7 @@ fn config(bytes: &[u8]) {
         return;
     };
     if let Ok(config) = ServerConfig::parse(&text) {
-        // What is right is right for each of its nodes.
+        // Every node of a valid configuration can be looked up by its id.
         for node in &config.nodes {
             assert!(config.node(node.id).is_ok());
         }

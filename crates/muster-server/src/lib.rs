@@ -35,7 +35,7 @@ pub use error::Error;
 pub use logs::{Logs, start as start_logs};
 /// The contents of a tenant's export, which the command line writes.
 pub use muster_core::ExportRecord;
-/// Ranges of settings, for a command line that names them before it asks a server.
+/// The valid ranges of settings, which the command line checks before it calls a server.
 pub use muster_core::ranges;
 pub use offline::dump::{DumpArgs, dump};
 pub use offline::fsck::{FsckArgs, fsck};

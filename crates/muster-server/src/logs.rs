@@ -8,35 +8,36 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 
 use crate::LogFormat;
 
-/// Lines of a process that may be about to stop.
+/// A handle for changing the log filter when the process shuts down.
 pub struct Logs(reload::Handle<EnvFilter, Registry>);
 
-/// Starts logging. The filter is `RUST_LOG`, else `default`. A second call changes nothing.
+/// Starts logging with the filter in `RUST_LOG`, or else `default`. A second call has no effect.
 pub fn start(format: LogFormat, default: &str) -> Logs {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default));
     let filter = with_service(filter);
     let (filter, handle) = reload::Layer::new(filter);
     let lines = fmt::layer()
         .with_writer(|| Escaped(io::stderr()))
-        // It would tell on standard error that standard error has no reader, and panic: `muster server 2>&1 | head`.
+        // Otherwise the subscriber would report a closed standard error on standard error, and panic, as with
+        // `muster server 2>&1 | head`.
         .log_internal_errors(false)
-        // Colours would be escaped too.
+        // `Escaped` would also escape the colour codes.
         .with_ansi(false);
     let lines = match format {
         LogFormat::Text => lines.boxed(),
         LogFormat::Json => lines.json().boxed(),
     };
-    // The error says that a subscriber is set already, by a program that embeds the server.
+    // This fails only if a subscriber has already been installed, for example by an application that embeds the server.
     let _ = tracing_subscriber::registry().with(filter).with(lines).try_init();
     Logs(handle)
 }
 
 impl Logs {
-    /// To be called before a node stops as it was told to. Other nodes send to it until it is gone, and openraft logs an error
-    /// for each message that comes after its own end.
+    /// Silences openraft before a graceful shutdown. Other nodes keep sending messages until this node has exited, and
+    /// openraft logs an error for each message that arrives after it has stopped.
     pub(crate) fn stopping(&self) {
         let quieter = |filter: &mut EnvFilter| *filter = without_openraft(filter);
-        // Without a subscriber of ours there is nothing to quieten.
+        // This fails only if this subscriber was not installed, in which case there is nothing to silence.
         let _ = self.0.modify(quieter);
     }
 }

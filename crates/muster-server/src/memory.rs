@@ -6,38 +6,40 @@
 use std::path::{Path, PathBuf};
 
 const MIB: u64 = 1 << 20;
-/// The program, its threads and connections, sessions, rules, tenants, the memory of lately ended jobs, pages that the allocator
-/// keeps for some seconds after a burst.
+/// The baseline memory use: the binary, threads and connections, sessions, rules, tenants, the records of recently
+/// finished jobs, and the pages that the allocator retains for a few seconds after a burst.
 const BASE: u64 = 128 * MIB;
 /// The write buffers of the log's database: four of `StoreOptions::log_buffer_bytes`.
 const LOG_BUFFERS: u64 = 32 * MIB;
-/// Rows of the state that wait for their file, and as much again while it is written.
+/// The state's write buffers: one for rows that await a flush, and one of the same size that is being flushed.
 const STATE_BUFFERS: u64 = 64 * MIB;
-/// Live jobs count so many parts of a hundred of what is left.
+/// The percentage of the remaining memory that live jobs may use.
 const COUNTED: u64 = 80;
-/// Least memory for live jobs.
+/// The minimum memory for live jobs.
 const JOBS_MIN: u64 = 16 * MIB;
 
-/// Parts of the memory of a process.
+/// The division of a process's memory limit, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MemoryPlan {
-    /// All together; 0: not bounded.
+    /// The total limit; 0 means unlimited.
     pub(crate) limit: u64,
-    /// All but live jobs.
+    /// The memory for everything except live jobs.
     pub(crate) fixed: u64,
-    /// What live jobs may take by count; 0: not bounded.
+    /// The limit on the accounted memory of live jobs; 0 means unlimited.
     pub(crate) jobs: u64,
-    /// Commands that wait for their reply.
+    /// The limit for commands that are waiting for their reply.
     pub(crate) waiting: u64,
-    /// New jobs on their way to the proposer; as much again for calls that arrive.
+    /// The limit for new jobs that have not yet reached the proposer. The same amount is reserved again for incoming
+    /// requests.
     pub(crate) arriving: u64,
 }
 
 impl MemoryPlan {
-    /// For a bound of the file, or half of the machine if it has none. `kept`: what the file gives to the log's tail and the cache.
+    /// Divides the configured `limit`, or half of the machine's memory if none is configured. `log_and_cache` is the
+    /// configured memory of the log tail and the cache.
     pub(crate) fn new(limit: Option<u64>, kept: u64) -> Self {
         let limit = limit.unwrap_or_else(|| machine_memory() / 2);
-        // A small node has small buffers; without a bound they are as in a large one.
+        // The buffers scale with the limit. Without a limit, they have their maximum size.
         let part = |of: u64, least: u64, most: u64| {
             let part = if limit == 0 { u64::MAX } else { limit / of };
             part.clamp(least * MIB, most * MIB)
@@ -54,7 +56,7 @@ impl MemoryPlan {
         }
     }
 
-    /// Checks a bound of the file. Half of a machine is taken as it is.
+    /// Checks that a configured limit is large enough. The default of half the machine's memory is not checked.
     pub(crate) fn validate(&self) -> Result<(), String> {
         let least = self.fixed + JOBS_MIN * 100 / COUNTED;
         if self.limit == 0 || self.limit >= least {
@@ -68,7 +70,8 @@ impl MemoryPlan {
     }
 }
 
-/// Memory of this machine, or of a control group around the process if that has less. 0 = not known.
+/// Returns the memory of this machine, or the limit of an enclosing control group if that is lower. Returns 0 if it is
+/// unknown.
 fn machine_memory() -> u64 {
     let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
     let machine = total(&read(Path::new("/proc/meminfo")));
@@ -77,15 +80,16 @@ fn machine_memory() -> u64 {
     groups.chain([machine]).flatten().min().unwrap_or(0)
 }
 
-/// All memory of a machine, by its `/proc/meminfo`.
+/// Returns the machine's total memory from the contents of `/proc/meminfo`.
 fn total(meminfo: &str) -> Option<u64> {
     let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     let number = line.trim().strip_suffix("kB")?;
     number.trim().parse::<u64>().ok()?.checked_mul(1024)
 }
 
-/// Files with the limits of the control groups around a process, by its `/proc/self/cgroup`: a line for each hierarchy, with its number, its
-/// controllers and the group. That of version 2 names no controllers.
+/// Returns the memory limit files of all control groups that enclose a process, given the contents of
+/// `/proc/self/cgroup`. That file has one line per hierarchy, with its id, its controllers and the group. The line for
+/// cgroup v2 lists no controllers.
 fn limits(own: &str) -> Vec<PathBuf> {
     let of_line = |line: &str| {
         let (_, line) = line.split_once(':')?;
@@ -95,7 +99,7 @@ fn limits(own: &str) -> Vec<PathBuf> {
             "memory" => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
             _ => return None,
         };
-        // Inside of a container the outer groups are not there, and its own is the root.
+        // Inside a container, the outer groups are not visible, and the container's own group is the root.
         let groups = Path::new(group).ancestors();
         Some(
             groups
@@ -122,7 +126,7 @@ mod tests {
                 "{plan:?}"
             );
         }
-        // As the configuration reference has it.
+        // A 4 GiB limit with the default log tail and cache.
         let plan = MemoryPlan::new(Some(4_096 * MIB), KEPT);
         assert_eq!((plan.fixed / MIB, plan.jobs / MIB), (688, 2_726));
     }

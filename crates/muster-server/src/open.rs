@@ -6,8 +6,8 @@ use tracing::{info, warn};
 
 use crate::{Error, NodeConfig};
 
-/// Opens the data of a node. Damaged data is put aside once the other nodes have a leader that can bring it again; until
-/// then this waits. What cannot be mended so is refused.
+/// Opens a node's data directory. If the data is corrupt, waits until the other nodes have a leader that can refill it,
+/// and then moves the corrupt data aside. Problems that a refill cannot repair are returned as errors.
 pub(crate) async fn open(node: &NodeConfig, options: StoreOptions, raft: &RaftOptions) -> Result<Store, Error> {
     let refused = |source| refusal(node, source);
     let damage = match blocking(node, options.clone(), Store::open).await? {

@@ -7,7 +7,7 @@ use muster_node::{PayloadFault, PayloadSource};
 use muster_object_storage::{Error, Payloads};
 use tokio::sync::Semaphore;
 
-/// Payloads that a node fetches at once: 64 MiB at most.
+/// The maximum number of payloads that a node fetches concurrently, which amounts to at most 64 MiB.
 const AT_ONCE: usize = 4;
 
 pub(crate) fn source(payloads: Payloads) -> PayloadSource {
@@ -25,7 +25,8 @@ async fn fetch(payloads: &Payloads, spec: &JobSpec) -> Result<bytes::Bytes, Payl
     let Some(blob) = spec.blob() else {
         return Ok(spec.payload.data.clone());
     };
-    // No time limit for the whole: over a slow link the job would be put off for ever. The store gives up when no bytes come.
+    // There is no overall timeout, because a job would then be postponed forever on a slow link. The store times out if
+    // no bytes arrive.
     payloads.get(blob).await.map_err(|error| match error {
         Error::Missing { .. } | Error::Tampered { .. } => PayloadFault::Lost(error.to_string()),
         _ => PayloadFault::Unreachable(error.to_string()),

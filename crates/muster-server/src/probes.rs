@@ -6,12 +6,12 @@ use muster_raft::Raft;
 
 type Check = Box<dyn Fn() -> bool + Send>;
 
-/// Whether the node can serve requests. It is not ready before it has started or after it has begun to stop.
+/// Whether the node can serve requests. A node is not ready before it has started or once it is shutting down.
 #[derive(Clone, Default)]
 pub(crate) struct Readiness(Arc<Mutex<Option<Check>>>);
 
 impl Readiness {
-    /// From now on the node is ready whenever it is in contact with a quorum.
+    /// Marks the node as started. From now on, it is ready whenever it is in contact with a quorum.
     pub(crate) fn started(&self, raft: &Raft) {
         let (role, age) = (raft.role(), raft.age());
         self.set(Some(Box::new(move || muster_api::is_serving(*role.borrow(), age()))));
@@ -31,8 +31,9 @@ impl Readiness {
     }
 }
 
-/// Tells systemd (`Type=notify`) that the service has started. Call it before waiting for peers: the nodes of a new cluster
-/// become ready only together, so a tool that starts one unit after another would otherwise never get past the first.
+/// Notifies systemd (`Type=notify`) that the service has started. Call it before waiting for peers: the nodes of a new
+/// cluster become ready only together, so a tool that starts one unit after another would otherwise never get past the
+/// first.
 pub(crate) fn notify_started() {
     if let Err(error) = sd_notify::notify(false, &[sd_notify::NotifyState::Ready]) {
         tracing::warn!(%error, "could not notify systemd through NOTIFY_SOCKET");

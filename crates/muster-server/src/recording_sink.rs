@@ -9,17 +9,18 @@ use muster_raft::{AppliedEntry, ApplyObserver, ApplySink, ObservedEntry};
 use muster_record::{Applied, AppliedLog, machine_clock};
 use tracing::error;
 
-/// Environment variable that names the directory in which a node records every entry it applies. For tests alone.
+/// The environment variable that names the directory in which a node records every entry that it applies. For tests
+/// only.
 pub const RECORD_APPLIED: &str = "MUSTER_RECORD_APPLIED";
 
-/// Passes on to the hub what it is told, and records every entry.
+/// A sink that forwards all notifications to the hub and records every applied entry.
 pub(crate) struct RecordingSink {
     hub: Arc<NodeHub>,
     log: AppliedLog,
 }
 
 impl RecordingSink {
-    /// Begins a new file in this directory.
+    /// Creates a sink that records to a new file in `dir`.
     pub(crate) fn begin(hub: Arc<NodeHub>, dir: &Path, node: NodeId) -> std::io::Result<Self> {
         let log = AppliedLog::create(dir, node)?;
         Ok(Self { hub, log })

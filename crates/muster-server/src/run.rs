@@ -22,18 +22,18 @@ use crate::probes::{Readiness, notify_started};
 use crate::recording_sink::{RECORD_APPLIED, RecordingSink};
 use crate::{Error, NodeConfig, ServerArgs, ServerConfig, certificates, logs, metrics, open, payloads};
 
-/// Longest wait for open calls when the server stops.
+/// The maximum time to wait for in-flight calls during shutdown.
 const STOP_CALLS: Duration = Duration::from_secs(2);
-/// Longest wait for the feature level of a new cluster.
+/// The maximum time to wait for a new cluster to reach its feature level.
 const FIRST_LEVEL: Duration = Duration::from_secs(5);
-/// Longest wait for a log that failed: the process must be gone within a second.
+/// The maximum time to wait for a failed log to shut down. The process must exit within a second.
 const ABANDON: Duration = Duration::from_millis(300);
 
-/// Where a node serves administrators of its machine, in its data directory.
+/// The name of the socket in the data directory on which a node serves local administrators.
 pub const ADMIN_SOCKET: &str = "admin.sock";
 
-/// What a server does until it ends. Boxed in this crate, so that it is compiled here: an `async fn` is compiled with its
-/// callers.
+/// The future of a running server. It is boxed in this crate so that it is compiled here: an `async fn` is compiled
+/// with its callers.
 pub type Running = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
 
 /// Runs one node of `cluster.toml` until SIGTERM or SIGINT.
@@ -99,7 +99,7 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
     if let Some(tls) = config.certificates.clone() {
         tokio::spawn(tls.keep());
     }
-    // A node waits for its peers while it starts; a signal ends that as well.
+    // A starting node waits for its peers, so a stop signal must also interrupt the startup.
     let running = tokio::select! {
         running = start_node(&config, &node, entry, HandlerRegistry::default()) => running?,
         signal = &mut stop => {
@@ -125,22 +125,22 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
     }
 }
 
-/// How clients are spoken to.
+/// Returns the TLS configuration for client connections, if TLS is enabled.
 fn client_tls(config: &ServerConfig) -> Option<ServerTls> {
     let tls = config.certificates.clone()?;
     Some(Arc::new(move || tls.api()))
 }
 
-/// How a node comes to its cluster.
+/// The options that determine how a node enters its cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Entry {
-    /// With which it joins a cluster that is there.
+    /// The token with which the node joins an existing cluster.
     pub token: Option<JoinToken>,
-    /// It starts although the cluster knows it at another address.
+    /// Whether the node starts even though the cluster has recorded a different address for it.
     pub moved: bool,
 }
 
-/// A node that serves.
+/// A node that has started and is serving requests.
 pub struct RunningNode {
     id: u64,
     node: Node,
@@ -149,8 +149,9 @@ pub struct RunningNode {
     pub(crate) exporter: Exporter,
 }
 
-/// Starts a node: listeners first, so that a port in use is known before anything is touched, then store, log, actors,
-/// public interface. Returns when it takes part in the cluster.
+/// Starts a node and returns once it participates in the cluster. The listeners are bound first, so that a port
+/// conflict is detected before any data is touched. The store, the log, the actors and the public API follow in that
+/// order.
 pub async fn start_node(
     config: &ServerConfig,
     node: &NodeConfig,
@@ -238,21 +239,22 @@ pub(crate) async fn start_on(
     })
 }
 
-/// A new cluster gets its feature level a moment after its first leader. Until then it would refuse newer features and treat jobs
-/// by older rules, so the first callers wait for it at the listener.
+/// Waits until a new cluster has reached its feature level, which happens shortly after the first election. Until then,
+/// the cluster would reject newer features and apply older rules to jobs, so the first callers wait in the listener's
+/// backlog.
 async fn until_level(raft: &Raft, level: u32) {
     let mut applied = raft.applied();
     let reached = async { while raft.read(muster_core::Core::level) < level && applied.changed().await.is_ok() {} };
-    // Another member may understand less.
+    // The wait can time out if another member supports only a lower level.
     let _lower = tokio::time::timeout(FIRST_LEVEL, reached).await;
 }
 
-/// The place for large payloads, if there is one.
+/// Opens the store for large payloads, if one is configured.
 fn open_payloads(config: &ServerConfig, node: u64) -> Result<Option<Payloads>, Error> {
     Payloads::open(&config.payloads).map_err(|source| Error::Payloads { node, source })
 }
 
-/// What hears of applied entries: the hub, and a record of them for tests if the environment asks for one.
+/// Returns the sink for applied entries: the hub, wrapped in a recorder for tests if the environment requests one.
 fn sink(hub: &Arc<NodeHub>, node: u64) -> Result<Arc<dyn ApplySink>, Error> {
     let Some(dir) = std::env::var_os(RECORD_APPLIED) else {
         return Ok(hub.clone());
@@ -269,12 +271,12 @@ fn sink(hub: &Arc<NodeHub>, node: u64) -> Result<Arc<dyn ApplySink>, Error> {
 }
 
 impl RunningNode {
-    /// The node.
+    /// Returns the node's runtime.
     pub fn node(&self) -> &Node {
         &self.node
     }
 
-    /// Waits until the node cannot go on, and says why.
+    /// Waits for a fatal error of the node, and returns it.
     pub async fn failed(&self) -> Error {
         tokio::select! {
             source = self.node.raft().fatal() => Error::Raft { node: self.id, source },
@@ -282,8 +284,9 @@ impl RunningNode {
         }
     }
 
-    /// Ends a node that cannot go on: connections break, nothing is saved, since nothing may be written any more. The next
-    /// start finds out what is on disk. The process is to end now: its databases are not closed.
+    /// Aborts a node after a fatal error. Connections are dropped and nothing is saved, because no further writes are
+    /// allowed. The next start determines what is on disk. The databases are not closed, so the process must exit
+    /// afterwards.
     pub async fn abandon(self) {
         self.api.abort();
         if tokio::time::timeout(ABANDON, self.node.raft().abandon()).await.is_err() {
@@ -296,7 +299,8 @@ impl RunningNode {
         std::mem::forget(self.node);
     }
 
-    /// Stops in order: sessions and actors, the lead, the public interface, the log, the store. Bounded in time.
+    /// Shuts down gracefully within a bounded time. Stops the sessions and actors, gives up leadership, and then stops
+    /// the public API, the log and the store.
     pub async fn stop(mut self) {
         self.node.shutdown().await;
         self.node.raft().leave_lead().await;
@@ -342,7 +346,7 @@ fn listen_reason(error: &std::io::Error, key: &str) -> String {
     }
 }
 
-/// The name of the signal that asked this process to stop.
+/// Waits for SIGTERM or SIGINT, and returns the name of the signal.
 pub(crate) async fn stop_signal() -> &'static str {
     use tokio::signal::unix::{SignalKind, signal};
     let Ok(mut terminate) = signal(SignalKind::terminate()) else {

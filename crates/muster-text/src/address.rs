@@ -73,7 +73,8 @@ impl FromStr for Address {
     }
 }
 
-/// A name whose last label is a number is a mistyped IP address, such as `10.0.0.256`.
+/// Returns whether `name` is a valid DNS name. A name whose last label is a number is a mistyped IP address, such as
+/// `10.0.0.256`.
 fn is_dns_name(name: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     let is_label = |label: &str| (1..=LABEL_BYTES_MAX).contains(&label.len()) && label.bytes().all(allowed);

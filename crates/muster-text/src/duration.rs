@@ -8,7 +8,7 @@ use serde::Deserializer;
 
 use crate::Written;
 
-/// Units and their milliseconds, longest first.
+/// Unit suffixes and their lengths in milliseconds, longest first.
 const UNITS: [(&str, u64); 5] = [
     ("d", 86_400_000),
     ("h", 3_600_000),
@@ -19,20 +19,20 @@ const UNITS: [(&str, u64); 5] = [
 
 const FORM: &str = "a quoted duration such as 500ms, 30s, 1h30m or 7d";
 
-/// Reads numbers with units: `500ms`, `1m30s`, `7d`. Also longer spellings, fractions and ISO 8601: `1 hour`, `1.5h`, `PT90S`.
-/// A day has 24 hours.
+/// Parses a duration such as `500ms`, `1m30s` or `7d`. Also accepts long unit names, fractions and ISO 8601: `1 hour`,
+/// `1.5h`, `PT90S`. A day is 24 hours.
 pub fn parse(text: &str) -> Result<Duration, String> {
     sum(text)
         .or_else(|| long_form(text))
         .ok_or_else(|| format!("{text:?} is not a duration such as 500ms, 30s, 1h30m or 7d"))
 }
 
-/// Reads a duration of a configuration file.
+/// Deserializes a duration from a string in a configuration file.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
     deserializer.deserialize_str(Written { parse, form: FORM })
 }
 
-/// A duration as [`parse`] reads it: `1h30m`.
+/// Formats a duration in a form that [`parse`] accepts, such as `1h30m`.
 pub fn show(length: Duration) -> String {
     let mut left = u64::try_from(length.as_millis()).unwrap_or(u64::MAX);
     if length.is_zero() {
@@ -51,7 +51,7 @@ pub fn show(length: Duration) -> String {
     text
 }
 
-/// Whole numbers with the short units, in any order.
+/// Parses a sequence of integers with short unit suffixes, in any order.
 fn sum(text: &str) -> Option<Duration> {
     let mut rest = text.trim();
     let mut total = None;

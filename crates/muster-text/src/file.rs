@@ -6,21 +6,21 @@ use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
-/// Why bytes are not read as text.
+/// The reason why a file's bytes cannot be decoded as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotText {
-    /// A byte that UTF-8 does not have there, as in the code pages of Windows.
+    /// The file contains a byte that is invalid in UTF-8, for example because it uses a Windows code page.
     #[error(
         "line {line} contains the byte 0x{byte:02x}, which is not valid UTF-8; save the file as UTF-8, or convert it \
          from a Western code page with `iconv -f WINDOWS-1252 -t UTF-8`"
     )]
     NotUtf8 {
-        /// Counted from 1.
+        /// The number of the line that contains the byte, starting at 1.
         line: usize,
-        /// The byte.
+        /// The first invalid byte.
         byte: u8,
     },
-    /// It begins as UTF-16 and does not go on so.
+    /// The file starts like UTF-16, but is not valid UTF-16.
     #[error("it starts with a UTF-16 byte order mark, but is not valid UTF-16; save the file as UTF-8")]
     BrokenUtf16,
 }
@@ -32,7 +32,7 @@ pub fn read(path: &Path) -> io::Result<String> {
     Ok(text.into_owned())
 }
 
-/// Reads a text file with a secret. Only its owner and its group may have access to it.
+/// Reads a text file that contains a secret. Fails if users other than its owner and group have access to it.
 pub fn read_secret(path: &Path) -> io::Result<String> {
     if fs::metadata(path)?.permissions().mode() & 0o007 != 0 {
         let reason = format!(
@@ -44,23 +44,24 @@ pub fn read_secret(path: &Path) -> io::Result<String> {
     read(path)
 }
 
-/// Who may read a file that is written.
+/// The users who may read a file created by `write`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readers {
-    /// For secrets.
+    /// Only the file's owner. Used for secrets.
     Owner,
     /// Every user of the machine.
     All,
 }
 
-/// Puts a text file in place whole: whoever reads it meanwhile gets the old one. Makes its directory if there is none.
+/// Writes a text file atomically, so concurrent readers see either the old or the new contents. Creates the parent
+/// directory if necessary.
 pub fn write(path: &Path, text: &str, readers: Readers) -> io::Result<()> {
     if let Some(dir) = path.parent() {
         fs::create_dir_all(dir)?;
     }
     let mut new = path.as_os_str().to_owned();
     new.push(".new");
-    // One that was left behind may have other readers.
+    // A leftover temporary file may have different permissions.
     match fs::remove_file(&new) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -75,12 +76,13 @@ pub fn write(path: &Path, text: &str, readers: Readers) -> io::Result<()> {
     fs::rename(&new, path)
 }
 
-/// The text of a file, without its byte-order mark.
+/// Decodes the contents of a text file and removes any byte-order mark.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     match bytes {
         [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
         [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
-        // Without a mark: what people write begins with a letter, a quote, a bracket or white space.
+        // Detect UTF-16 without a byte-order mark. Hand-written files start with an ASCII character: a letter, a quote,
+        // a bracket or whitespace.
         [b'\t'..=b'~', 0, ..] => utf16(bytes, u16::from_le_bytes),
         [0, b'\t'..=b'~', ..] => utf16(bytes, u16::from_be_bytes),
         _ => utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)),

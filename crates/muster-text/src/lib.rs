@@ -12,10 +12,10 @@ pub mod duration;
 pub mod file;
 pub mod size;
 
-/// A value that is written as text.
+/// A serde visitor that parses a value from a string.
 struct Written<T> {
     parse: fn(&str) -> Result<T, String>,
-    /// What to write, for those who wrote no text but a bare number.
+    /// Describes the expected format in the error for a value that is not a string, such as a bare number.
     form: &'static str,
 }
 

@@ -15,7 +15,7 @@ const UNITS: [(&str, u64); 5] = [
 
 const FORM: &str = "a quoted size such as 512KiB, 64MiB or 2GiB";
 
-/// Reads a whole number and its unit.
+/// Parses an integer followed by a unit, and returns the size in bytes.
 pub fn parse(text: &str) -> Result<u64, String> {
     let read = || {
         let (number, unit) = UNITS
@@ -31,7 +31,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
     })
 }
 
-/// Reads a size of a configuration file.
+/// Deserializes a size from a string in a configuration file.
 pub fn deserialize<'de, D: Deserializer<'de>, T: TryFrom<u64>>(deserializer: D) -> Result<T, D::Error> {
     deserializer.deserialize_str(Written {
         parse: |text| {
@@ -42,7 +42,7 @@ pub fn deserialize<'de, D: Deserializer<'de>, T: TryFrom<u64>>(deserializer: D) 
     })
 }
 
-/// The same for a key that need not be there.
+/// Deserializes a size into `Some`, for optional configuration keys.
 pub fn deserialize_some<'de, D: Deserializer<'de>, T: TryFrom<u64>>(deserializer: D) -> Result<Option<T>, D::Error> {
     deserialize(deserializer).map(Some)
 }

@@ -15,38 +15,41 @@ use crate::file;
 use crate::name::NodeName;
 use crate::{Certificate, Error};
 
-/// Where the domains of clusters lie that were not given one. The top level is reserved for private names.
+/// The parent of generated cluster domains. The `.internal` top-level domain is reserved for private use.
 const DOMAINS: &str = "muster.internal";
-/// Days that an authority is good.
+/// The validity period of an authority's certificate, in days.
 const AUTHORITY_DAYS: i64 = 3_650;
-/// Clocks of machines may differ by so much.
+/// How far certificates are backdated, to allow for clock skew between machines.
 const SKEW: Duration = Duration::hours(1);
 
-/// Whose a certificate is to be.
+/// The subject for which a certificate is issued.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// A node, which is reached at these names and addresses.
+    /// A node of the cluster.
     Node {
-        /// Its id.
+        /// The node's id.
         node: u64,
-        /// DNS names and IP addresses.
+        /// The DNS names and IP addresses at which the node is reachable.
         hosts: Vec<String>,
     },
-    /// A client of this name.
+    /// A client with the given name.
     Client(String),
 }
 
-/// Signs certificates.
+/// A certificate authority, including its private key.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// That of the cluster's nodes.
+    /// The domain in the names of the cluster's nodes.
     domain: String,
     until: OffsetDateTime,
 }
 
 impl Authority {
-    /// Makes one and writes its two files. Refuses to take the place of one that is there: no certificate of that would be good any more.
-    /// `domain`: that of a cluster which has an authority already; else one that no other cluster has.
+    /// Creates an authority and writes its certificate and key. Fails if either file exists, because replacing an
+    /// authority would invalidate every certificate that it has issued.
+    ///
+    /// To add a new authority to an existing cluster, pass the cluster's `domain`. With `None`, a unique domain is
+    /// generated.
     pub fn create(certificate: &Path, key: &Path, domain: Option<&str>) -> Result<Self, Error> {
         for file in [certificate, key] {
             if file.exists() {
@@ -73,7 +76,8 @@ impl Authority {
         Self::open(certificate, key)
     }
 
-    /// Reads one that [`Authority::create`] made. The file of certificates may have others as well.
+    /// Loads an authority that was created by [`Authority::create`]. The certificate file may also contain other
+    /// certificates.
     pub fn open(certificate: &Path, key: &Path) -> Result<Self, Error> {
         let text = file::read_key(key)?;
         let pair = KeyPair::from_pem(&text).map_err(|error| Error::file(key, error))?;
@@ -97,13 +101,13 @@ impl Authority {
         Err(Error::file(certificate, reason))
     }
 
-    /// The domain of the cluster's nodes.
+    /// Returns the domain in the names of the cluster's nodes.
     pub fn domain(&self) -> &str {
         &self.domain
     }
 
-    /// Makes a key and a certificate, and writes them to `NAME.key` and `NAME.pem`: the key first, so that whoever reads them again
-    /// when the certificate changes finds both.
+    /// Generates a key and a certificate for it, and writes both files. The key is written first, so that a process
+    /// that reloads when the certificate changes finds the matching key.
     pub fn issue(&self, holder: &Subject, days: u32, certificate: &Path, key: &Path) -> Result<Certificate, Error> {
         let pair = crate::new_key()?;
         let made = self.sign(holder, days, &pair)?;
@@ -112,7 +116,7 @@ impl Authority {
         Certificate::parse(made.der()).map_err(Error::Make)
     }
 
-    /// Signs a certificate for a key that stays where it is.
+    /// Signs a certificate for a public key, without writing any files.
     pub(crate) fn sign(
         &self,
         holder: &Subject,
@@ -148,7 +152,7 @@ impl Authority {
         if let Ok(address) = host.parse::<IpAddr>() {
             return Ok(SanType::IpAddress(address));
         }
-        // Else a certificate could be that of two nodes.
+        // Reject node names as hosts, so that one certificate cannot identify two nodes.
         let is_node = NodeName::parse(host).is_some_and(|name| name.domain == self.domain);
         if is_node || !is_name(host.strip_prefix("*.").unwrap_or(host)) {
             return Err(Error::Value {
@@ -162,7 +166,7 @@ impl Authority {
     }
 }
 
-/// As good as a random name: no other authority has this key.
+/// Derives a label from a hash of the authority's public key. The key is random, so the label is effectively unique.
 fn label(pair: &KeyPair) -> String {
     let own = crate::digest(pair.public_key_raw());
     let number = own
@@ -176,7 +180,7 @@ fn name(pair: &KeyPair) -> String {
     format!("Muster {}", label(pair))
 }
 
-/// What the certificate of an authority says besides its domain. It follows from its key.
+/// Returns the parameters of an authority's certificate, except for its domain. They are derived from its key.
 fn own(pair: &KeyPair) -> CertificateParams {
     let mut params = params(&name(pair), AUTHORITY_DAYS);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

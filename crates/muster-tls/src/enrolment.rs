@@ -6,32 +6,33 @@ use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData, SignatureAlgorithm};
 use crate::file;
 use crate::{Authority, Error, Subject, TlsOptions};
 
-/// What a member answers, in PEM.
+/// A member's response to an enrolment request, in PEM format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Signed {
     /// The new node's certificate.
     pub certificate: String,
-    /// Those of the authorities that the cluster trusts.
+    /// The certificates of the authorities that the cluster trusts.
     pub authority: String,
 }
 
-/// A node's next key.
+/// An enrolment in progress. Holds the node's new key until its certificate has been signed.
 pub struct Enrolment {
     key: KeyPair,
 }
 
 impl Enrolment {
-    /// Makes a key.
+    /// Starts an enrolment by generating a key.
     pub fn begin() -> Result<Self, Error> {
         Ok(Self { key: crate::new_key()? })
     }
 
-    /// What a member puts into the certificate.
+    /// Returns the public key for which a member signs the certificate.
     pub fn public_key(&self) -> &[u8] {
         self.key.public_key_raw()
     }
 
-    /// Writes the node's files: the certificate last, as its being there means that all are.
+    /// Writes the node's key, the trusted authorities and the certificate. The certificate is written last, so its
+    /// presence implies that the other files exist.
     pub fn finish(&self, signed: &Signed, options: &TlsOptions) -> Result<(), Error> {
         for (path, text) in [
             (&options.certificate, &signed.certificate),
@@ -45,7 +46,7 @@ impl Enrolment {
     }
 }
 
-/// A point of the curve P-256, not compressed.
+/// An uncompressed point on the P-256 curve.
 struct Point([u8; 65]);
 
 impl PublicKeyData for Point {
@@ -59,7 +60,7 @@ impl PublicKeyData for Point {
 }
 
 impl Authority {
-    /// Signs for the key that a node has made.
+    /// Signs a certificate for a node's public key, and returns it in PEM format.
     pub(crate) fn enrol(&self, holder: &Subject, days: u32, public_key: &[u8]) -> Result<String, Error> {
         let point = public_key.try_into().map(Point).ok().filter(|point| point.0[0] == 4);
         let point = point.ok_or_else(|| Error::make("the node did not present a usable public key"))?;

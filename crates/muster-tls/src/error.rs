@@ -2,28 +2,28 @@
 
 use std::path::{Path, PathBuf};
 
-/// Names the file or the value.
+/// A certificate error, which identifies the file or value that caused it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A file is missing or has something else in it.
+    /// A file cannot be read or written, or its contents are invalid.
     #[error("{file}: {reason}", file = .file.display())]
     File {
-        /// The file.
+        /// The path of the file.
         file: PathBuf,
-        /// What is wrong, and what to do.
+        /// A description of the problem and how to fix it.
         reason: String,
     },
-    /// A value that no certificate can have.
+    /// A setting or argument has an invalid value.
     #[error("{field} is {value:?}, {allowed}")]
     Value {
-        /// What it was given for.
+        /// The name of the setting or argument.
         field: &'static str,
-        /// What was given.
+        /// The invalid value.
         value: String,
-        /// What can be given.
+        /// The rest of the error message, which describes the valid values.
         allowed: String,
     },
-    /// A certificate could not be made.
+    /// A certificate could not be created.
     #[error("could not create the certificate: {0}")]
     Make(String),
 }

@@ -8,7 +8,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::Error;
 
-/// Puts a file in place whole.
+/// Writes a file atomically.
 pub(crate) fn write(path: &Path, text: &str, readers: Readers) -> Result<(), Error> {
     let written = muster_text::file::write(path, text, readers);
     written.map_err(|error| Error::file(path, format!("cannot be written: {error}")))
@@ -22,17 +22,18 @@ pub(crate) fn read_key(path: &Path) -> Result<String, Error> {
     muster_text::file::read_secret(path).map_err(|error| Error::file(path, format!("cannot be read as a key: {error}")))
 }
 
-/// PEM as its parser takes it, however an editor saved it. Comments in it may be of any code page.
+/// Converts the contents of a PEM file to UTF-8 without a byte-order mark. Contents that cannot be decoded are returned
+/// unchanged, because comments in the file may use any code page.
 pub(crate) fn pem(bytes: &[u8]) -> Vec<u8> {
     muster_text::file::decode(bytes).map_or_else(|_| bytes.to_vec(), |text| text.into_owned().into_bytes())
 }
 
-/// The certificates of a file, at least one.
+/// Reads the certificates in a PEM file. Fails if there are none.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     certificates_in(path, &read(path)?)
 }
 
-/// The same of its bytes.
+/// Parses the certificates in `bytes`, the contents of the file at `path`. Fails if there are none.
 pub(crate) fn certificates_in(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem(bytes)).collect();
     let found =
@@ -46,7 +47,7 @@ pub(crate) fn certificates_in(path: &Path, bytes: &[u8]) -> Result<Vec<Certifica
     Ok(found)
 }
 
-/// The key in the bytes of a file.
+/// Parses the private key in `bytes`, the contents of the file at `path`.
 pub(crate) fn key_in(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, Error> {
     PrivateKeyDer::from_pem_slice(&pem(bytes)).map_err(|error| {
         Error::file(

@@ -11,7 +11,8 @@ use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStor
 
 use crate::{Digest, Error, digest, provider};
 
-/// For connections to nodes whose certificates this authority signed, whichever nodes they are.
+/// Returns a client configuration that accepts any server certificate signed by the authority with the given digest.
+/// The server's name is not checked.
 pub fn first_contact(authority: Digest) -> Result<Arc<ClientConfig>, Error> {
     let provider = provider();
     let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
@@ -25,7 +26,8 @@ pub fn first_contact(authority: Digest) -> Result<Arc<ClientConfig>, Error> {
     Ok(Arc::new(config))
 }
 
-/// Nodes show the certificate of their authority beside their own, so its digest is enough.
+/// Verifies a server certificate against a pinned authority. Nodes include the authority's certificate in the chain
+/// that they present, so the client only needs its digest.
 #[derive(Debug)]
 struct Pinned {
     authority: Digest,

@@ -30,7 +30,7 @@ pub use options::TlsOptions;
 pub use tls::Tls;
 pub use web::{BUNDLED_ROOTS, root_cause, web_authorities, web_client, web_roots};
 
-/// What is pinned of an authority: the SHA-256 of its certificate.
+/// The SHA-256 digest of a certificate, used to pin an authority.
 pub type Digest = [u8; 32];
 
 pub(crate) fn digest(certificate: &[u8]) -> Digest {
@@ -38,12 +38,13 @@ pub(crate) fn digest(certificate: &[u8]) -> Digest {
     sha2::Sha256::digest(certificate).into()
 }
 
-/// Makes a key, of the sort that costs a handshake least.
+/// Generates an ECDSA P-256 key, the type with the cheapest handshake.
 pub(crate) fn new_key() -> Result<rcgen::KeyPair, Error> {
     rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(Error::make)
 }
 
-/// The one implementation of cryptography. Named everywhere, since rustls's own choice panics when there are two in a program.
+/// Returns the cryptography provider. It is always passed explicitly, because rustls panics when selecting a default if
+/// the binary contains two providers.
 pub(crate) fn provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
     std::sync::Arc::new(rustls::crypto::ring::default_provider())
 }

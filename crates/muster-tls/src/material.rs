@@ -16,7 +16,7 @@ use crate::chain::{VerifiedChain, first_expiry};
 use crate::name::NodeName;
 use crate::{Certificate, Digest, Error, TlsOptions, file, provider};
 
-/// Bytes of all files.
+/// The raw contents of a node's certificate and key files.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Files {
     authority: Vec<u8>,
@@ -24,7 +24,7 @@ pub(crate) struct Files {
     api: Option<Pair>,
 }
 
-/// A certificate and its key.
+/// The raw contents of a certificate file and its key file.
 #[derive(PartialEq, Eq)]
 struct Pair {
     certificate: Vec<u8>,
@@ -35,7 +35,8 @@ impl Files {
     pub(crate) fn read(options: &TlsOptions) -> Result<Self, Error> {
         let pair = |certificate: &Path, key: &Path| -> Result<Pair, Error> {
             Ok(Pair {
-                // In the order in which they are written: a new certificate is never taken with the old key.
+                // The key is written first, so reading the certificate first never pairs a new certificate with the old
+                // key.
                 certificate: file::read(certificate)?,
                 key: file::read_key(key)?.into_bytes(),
             })
@@ -49,29 +50,30 @@ impl Files {
     }
 }
 
-/// What is in force until the files change.
+/// The certificates and TLS configurations built from `Files`. They are active until the files change.
 pub(crate) struct Material {
     pub(crate) domain: String,
     /// The certificate of this node.
     pub(crate) own: Certificate,
-    /// Of the authority that vouches for this node.
+    /// The digest of the authority at the root of this node's certificate chain.
     pub(crate) authority: Digest,
     /// Expiry times by metric label. A chain expires with its first certificate or intermediate certificate to expire.
     pub(crate) ends: Vec<(&'static str, SystemTime)>,
-    /// For other nodes that connect. Whoever has no certificate is let in as well: a new node asks for one.
+    /// The configuration for incoming connections from other nodes. It also accepts clients without a certificate,
+    /// because a new node connects to request one.
     pub(crate) peer: Arc<ServerConfig>,
-    /// For connecting to other nodes.
+    /// The configuration for outgoing connections to other nodes.
     pub(crate) dial: Arc<ClientConfig>,
-    /// For clients that connect.
+    /// The configuration for incoming client connections.
     pub(crate) api: Arc<ServerConfig>,
-    /// For scrapers and probes.
+    /// The configuration of the metrics port, which serves scrapers and probes.
     pub(crate) metrics: Arc<ServerConfig>,
 }
 
 type Chain = Vec<CertificateDer<'static>>;
 
 impl Material {
-    /// Fails for all that would keep others from trusting this node.
+    /// Builds the TLS configurations. Fails on any problem that would prevent other nodes from trusting this node.
     pub(crate) fn new(files: &Files, options: &TlsOptions, node: u64) -> Result<Self, Error> {
         let authorities = file::certificates_in(&options.authority, &files.authority)?;
         let mut roots = RootCertStore::empty();
@@ -97,7 +99,7 @@ impl Material {
                 "has no valid path to a certificate in `authority`",
             )
         })?;
-        // New nodes know the authority by its digest alone.
+        // Present the root as well, because a joining node only knows its digest.
         let mut shown = chain.clone();
         shown.push(verified.root_der.clone());
 
@@ -146,7 +148,7 @@ fn read(chain: &Chain, path: &Path) -> Result<Certificate, Error> {
     Certificate::parse(first).map_err(|reason| Error::file(path, reason))
 }
 
-/// Looks at the own certificate as the other nodes will.
+/// Verifies this node's certificate as other nodes will, both as a server and as a client certificate.
 fn check(chain: &Chain, name: &NodeName, roots: &Arc<RootCertStore>, options: &TlsOptions) -> Result<(), Error> {
     let failed = |error: &dyn std::fmt::Display| Error::file(&options.certificate, error);
     let Some((own, others)) = chain.split_first() else {
@@ -215,7 +217,8 @@ fn peer(
         .with_client_cert_verifier(verifier(roots, options, true)?)
         .with_single_cert(chain, key)
         .map_err(mismatch(&options.certificate))?;
-    // A resumed session would be one of the certificates of its beginning.
+    // Disable resumption: a resumed session would rely on the certificates of its original handshake, which may have
+    // been replaced.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     config.alpn_protocols = vec![b"h2".to_vec()];

@@ -5,14 +5,14 @@ use std::fmt;
 /// A node of a cluster, as the DNS name `node-ID.DOMAIN`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeName {
-    /// Its id, from 1.
+    /// The node's id, which is at least 1.
     pub node: u64,
-    /// Stands for the cluster; all its nodes have the same.
+    /// The domain that identifies the cluster. All of its nodes have the same domain.
     pub domain: String,
 }
 
 impl NodeName {
-    /// `None`: another name.
+    /// Parses a DNS name. Returns `None` if it does not have the form `node-ID.DOMAIN`.
     pub fn parse(name: &str) -> Option<Self> {
         let (id, domain) = name.strip_prefix("node-")?.split_once('.')?;
         let node = id.parse().ok().filter(|node| *node > 0)?;
@@ -20,7 +20,8 @@ impl NodeName {
             node,
             domain: domain.to_ascii_lowercase(),
         };
-        // One node, one name: `node-01` is none.
+        // Accept only the canonical spelling, so that each node has exactly one name. For example, `node-01` is
+        // rejected.
         (!domain.is_empty() && found.to_string().eq_ignore_ascii_case(name)).then_some(found)
     }
 }

@@ -6,29 +6,29 @@ use serde::Deserialize;
 
 use crate::Error;
 
-/// Stands for the node's id in a path, so that one file serves all nodes.
+/// The placeholder for the node's id in a path, which lets all nodes share one configuration file.
 const NODE: &str = "{node}";
 
-/// Where certificates and keys lie, and what they are used for. Paths are relative to the configuration file; `{node}` in them
-/// stands for the node's id.
+/// The paths of certificates and keys, and the TLS settings of the listeners. Paths are relative to the configuration
+/// file, and `{node}` in a path is replaced with the node's id.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TlsOptions {
-    /// Certificates of the authorities that sign those of nodes. Default `"tls/ca.pem"`.
+    /// The certificates of the authorities that sign node certificates. Default `"tls/ca.pem"`.
     pub authority: PathBuf,
-    /// Key of the authority. A node that finds it signs certificates for new nodes. Default `"tls/ca.key"`.
+    /// The authority's private key. A node that has this file signs certificates for new nodes. Default `"tls/ca.key"`.
     pub authority_key: PathBuf,
-    /// The node's certificate, and those between it and the authority. Default `"tls/node-{node}.pem"`.
+    /// The node's certificate, followed by any intermediate certificates. Default `"tls/node-{node}.pem"`.
     pub certificate: PathBuf,
-    /// Its key. Default `"tls/node-{node}.key"`.
+    /// The private key of `certificate`. Default `"tls/node-{node}.key"`.
     pub key: PathBuf,
-    /// Another certificate for clients. Default: `certificate`.
+    /// A separate certificate to present to clients. Default: `certificate`.
     pub api_certificate: Option<PathBuf>,
-    /// Its key.
+    /// The private key of `api_certificate`.
     pub api_key: Option<PathBuf>,
-    /// Clients need a certificate of `authority`. Default false.
+    /// Whether clients must present a certificate signed by `authority`. Default false.
     pub client_certificates: bool,
-    /// `metrics` speaks TLS as well. Default false.
+    /// Whether the metrics port also uses TLS. Default false.
     pub metrics: bool,
 }
 
@@ -48,7 +48,7 @@ impl Default for TlsOptions {
 }
 
 impl TlsOptions {
-    /// Checks what can be checked without the files.
+    /// Checks that `api_certificate` and `api_key` are set together. Does not read any files.
     pub fn validate(&self) -> Result<(), Error> {
         let (given, missing) = match (&self.api_certificate, &self.api_key) {
             (Some(certificate), None) => (("api_certificate", certificate), "api_key"),
@@ -73,14 +73,14 @@ impl TlsOptions {
         always.into_iter().chain(more.into_iter().flatten())
     }
 
-    /// The same with paths that begin at a directory.
+    /// Resolves all relative paths against `dir`.
     #[must_use]
     pub fn beside(mut self, dir: &Path) -> Self {
         self.paths().for_each(|path| *path = dir.join(&*path));
         self
     }
 
-    /// The same for one node.
+    /// Replaces `{node}` in all paths with the node's id.
     #[must_use]
     pub fn of_node(mut self, node: u64) -> Self {
         for path in self.paths() {

@@ -13,17 +13,17 @@ use crate::material::{Files, Material};
 use crate::name::NodeName;
 use crate::{Authority, Certificate, Digest, Error, Subject, TlsOptions, file};
 
-/// Between two looks at the files.
+/// The interval at which the files are checked for changes.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// What a node shows others and asks of them. Cheap to clone; clones share it.
+/// A node's current certificates and TLS configurations. Clones are cheap and share the same state.
 #[derive(Clone)]
 pub struct Tls(Arc<Inner>);
 
 struct Inner {
     node: u64,
     options: TlsOptions,
-    /// The files that were good last, and what follows from them.
+    /// The most recent valid file contents, and the configurations built from them.
     current: ArcSwap<(Files, Material)>,
 }
 
@@ -35,7 +35,8 @@ impl std::fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Reads the files of a node. `options`: as [`TlsOptions::of_node`] makes them.
+    /// Loads a node's certificate files. The paths in `options` must already have been resolved with
+    /// [`TlsOptions::of_node`].
     pub fn load(options: TlsOptions, node: u64) -> Result<Self, Error> {
         let files = Files::read(&options)?;
         let material = Material::new(&files, &options, node)?;
@@ -46,7 +47,7 @@ impl Tls {
         })))
     }
 
-    /// For clients that connect now.
+    /// Returns the current configuration for incoming client connections.
     pub fn api(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.0.current.load().1.api)
     }
@@ -57,12 +58,12 @@ impl Tls {
         Arc::clone(&self.0.current.load().1.metrics)
     }
 
-    /// For other nodes that connect now.
+    /// Returns the current configuration for incoming connections from other nodes.
     pub fn peer(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.0.current.load().1.peer)
     }
 
-    /// For connecting to another node now, and the name that its certificate must have.
+    /// Returns the current configuration for connecting to `node`, and the name that its certificate must have.
     pub fn dial(&self, node: u64) -> io::Result<(Arc<ClientConfig>, ServerName<'static>)> {
         let current = self.0.current.load();
         let name = NodeName {
@@ -73,7 +74,8 @@ impl Tls {
         Ok((Arc::clone(&current.1.dial), name))
     }
 
-    /// The node of this cluster that a caller's certificate names; an error says what it names instead.
+    /// Returns the id of the node that a caller's certificate identifies. Fails if the caller is not a node of this
+    /// cluster; the error lists the certificate's names.
     pub fn caller(&self, certificate: Option<&CertificateDer<'_>>) -> Result<u64, String> {
         let certificate = certificate.ok_or("the caller did not present a certificate")?;
         let read = Certificate::parse(certificate)?;
@@ -88,18 +90,18 @@ impl Tls {
         })
     }
 
-    /// The authority that vouches for this node.
+    /// Returns the digest of the authority at the root of this node's certificate chain.
     pub fn authority(&self) -> Digest {
         self.0.current.load().1.authority
     }
 
-    /// Whether two thirds of the life of this node's certificate are over.
+    /// Returns whether two thirds of the validity period of this node's certificate have elapsed.
     pub fn is_to_renew(&self) -> bool {
         let own = &self.0.current.load().1.own;
         own.until.duration_since(SystemTime::now()).unwrap_or_default() < own.life() / 3
     }
 
-    /// Signs for the key that a node has made, if the authority's key is on this machine.
+    /// Signs a certificate for another node's public key. Fails unless the authority's key is on this machine.
     pub fn sign(&self, holder: &Subject, days: u32, public_key: &[u8]) -> Result<Signed, Error> {
         let options = &self.0.options;
         let authority = Authority::open(&options.authority, &options.authority_key)?;
@@ -110,7 +112,8 @@ impl Tls {
         })
     }
 
-    /// Reads the files again whenever they have changed. Broken ones change nothing. Never ends.
+    /// Reloads the files whenever they change, and never returns. If the new files are invalid, the previous
+    /// configuration remains active.
     pub async fn keep(self) {
         let mut broken = None;
         loop {
@@ -126,7 +129,8 @@ impl Tls {
                     tracing::info!(node = self.0.node, "reloaded the changed certificates");
                 }
                 Err(error) => {
-                    // Several files are not written in one moment: it counts if it is still so at the next look, and is told once.
+                    // The files are not all replaced at the same moment, so an error may be transient. Report it only
+                    // if the next check finds the same error, and only once.
                     let (times, known) = broken.take().unwrap_or((0, error.clone()));
                     let times = if known == error { times + 1 } else { 1 };
                     if times == 2 {
@@ -142,7 +146,7 @@ impl Tls {
         }
     }
 
-    /// Whether the files have changed, in which case they are in force now.
+    /// Reloads the files if they have changed, and returns whether they had.
     fn look(&self) -> Result<bool, Error> {
         let inner = &self.0;
         let files = Files::read(&inner.options)?;
@@ -168,7 +172,7 @@ mod tests {
 
     use super::*;
 
-    /// A folder with an authority and certificates of these nodes.
+    /// Creates a directory with an authority and a certificate for each of `nodes`.
     fn folder(nodes: &[u64]) -> (tempfile::TempDir, Authority) {
         let dir = tempfile::tempdir().unwrap();
         let options = options(dir.path(), 1);

@@ -35,7 +35,7 @@ pub fn web_roots(ca: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, Stri
         tracing::warn!(%error, "some of this machine's trusted certificates cannot be read");
     }
     let mut roots = system.certs;
-    // Most machines have a few that are too old to be parsed.
+    // Most machines trust a few roots that are too old to be parsed.
     roots.retain(|root| anchor_from_trusted_cert(root).is_ok());
     roots.extend_from_slice(BUNDLED_ROOTS);
     roots.extend(ca.map(web_authorities).transpose()?.into_iter().flatten());

@@ -10,8 +10,8 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use muster_cli::exit;
 
-/// Serves RocksDB too. It saves a seventh of the CPU time per job and half of the memory of a long queue
-/// (docs/internals/performance.md).
+/// The global allocator, which RocksDB also uses. jemalloc saves a seventh of the CPU time per job and half of the
+/// memory of a long queue (docs/internals/performance.md).
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -80,7 +80,7 @@ pub(crate) fn main() -> ExitCode {
             Command::Server(args) => served(muster_server::server(args).await),
             Command::Dev(args) => served(muster_server::dev(args).await),
             Command::TestServer(args) => {
-                // Its data has been removed, so its nodes must not shut down in order.
+                // The test server has already removed its data, so exit without shutting the nodes down gracefully.
                 let code = served(muster_server::test_server(args).await);
                 signal_hook::low_level::exit(i32::from(code))
             }
@@ -97,7 +97,8 @@ pub(crate) fn main() -> ExitCode {
             Command::Client(command) => muster_cli::run(command, Cli::command()).await,
         }
     });
-    // Whoever reads the output lacks some of it, and the command may have changed something.
+    // Some output could not be written although the command may have changed something, so the outcome is unknown to
+    // the caller.
     let code = if code == exit::OK && muster_print::is_lost() {
         exit::UNKNOWN
     } else {
@@ -106,8 +107,10 @@ pub(crate) fn main() -> ExitCode {
     ExitCode::from(code)
 }
 
-/// The end of a server. One that failed ends at once and closes nothing: after a failed write RocksDB's threads pause for a second
-/// and an ordinary exit waits for them, or for a disk that hangs.
+/// Returns the exit code of a server that stopped normally, or exits the process immediately if the server failed.
+///
+/// A failed server skips all cleanup. After a failed write, RocksDB's threads pause for a second, and a normal exit
+/// would wait for them or for a hung disk.
 fn served(outcome: Result<(), muster_server::Error>) -> u8 {
     match outcome {
         Ok(()) => exit::OK,

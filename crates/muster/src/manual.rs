@@ -6,7 +6,7 @@ use clap::{CommandFactory, Parser};
 
 use super::Cli;
 
-/// A page, the words of a command in it, and whether it stands in a block to be typed.
+/// A command in the manual: its page, its words, and whether it is in a code block rather than inline.
 struct DocumentedCommand {
     page: PathBuf,
     words: Vec<String>,
@@ -24,7 +24,7 @@ fn pages(dir: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// All commands that begin with `muster`, in blocks of code and between backticks.
+/// Returns all `muster` commands in the manual's code blocks and inline code.
 fn shown() -> Vec<DocumentedCommand> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut files = vec![root.join("README.md"), root.join("ARCHITECTURE.md")];
@@ -54,7 +54,7 @@ fn shown() -> Vec<DocumentedCommand> {
     found
 }
 
-/// The commands of a line that call this program, split into words as a shell does it.
+/// Returns the `muster` commands in a line, split into words as a shell would split them.
 fn commands(line: &str) -> Vec<Vec<String>> {
     let mut commands = vec![Vec::new()];
     let mut word: Option<String> = None;
@@ -89,13 +89,13 @@ fn commands(line: &str) -> Vec<Vec<String>> {
     commands
 }
 
-/// Stands for something, as in `muster job get ID`.
+/// Returns whether a word is a placeholder, such as `ID` in `muster job get ID`.
 fn is_placeholder(word: &str) -> bool {
     let name = word.len() > 1 && word.chars().all(|letter| letter.is_ascii_uppercase() || letter == '-');
     name || word.contains(['…', '[', '$'])
 }
 
-/// What is wrong with the verbs and options of a command, whatever it says of values.
+/// Returns an error message if a command uses an unknown subcommand or option. Values are not checked.
 fn unknown(root: &clap::Command, words: &[String]) -> Option<String> {
     let mut command = root;
     let mut value = false;

@@ -24,7 +24,7 @@ pub(crate) async fn run(bench: &mut Bench) -> Result<Figures> {
     Ok(figures)
 }
 
-/// Enqueues until the budget is used up. The times are those of batches.
+/// Enqueues batches until the budget is exhausted. The returned latencies are per batch.
 pub(super) async fn call(bench: &Bench, budget: &Arc<Budget>, queue: &str, bar: &ProgressBar) -> Result<Enqueued> {
     let (batch, bytes) = (bench.args.batch, bench.args.payload_bytes);
     let target = bench.target(queue);

@@ -5,7 +5,7 @@ use anyhow::Result;
 use super::{Bench, Runner, bar, batch};
 use crate::report::Figures;
 
-/// Parts into which the queue is filled and emptied. The first and the last one are shown.
+/// The number of stages in which the queue is filled and then drained. Only the first and last stages are reported.
 const PARTS: u64 = 10;
 
 pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Figures>> {

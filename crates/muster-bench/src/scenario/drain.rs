@@ -8,9 +8,9 @@ use tokio::time::Instant;
 use super::{Bench, Runner, bar, payload};
 use crate::report::Figures;
 
-/// Jobs of one call while the queue is filled.
+/// The number of jobs per call while filling the queue.
 const FILL: u64 = 1_000;
-/// More would measure the filling.
+/// The maximum number of jobs to drain. With more, filling the queue would dominate the run.
 const JOBS_MAX: u64 = 100_000;
 
 pub(crate) async fn run(bench: &mut Bench) -> Result<Figures> {
@@ -24,14 +24,14 @@ pub(crate) async fn run(bench: &mut Bench) -> Result<Figures> {
     let time = Duration::from_secs(bench.args.seconds);
     let measured = runner.succeeded_within(time, jobs, &bar).await?;
     let figures = meter.end(measured, 0, None, None).await?;
-    // What was not reached in time is not measured, and not left behind.
+    // Drain the remaining jobs without measuring them, so that the queue is left empty.
     runner.until_succeeded(jobs, &bar).await?;
     bar.finish_and_clear();
     runner.stop().await?;
     Ok(figures)
 }
 
-/// Fills a queue for as long as a measurement may take; returns with how many jobs.
+/// Fills a queue for at most the duration of one measurement, and returns the number of jobs enqueued.
 async fn fill(bench: &Bench, queue: &str) -> Result<u64> {
     let jobs = bench.args.jobs.min(JOBS_MAX);
     let bar = bar("filling a queue", jobs);

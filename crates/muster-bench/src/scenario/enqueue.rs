@@ -13,7 +13,7 @@ use super::{Bench, Budget, bar, payload};
 use crate::measure::Times;
 use crate::report::Figures;
 
-/// What callers did.
+/// The combined results of all callers.
 pub(super) struct Enqueued {
     pub(super) jobs: u64,
     pub(super) errors: u64,
@@ -25,7 +25,7 @@ pub(crate) async fn run(bench: &mut Bench, callers: u32) -> Result<Figures> {
     let name = format!("enqueue, {callers} callers");
     let bar = bar(&name, bench.args.jobs);
     let epoch = Instant::now();
-    // Opens the stream.
+    // Open the enqueue stream before the measurement starts.
     let warm_up = bench
         .client
         .enqueue_raw(
@@ -42,7 +42,8 @@ pub(crate) async fn run(bench: &mut Bench, callers: u32) -> Result<Figures> {
     Ok(figures)
 }
 
-/// Enqueues with so many callers until the budget is used up. Payloads carry the time since `epoch`.
+/// Runs `callers` concurrent producers until the budget is exhausted. Each payload contains its creation time, relative
+/// to `epoch`.
 pub(super) async fn call(
     bench: &Bench,
     budget: &Arc<Budget>,
@@ -87,7 +88,8 @@ pub(super) async fn call(
     }
 }
 
-/// Ends at its first error: one that persists would otherwise only fill the time.
+/// Enqueues jobs one at a time. Stops at the first error, because a persistent error would otherwise repeat until time
+/// runs out.
 async fn caller(
     client: Client,
     budget: Arc<Budget>,

@@ -9,14 +9,15 @@ use tokio::time::Instant;
 use super::{Bench, Runner, bar, payload, start, to};
 use crate::report::{Figures, Operation};
 
-/// How long `retention` keeps ended jobs.
+/// The retention period of finished jobs in the `retention` scenario.
 const KEPT: Duration = Duration::from_mins(1);
-/// Jobs that `search` enqueues at once. The first of them is tagged, and all have one correlation id.
+/// The number of jobs that `search` enqueues per round. All jobs of a round share a correlation id, and the first one
+/// is tagged.
 const ROUND: u64 = 2_000;
-/// How often each search is made.
+/// The number of times that each search is repeated.
 const TRIES: u64 = 21;
 
-/// Runs `--jobs` at the last `--rate`, with a row for each `--seconds`.
+/// Runs `--jobs` jobs at the last `--rate`, and reports one row per `--seconds` interval.
 pub(crate) async fn retention(bench: &mut Bench) -> Result<Vec<Figures>> {
     ensure!(
         bench.args.spawn,
@@ -52,11 +53,11 @@ pub(crate) async fn retention(bench: &mut Bench) -> Result<Vec<Figures>> {
     Ok(rows)
 }
 
-/// Lets `--jobs` end, then asks for the first page by each sort of filter.
+/// Runs `--jobs` jobs to completion, then measures the latency of the first result page for each type of filter.
 pub(crate) async fn search(bench: &mut Bench) -> Result<Vec<Operation>> {
     let queue = bench.queue();
     let times = fill(bench, &queue).await?;
-    // Each try is about another round, so that it does not find the blocks of the one before in a cache.
+    // Each repetition targets a different round, so that it does not benefit from blocks cached by the previous one.
     let rounds = (0..TRIES).map(|number| (number * times.len() as u64 / TRIES) as usize);
     type Filter<'a> = &'a dyn Fn(&mut JobSearch, usize);
     let filters: [(&str, Filter); 6] = [
@@ -87,7 +88,7 @@ pub(crate) async fn search(bench: &mut Bench) -> Result<Vec<Operation>> {
     Ok(operations)
 }
 
-/// Runs the jobs in rounds. Returns when each round was enqueued.
+/// Runs the jobs in rounds, and returns the time at which each round was enqueued.
 async fn fill(bench: &Bench, queue: &str) -> Result<Vec<SystemTime>> {
     let (all, now) = (bench.args.jobs, Instant::now());
     let bar = bar("filling the history", all);
@@ -112,7 +113,7 @@ async fn fill(bench: &Bench, queue: &str) -> Result<Vec<SystemTime>> {
     Ok(times)
 }
 
-/// Milliseconds until a page has jobs, or it is known that there are none.
+/// Returns the time in milliseconds until a search yields a non-empty page or finishes without results.
 async fn first_page(client: &Client, mut search: JobSearch) -> Result<f64> {
     let begin = Instant::now();
     loop {

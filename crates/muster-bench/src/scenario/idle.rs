@@ -9,9 +9,10 @@ use super::Bench;
 use crate::process;
 use crate::report::Operation;
 
-/// For what the work before left to do.
+/// The time allowed for background work from earlier scenarios to finish.
 const SETTLE: Duration = Duration::from_secs(3);
-/// CPU time is counted in steps of 10 ms per process; a shorter look could not see 1 %.
+/// The minimum measurement period. CPU time has a resolution of 10 ms per process, so a shorter period could not
+/// resolve 1% usage.
 const SECONDS_MIN: u64 = 10;
 
 pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Operation>> {
@@ -19,7 +20,7 @@ pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Operation>> {
         !bench.pids.is_empty(),
         "the idle scenario measures the server processes, so it requires --spawn or --server-pids"
     );
-    // This program asks nothing meanwhile.
+    // The benchmark sends no requests during this scenario.
     sleep(SETTLE).await;
     let time = Duration::from_secs(bench.args.seconds.max(SECONDS_MIN));
     let read = |bench: &Bench| process::cpu_seconds(&bench.pids).zip(process::written_bytes(&bench.pids));

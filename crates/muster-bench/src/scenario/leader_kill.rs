@@ -15,12 +15,12 @@ use crate::plot::{Plot, Scale};
 use crate::report::Operation;
 
 const KILLS: u32 = 5;
-/// Load before the kill, and after the first acknowledgement behind it.
+/// How long the load runs before the kill, and again after the first acknowledgement that follows the kill.
 const AROUND: Duration = Duration::from_secs(2);
-/// Width of the spans whose acknowledgements are counted for the plot.
+/// The width of the time buckets in which acknowledgements are counted for the plot.
 const SPAN: Duration = Duration::from_millis(50);
 
-/// Measured, and a plot of the kill with the longest gap.
+/// Returns the measurements, and a plot of the kill with the longest gap between acknowledgements.
 pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Result<(Vec<Operation>, Plot)> {
     let cluster = own(cluster)?;
     let mut gaps = Operation::new("leader killed: longest time without an acknowledgement", "s");
@@ -45,7 +45,7 @@ pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Res
 struct Kill {
     gap: Duration,
     failed: u32,
-    /// When calls were acknowledged, from the beginning of the load.
+    /// The times at which calls were acknowledged, relative to the start of the load.
     acknowledged: Vec<Duration>,
 }
 
@@ -83,7 +83,7 @@ async fn kill_once(bench: &mut Bench, cluster: &mut Cluster) -> Result<Kill> {
     }
     sleep(AROUND).await;
     cluster.kill(leader - 1)?;
-    // The client repeats the call until there is a leader again, or its deadline ends the measurement.
+    // The client retries until a new leader is elected. If the call's deadline passes first, the scenario fails.
     let now = Instant::now();
     let first = bench.client.enqueue_raw(payload(32, now, now), to(&queue)).await;
     first.context("waiting for an acknowledgement by the next leader")?;
@@ -111,7 +111,7 @@ async fn kill_once(bench: &mut Bench, cluster: &mut Cluster) -> Result<Kill> {
     Ok(kill)
 }
 
-/// Between two of these times, which are in order.
+/// Returns the longest interval between consecutive elements of `times`, which must be sorted.
 fn longest_gap(times: &[Duration]) -> Duration {
     let gaps = times.windows(2).filter_map(|pair| match pair {
         [one, next] => next.checked_sub(*one),
@@ -126,7 +126,7 @@ fn plot(acknowledged: &[Duration]) -> Plot {
         .map_or(0, |last| (last.as_millis() / SPAN.as_millis()) as usize);
     let mut counts = vec![0.0; spans];
     for time in acknowledged {
-        // The last span is not whole.
+        // The last bucket is incomplete, so it is omitted.
         if let Some(count) = counts.get_mut((time.as_millis() / SPAN.as_millis()) as usize) {
             *count += 1.0 / SPAN.as_secs_f64();
         }

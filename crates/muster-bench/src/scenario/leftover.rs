@@ -6,14 +6,14 @@ use tokio::task::JoinSet;
 
 use super::Bench;
 
-/// Jobs cancelled at the same time.
+/// The number of jobs that are cancelled concurrently.
 const AT_ONCE: u32 = 256;
 
 impl Bench {
-    /// Cancels the jobs in the queues of this run; returns how many there were.
+    /// Cancels all live jobs in this run's queues, and returns the number of jobs cancelled.
     pub(crate) async fn cancel_leftover(&self) -> Result<u64> {
         let mut owners = vec![self.client.clone()];
-        // Other tenants of measurements have names that begin so.
+        // The additional tenants that scenarios create all have the prefix `bench-`.
         let tenants = self.client.tenants().await.context("listing the tenants")?;
         for tenant in tenants {
             if tenant.name.starts_with("bench-") && tenant.live() > 0 {
@@ -48,7 +48,7 @@ async fn cancel_all(client: &Client, queue: String) -> Result<u64> {
         while let Some(call) = calls.join_next().await {
             match call.context("joining a caller")? {
                 Ok(_) => cancelled += 1,
-                // It has ended meanwhile.
+                // The job has finished since it was listed.
                 Err(error) if error.is_not_found() => {}
                 Err(error) => return Err(error).context("cancelling a remaining job"),
             }

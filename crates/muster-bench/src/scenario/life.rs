@@ -1,4 +1,5 @@
-//! The life scenario: producers and workers run concurrently, and jobs are measured from enqueue to durable completion.
+//! The `life` scenario: producers and workers run concurrently, and jobs are measured from enqueue to durable
+//! completion.
 
 use anyhow::Result;
 use tokio::time::Instant;

@@ -39,23 +39,23 @@ use crate::measure::{Quantiles, Times};
 use crate::process;
 use crate::report::Figures;
 
-/// Kind of all jobs here.
+/// The kind of all benchmark jobs.
 const KIND: &str = "muster-bench";
-/// Jobs at once when a queue is emptied without being measured.
+/// The worker concurrency for draining a queue outside a measurement.
 const CLEANERS: u32 = 512;
-/// A queue that does not get emptier for so long will not get empty.
+/// How long a queue can go without progress before the scenario fails.
 const STALL: Duration = Duration::from_secs(15);
 
-/// What the scenarios share.
+/// State shared by all scenarios.
 pub(crate) struct Bench {
     pub client: Client,
-    /// Makes further ones.
+    /// Builds additional clients.
     clients: ClientBuilder,
     pids: Vec<u32>,
     pub args: BenchArgs,
     run: String,
     queues: u32,
-    /// The other tenant whose turn it is.
+    /// The number of the background tenant that receives the next job, in round-robin order.
     next_tenant: Arc<AtomicU32>,
 }
 
@@ -73,25 +73,25 @@ impl Bench {
         }
     }
 
-    /// Connects anew after nodes were started again.
+    /// Reconnects the client after nodes have been restarted.
     async fn reconnect(&mut self, pids: Vec<u32>) -> Result<()> {
         self.client = self.other_client().await?;
         self.pids = pids;
         Ok(())
     }
 
-    /// A queue that nobody else uses.
+    /// Returns the name of a new, unused queue.
     fn queue(&mut self) -> String {
         self.queues += 1;
         self.queue_name(self.queues)
     }
 
-    /// Queues count from 1.
+    /// Returns the name of this run's queue with the given number. Numbers start at 1.
     fn queue_name(&self, number: u32) -> String {
         format!("bench-{}-{number}", self.run)
     }
 
-    /// For jobs of the other tenants, if there are any, else of the client's.
+    /// Returns a target that spreads jobs over the background tenants, or uses the client's tenant if there are none.
     fn target(&self, queue: &str) -> Target {
         Target::spread(queue, self.args.tenants, Arc::clone(&self.next_tenant))
     }
@@ -104,7 +104,7 @@ impl Bench {
         })
     }
 
-    /// So many jobs, however long it takes.
+    /// Returns a budget of `jobs` jobs with effectively no time limit.
     fn budget_of(jobs: u64) -> Arc<Budget> {
         Arc::new(Budget {
             left: AtomicU64::new(jobs),
@@ -112,7 +112,7 @@ impl Bench {
         })
     }
 
-    /// A second connection, as a worker in another process would have.
+    /// Opens a separate connection, as a worker in another process would.
     async fn other_client(&self) -> Result<Client> {
         self.clients.clone().connect().await.context("connecting the worker")
     }
@@ -130,7 +130,7 @@ impl Bench {
         })
     }
 
-    /// Runs what is in the queue, unmeasured.
+    /// Drains the queue without measuring it.
     async fn empty(&self, queue: &str, jobs: u64) -> Result<()> {
         let bar = bar(&format!("emptying {queue}"), jobs);
         let runner = Runner::start(self, queue, CLEANERS, |_, _| {}).await?;
@@ -141,14 +141,14 @@ impl Bench {
     }
 }
 
-/// How much one measurement may do.
+/// The job count and time limit of one measurement.
 pub(crate) struct Budget {
     left: AtomicU64,
     until: Instant,
 }
 
 impl Budget {
-    /// Takes `count` jobs; false when jobs or time are used up.
+    /// Takes `count` jobs from the budget. Returns `false` if too few jobs remain or the time limit has passed.
     fn take(&self, count: u64) -> bool {
         Instant::now() < self.until
             && self
@@ -157,13 +157,13 @@ impl Budget {
                 .is_ok()
     }
 
-    /// Nothing more is taken.
+    /// Exhausts the budget, so that no further jobs can be taken.
     fn end(&self) {
         self.left.store(0, Ordering::Relaxed);
     }
 }
 
-/// Between the begin and the end of a measurement.
+/// A measurement in progress, holding the counter values from its start.
 struct Meter {
     client: Client,
     name: String,
@@ -176,7 +176,7 @@ struct Meter {
 }
 
 impl Meter {
-    /// Since the begin.
+    /// Returns the seconds elapsed since the measurement started.
     fn seconds(&self) -> f64 {
         self.begin.elapsed().as_secs_f64()
     }
@@ -217,7 +217,7 @@ impl Meter {
     }
 }
 
-/// How far the log has grown, by the leader's word when it can be reached.
+/// Returns the last log index, as reported by the leader if it is reachable.
 async fn log_index(client: &Client) -> Result<u64> {
     Ok(client
         .cluster_status()
@@ -226,7 +226,8 @@ async fn log_index(client: &Client) -> Result<u64> {
         .last_log_index)
 }
 
-/// Bytes that cannot be compressed, others each time: what is sent and stored is as large as it looks.
+/// Returns incompressible bytes that differ on each call, so that compression cannot reduce the amount of data sent and
+/// stored.
 fn noise(bytes: u32) -> Vec<u8> {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     // Marsaglia, *Xorshift RNGs*, 2003.
@@ -242,7 +243,7 @@ fn noise(bytes: u32) -> Vec<u8> {
     data
 }
 
-/// A payload that carries the time at which it was due, in microseconds since `epoch`.
+/// Builds a job whose payload starts with the time at which it was due, in microseconds since `epoch`.
 fn payload(bytes: u32, epoch: Instant, due: Instant) -> RawJob {
     let mut data = noise(bytes);
     let stamp = (due.saturating_duration_since(epoch).as_micros() as u64).to_le_bytes();
@@ -252,7 +253,7 @@ fn payload(bytes: u32, epoch: Instant, due: Instant) -> RawJob {
     RawJob::new(KIND, data)
 }
 
-/// From when jobs were due to the start of their handlers.
+/// Collects start latencies: the time from when each job was due until its handler started.
 #[derive(Clone)]
 struct Starts {
     epoch: Instant,
@@ -260,7 +261,7 @@ struct Starts {
 }
 
 impl Starts {
-    /// Of jobs whose payloads carry the time since `epoch`.
+    /// Creates a collector for jobs whose payload timestamps are relative to `epoch`.
     fn new(epoch: Instant) -> Result<Self> {
         let times = Arc::new(Mutex::new(Times::new()?));
         Ok(Self { epoch, times })
@@ -270,7 +271,7 @@ impl Starts {
         self.epoch
     }
 
-    /// A job starts now.
+    /// Records the latency of a job that is starting now.
     fn note(&self, payload: &RawPayload) {
         if let Some(age) = age(payload, self.epoch) {
             self.times.lock().unwrap_or_else(PoisonError::into_inner).add(age);
@@ -282,7 +283,7 @@ impl Starts {
     }
 }
 
-/// How long ago the payload was due.
+/// Returns the time elapsed since the payload's job was due.
 fn age(payload: &RawPayload, epoch: Instant) -> Option<Duration> {
     let stamp: [u8; 8] = payload.data.get(..8)?.try_into().ok()?;
     Some(
@@ -296,7 +297,7 @@ fn to(queue: &str) -> Enqueue {
     Enqueue::new().queue(queue)
 }
 
-/// Shows on standard error what is being done: a bar on a terminal, else a line.
+/// Reports the current step on standard error: as a progress bar on a terminal, and otherwise as a single line.
 fn bar(name: &str, jobs: u64) -> ProgressBar {
     if jobs > 0 && !std::io::stderr().is_terminal() {
         muster_print::remark(name);
@@ -316,7 +317,7 @@ struct Runner {
 }
 
 impl Runner {
-    /// Serves the tenants to which a [`Target`] sends jobs.
+    /// Starts a worker for the tenants to which a [`Target`] sends jobs.
     async fn start(
         bench: &Bench,
         queue: &str,
@@ -327,7 +328,7 @@ impl Runner {
         Self::of_tenants(bench, all, queue, concurrency, seen).await
     }
 
-    /// `tenants`: whom it serves; the client's when there is none.
+    /// Starts a worker for the given tenants, or for the client's tenant if `tenants` is empty.
     async fn of_tenants(
         bench: &Bench,
         tenants: &[&str],
@@ -353,18 +354,18 @@ impl Runner {
         let (stop, stopped) = oneshot::channel::<()>();
         let stats = Box::new(worker.stats_handle());
         let task = tokio::spawn(worker.run_until(async {
-            // Dropping the other end stops as well.
+            // Dropping the sender also stops the worker.
             let _ = stopped.await;
         }));
         Ok(Self { stats, stop, task })
     }
 
-    /// Waits until so many jobs have succeeded.
+    /// Waits until `jobs` jobs have succeeded.
     async fn until_succeeded(&self, jobs: u64, bar: &ProgressBar) -> Result<()> {
         self.succeeded_within(Duration::MAX, jobs, bar).await.map(drop)
     }
 
-    /// The same, but no longer than this. Returns how many have succeeded.
+    /// Waits until `jobs` jobs have succeeded or `time` has elapsed, and returns the number of jobs that succeeded.
     async fn succeeded_within(&self, time: Duration, jobs: u64, bar: &ProgressBar) -> Result<u64> {
         let begin = Instant::now();
         let (mut last, mut moved_at) = (0, begin);

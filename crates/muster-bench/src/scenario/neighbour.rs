@@ -15,15 +15,17 @@ use super::target::Target;
 use super::{Bench, Runner, Starts, bar, payload, to};
 use crate::report::Figures;
 
-/// How many times as much its neighbour enqueues.
+/// The noisy tenant's enqueue rates, as multiples of the quiet tenant's rate.
 const TIMES: [u32; 3] = [10, 100, 1_000];
-/// Callers of the neighbour. Each awaits one call before the next, so what a busy cluster has not answered is bounded.
+/// The number of the noisy tenant's callers. Each waits for a response before its next call, which bounds the calls in
+/// flight on a busy cluster.
 const CALLERS: u32 = 16;
-/// Callers of a flood, and jobs of each call.
+/// The number of callers in a flood, and the number of jobs per call.
 const FLOOD: (u32, u32) = (250, 100);
 const NOISY: &str = "bench-noisy";
 
-/// One row for each load of the neighbour, about the jobs of the quiet tenant; CPU time is per job of all.
+/// Returns one row per load level of the noisy tenant. The rows describe the quiet tenant's jobs, except that CPU time
+/// is divided by the jobs of all tenants.
 pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Figures>> {
     make_tenant(&bench.client, NOISY).await?;
     let noisy = bench.client.with_tenant(NOISY)?;
@@ -36,21 +38,22 @@ pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Figures>> {
     Ok(all)
 }
 
-/// What the neighbour does.
+/// The load that the noisy tenant generates.
 struct Load {
     name: String,
     callers: u32,
-    /// Jobs of a call.
+    /// The number of jobs per call.
     batch: u32,
-    /// Between the calls of one caller, if the cluster answers in time.
+    /// The interval between one caller's calls, provided that the cluster responds in time.
     every: Duration,
 }
 
 impl Load {
-    /// So many times as much as the quiet tenant, which enqueues `quiet` jobs per second.
+    /// Returns a load of `times` times the quiet tenant's rate, which is `quiet` jobs per second.
     fn of_rate(quiet: u32, times: u32) -> Self {
         let rate = quiet * times;
-        // Calls of one job until each caller would have to make one every 10 ms.
+        // Send one job per call, and use batches only where a caller would otherwise have to call more often than about
+        // every 10 ms.
         let batch = (rate / (CALLERS * 100)).max(1);
         Self {
             name: format!("beside {times} times as much"),
@@ -60,7 +63,7 @@ impl Load {
         }
     }
 
-    /// As much as the cluster takes, from so many callers that it can only make them wait.
+    /// Returns a load that saturates the cluster, from so many callers that the cluster has to make them wait.
     fn flood() -> Self {
         let (callers, batch) = FLOOD;
         Self {
@@ -109,7 +112,7 @@ async fn beside(bench: &mut Bench, noisy: &Client, load: Option<Load>) -> Result
     let mut figures = meter
         .end(all, done.errors, done.times.quantiles(), starts.quantiles())
         .await?;
-    // The neighbour's part of the rate is what the cluster took of what it was offered.
+    // Label the row with the rate that the cluster accepted from the noisy tenant, which can be below the offered rate.
     if load.is_some() {
         figures.name = format!("{} ({:.0}/s)", figures.name, beside as f64 / seconds);
     }
@@ -120,7 +123,8 @@ async fn beside(bench: &mut Bench, noisy: &Client, load: Option<Load>) -> Result
     Ok(figures)
 }
 
-/// Jobs of the neighbour, as many as its load says, or as the cluster takes.
+/// The noisy tenant's running callers. They enqueue at the load's rate, or as fast as the cluster accepts if that is
+/// slower.
 struct Noise {
     stop: Arc<AtomicBool>,
     accepted: Arc<AtomicU64>,
@@ -160,7 +164,7 @@ impl Noise {
         noise
     }
 
-    /// How many jobs were accepted.
+    /// Stops the callers and returns the number of jobs accepted.
     async fn stop(mut self) -> Result<u64> {
         self.stop.store(true, Ordering::Relaxed);
         while let Some(caller) = self.callers.join_next().await {

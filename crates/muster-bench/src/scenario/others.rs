@@ -11,12 +11,12 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::{Bench, bar, payload};
 
-/// Jobs per second of all of them together.
+/// The combined enqueue rate of all background tenants, in jobs per second.
 const RATE: u32 = 100;
-/// Callers that make them.
+/// The number of concurrent callers that create the tenants.
 const CALLERS: u32 = 64;
 
-/// Makes a tenant, unless an earlier measurement did.
+/// Creates a tenant, unless an earlier measurement has already created it.
 pub(super) async fn make_tenant(client: &Client, name: &str) -> Result<()> {
     match client.create_tenant(NewTenant::new(name)).await {
         Ok(_) => Ok(()),
@@ -25,7 +25,7 @@ pub(super) async fn make_tenant(client: &Client, name: &str) -> Result<()> {
     }
 }
 
-/// Makes as many as the arguments ask for.
+/// Creates the number of background tenants given by `--tenants`.
 pub(crate) async fn make_tenants(bench: &Bench) -> Result<()> {
     let count = bench.args.tenants;
     let bar = bar("creating tenants", u64::from(count));
@@ -55,7 +55,7 @@ pub(super) fn name(number: u32) -> String {
     format!("bench-other-{number}")
 }
 
-/// Their jobs, one tenant's after the other's. None without such tenants.
+/// Enqueues jobs for the background tenants in round-robin order. Does nothing if there are no background tenants.
 pub(super) struct Others {
     stop: Arc<AtomicBool>,
     jobs: Option<JoinHandle<Result<u64>>>,
@@ -67,7 +67,7 @@ impl Others {
         if bench.args.tenants == 0 {
             return Ok(Self { stop, jobs: None });
         }
-        // They share no frames with those that are measured.
+        // Use a separate connection, so that these jobs do not share frames with the measured jobs.
         let client = bench.other_client().await?;
         let (bytes, target, over) = (bench.args.payload_bytes, bench.target(queue), Arc::clone(&stop));
         let jobs = tokio::spawn(async move {
@@ -91,7 +91,7 @@ impl Others {
         Ok(Self { stop, jobs: Some(jobs) })
     }
 
-    /// How many jobs were accepted.
+    /// Stops the load and returns the number of jobs accepted.
     pub(super) async fn stop(self) -> Result<u64> {
         self.stop.store(true, Ordering::Relaxed);
         match self.jobs {

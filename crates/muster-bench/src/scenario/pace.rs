@@ -14,8 +14,9 @@ use super::{Budget, payload};
 use crate::clock::Clock;
 use crate::measure::Times;
 
-/// Enqueues at this rate until the budget is used up. Times count from when a call was due, not from when it was made: else a slow
-/// moment would hide the calls that it held up. Payloads carry the time at which they were due.
+/// Enqueues `rate` jobs per second until the budget is exhausted. Latency is measured from when a call was due rather
+/// than from when it was made, because a stall would otherwise hide the calls that it delayed (coordinated omission).
+/// Each payload contains the time at which it was due.
 pub(super) async fn pace(
     client: &Client,
     rate: u32,

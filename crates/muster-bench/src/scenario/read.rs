@@ -13,7 +13,7 @@ use super::{Bench, Budget, bar, payload, to};
 use crate::measure::Times;
 use crate::report::Figures;
 
-/// Measures reads of one job with so many callers.
+/// Measures reads of a single job by `callers` concurrent callers.
 pub(crate) async fn run(bench: &mut Bench, callers: u32, stale: bool) -> Result<Figures> {
     let queue = bench.queue();
     let how = if stale { "stale read" } else { "read" };
@@ -54,7 +54,7 @@ pub(crate) async fn run(bench: &mut Bench, callers: u32, stale: bool) -> Result<
     Ok(figures)
 }
 
-/// Ends at its first error.
+/// Reads the job repeatedly, until the budget is exhausted or an error occurs.
 async fn caller(
     client: Client,
     budget: Arc<Budget>,

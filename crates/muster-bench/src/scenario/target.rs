@@ -8,7 +8,8 @@ use muster_client::Enqueue;
 use super::others::name;
 use super::to;
 
-/// A queue of the client's tenant, or the queues of that name of the other tenants in turn.
+/// The destination of jobs: a queue of the client's tenant, or the queue of that name in each background tenant in
+/// turn.
 #[derive(Clone)]
 pub(super) struct Target {
     queue: Arc<str>,
@@ -17,12 +18,13 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// The client's tenant.
+    /// Returns a target for a queue of the client's tenant.
     pub(super) fn own(queue: &str) -> Self {
         Self::spread(queue, 0, Arc::default())
     }
 
-    /// So many others, beginning with number `next`; none: the client's.
+    /// Returns a target that cycles through `others` background tenants, starting with number `next`. If `others` is 0,
+    /// it uses the client's tenant.
     pub(super) fn spread(queue: &str, others: u32, next: Arc<AtomicU32>) -> Self {
         Self {
             queue: queue.into(),
@@ -31,7 +33,7 @@ impl Target {
         }
     }
 
-    /// Options of the next job.
+    /// Returns the enqueue options for the next job.
     pub(super) fn next(&self) -> Enqueue {
         let options = to(&self.queue);
         if self.others == 0 {

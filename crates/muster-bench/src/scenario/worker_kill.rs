@@ -16,15 +16,15 @@ use super::{Bench, KIND, Runner, bar};
 use crate::report::Operation;
 
 const KILLS: u32 = 5;
-/// Jobs per second while it happens.
+/// The enqueue rate during the scenario, in jobs per second.
 const RATE: u32 = 1_000;
-/// Jobs that the victim runs when it dies.
+/// The number of jobs that the victim is running when it is killed.
 const HELD: u32 = 64;
-/// For the victim to fill its slots, and for others to start what it ran.
+/// How long to wait for the victim to fill its slots, and for another worker to start the victim's jobs.
 const PATIENCE: Duration = Duration::from_mins(1);
 const LOOK: Duration = Duration::from_millis(5);
 
-/// Jobs whose worker is to die, then is dead.
+/// The jobs that the victim has started and that have not yet restarted on another worker.
 type Held = Arc<Mutex<HashSet<JobId>>>;
 
 pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Operation>> {
@@ -97,8 +97,8 @@ async fn until(what: &str, reached: impl Fn() -> bool) -> Result<()> {
     Ok(())
 }
 
-/// A worker whose jobs never end, on a thread of its own. Dropping it kills it: nothing of it runs any more, and its connections are
-/// closed, as the kernel does it for a process.
+/// A worker on its own thread whose jobs never finish. Dropping it simulates a killed process: all of its tasks stop
+/// and its connections are closed.
 struct Victim(Option<Runtime>);
 
 impl Victim {

@@ -25,11 +25,11 @@ use crate::probes::Readiness;
 use crate::run::{RunningNode, listen};
 use crate::{Error, ServerConfig};
 
-/// Between two looks at what is kept here and at the process.
+/// The interval at which the recorder's upkeep runs and the open-file count is updated.
 const LOOK: Duration = Duration::from_secs(5);
-/// Longest request that is read: a browser's has less.
+/// The maximum size of a request. Even a browser's request is smaller.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
-/// Wrong tries are not slowed down, so a key must be too long to guess.
+/// The minimum length of the key. Failed attempts are not throttled, so the key must be too long to guess.
 const KEY_BYTES_MIN: usize = 16;
 
 /// The sources of scrape-time metrics, one for each node that has started in this process.
@@ -41,7 +41,8 @@ impl Exporters {
         self.0.lock().push(node.exporter.clone());
     }
 
-    /// The metrics of the process, the first node's databases and, if one of the nodes is the leader, the cluster.
+    /// Renders the metrics of the process, of the first node's databases and, if one of the nodes is the leader, of the
+    /// cluster.
     async fn render(&self) -> io::Result<String> {
         let exporters = self.0.lock().clone();
         let first = exporters.first().cloned();
@@ -110,7 +111,7 @@ pub(crate) fn serve(
             let exporters = exporters.clone();
             let lacks_certificate = requires_certificate && scrape.certificate().is_none();
             tokio::spawn(async move {
-                // Whoever goes away before the answer asks again.
+                // Ignore errors: a scraper that disconnects before the response scrapes again later.
                 let _gone = answer(scrape, lacks_certificate, &figures, key_file, &readiness, &exporters).await;
             });
         }
@@ -118,7 +119,7 @@ pub(crate) fn serve(
     Ok(())
 }
 
-/// One request and its answer: scrapes are seconds apart.
+/// Serves a single request and closes the connection. Keep-alive is unnecessary, because scrapes are seconds apart.
 async fn answer(
     mut scrape: impl AsyncRead + AsyncWrite + Unpin,
     lacks_certificate: bool,
@@ -163,8 +164,8 @@ async fn answer(
     scrape.shutdown().await
 }
 
-/// The hash of the scrapers' key: hashes are compared in constant time. It is no API key, since metrics matter most while a node
-/// has no state to look one up in.
+/// Reads the scrapers' key and returns its hash, which can be compared in constant time. It is not an API key, because
+/// metrics matter most when a node has no state in which to look up API keys.
 pub(crate) fn key(file: &Path) -> Result<blake3::Hash, String> {
     let wrong = |reason: String| format!("[metrics] key_file {}: {reason}", file.display());
     let text = muster_text::file::read_secret(file).map_err(|error| wrong(error.to_string()))?;
@@ -178,7 +179,8 @@ pub(crate) fn key(file: &Path) -> Result<blake3::Hash, String> {
     Ok(blake3::hash(key.as_bytes()))
 }
 
-/// Reads the file each time, so that a new key needs no restart.
+/// Returns whether the request presents the key. The file is read each time, so that changing the key requires no
+/// restart.
 fn shows_key(request: &[u8], file: &Path) -> bool {
     let request = String::from_utf8_lossy(request);
     let shown = request.lines().find_map(|line| {

@@ -63,7 +63,7 @@ pub(crate) fn render(exporter: Option<&Exporter>) -> String {
     text.finish()
 }
 
-/// The first number after `key` in the line that starts with it.
+/// Returns the first number after `key` in the line that starts with `key`.
 fn value_of(text: &str, key: &str) -> Option<f64> {
     let rest = text.lines().find_map(|line| line.strip_prefix(key))?;
     rest.split_whitespace().next()?.parse().ok()

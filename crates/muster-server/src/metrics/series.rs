@@ -140,8 +140,8 @@ const SUMMARIES: &[(&str, &str)] = &[
 
 const PORTS: [&str; 3] = ["api", "peer", "metrics"];
 
-/// Makes all series that are known beforehand. Prometheus sees no growth in the first value of a series: an alert on the first backup that
-/// fails, or the first actor that crashes, needs a 0 before it.
+/// Registers all series that are known in advance, with a value of 0. Prometheus does not count the first sample of a
+/// series as an increase, so an alert on the first failed backup or the first actor crash needs an earlier sample of 0.
 pub(crate) fn begin_at_zero() {
     for &(name, help) in COUNTERS {
         describe_counter!(name, help);
@@ -151,7 +151,7 @@ pub(crate) fn begin_at_zero() {
         describe_gauge!(name, help);
         gauge!(name).set(0.0);
     }
-    // Not known yet.
+    // The age is not known yet.
     gauge!("muster_state_age_seconds").set(-1.0);
     for &(name, help) in SUMMARIES {
         describe_histogram!(name, help);
@@ -198,7 +198,7 @@ pub(crate) fn begin_at_zero() {
     }
 }
 
-/// The name, help text, label and label values of each counter with one label.
+/// Returns the name, help text, label and label values of each counter with one label.
 fn labelled_counters() -> [(&'static str, &'static str, &'static str, Vec<&'static str>); 9] {
     let bounds = [QuotaBound::Jobs, QuotaBound::Bytes, QuotaBound::EnqueueRate];
     let actors = [
@@ -278,7 +278,8 @@ mod tests {
     /// Labels of a metric, with their values.
     type Labels = Vec<(&'static str, Vec<&'static str>)>;
 
-    /// The name, type and labels of each recorded metric in the manual. A process test checks those that are computed at scrape time.
+    /// Returns the name, type and labels of each recorded metric in the manual. A process test checks the metrics that
+    /// are computed at scrape time.
     fn documented() -> BTreeMap<&'static str, (&'static str, Labels)> {
         let page = include_str!("../../../../docs/reference/metrics.md");
         let (page, _) = page.split_once("## By tenant, queue and kind").unwrap();
@@ -290,7 +291,7 @@ mod tests {
             let labels = labels.split("; ").filter(|label| !label.is_empty()).map(|label| {
                 let (label, values) = label.split_once(" = ").unwrap_or((label, ""));
                 let label = label.split('`').nth(1).unwrap_or_default();
-                // What stands behind a value in parentheses explains it.
+                // Text in parentheses after a value is an explanation, not part of the value.
                 let values = values.split(", ").filter(|value| !value.is_empty());
                 (
                     label,
@@ -334,7 +335,7 @@ mod tests {
         }
     }
 
-    /// Names of metrics in the source below a directory.
+    /// Collects the names of the metrics that are recorded in the source files under `dir`.
     fn counted(dir: &Path, names: &mut BTreeSet<String>) {
         for entry in std::fs::read_dir(dir).expect("a directory") {
             let path = entry.expect("an entry").path();

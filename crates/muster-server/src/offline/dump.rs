@@ -32,13 +32,14 @@ pub struct DumpArgs {
     pub output: OutputFormat,
 }
 
-/// Prints, and returns the exit code: 0 done, 1 an entry cannot be read, 4 the directory cannot be looked at.
+/// Prints the log entries and returns the exit code: 0 on success, 1 if an entry cannot be read, and 4 if the directory
+/// cannot be opened.
 pub fn dump(args: &DumpArgs) -> u8 {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     let mut failed = None;
     let mut seen = 0_u64;
     if args.output == OutputFormat::Table {
-        // A reader that went away is met again with the first entry.
+        // If the reader has closed the pipe, writing the first entry detects it.
         let _ = writeln!(
             out,
             "{:>10} {:>6} {:>6} {:>10}  CONTENT",
@@ -104,7 +105,7 @@ fn line(entry: &LogEntry) -> String {
     )
 }
 
-/// One JSON object, on one line.
+/// Formats an entry as a JSON object on one line.
 fn object(entry: &LogEntry) -> String {
     let at = entry.position;
     let mut object = json!({"index": at.index, "term": at.term, "leader": at.node, "bytes": entry.data.len()});
@@ -138,7 +139,8 @@ fn object(entry: &LogEntry) -> String {
     text
 }
 
-/// Ids and bytes as hexadecimal text: numbers of 128 bits lose digits in most readers, and lists of bytes please nobody.
+/// A JSON formatter that writes ids and bytes as hexadecimal strings. Most parsers lose digits of 128-bit numbers, and
+/// arrays of bytes are hard to read.
 struct Hex;
 
 impl Formatter for Hex {
@@ -168,7 +170,7 @@ fn counts(commands: &[Command]) -> BTreeMap<String, usize> {
     counts
 }
 
-/// Milliseconds since the Unix epoch as RFC 3339.
+/// Formats milliseconds since the Unix epoch as an RFC 3339 timestamp.
 fn stamp(at: u64) -> String {
     let stamp = i64::try_from(at)
         .ok()

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::args::OutputFormat;
 
-/// A shorter inspection shows no bar.
+/// The delay before a progress bar is shown, so that short inspections show none.
 const SHOW_AFTER: Duration = Duration::from_millis(700);
 
 /// `muster fsck`.
@@ -24,7 +24,8 @@ pub struct FsckArgs {
     pub output: OutputFormat,
 }
 
-/// Looks, prints, and returns the exit code: 0 whole, 1 something is damaged or lost, 4 the directory cannot be looked at.
+/// Checks the data, prints the findings, and returns the exit code: 0 if the data is intact, 1 if any is corrupt or
+/// lost, and 4 if the directory cannot be opened.
 pub fn fsck(args: &FsckArgs) -> u8 {
     let mut bar = Bar::new();
     let inspected = inspect(&args.data, &mut |progress| bar.show(progress));
@@ -88,7 +89,7 @@ fn table(found: &Inspection) -> String {
             ),
         ),
     ];
-    // Writing to a text cannot fail.
+    // Writing to a string cannot fail.
     for (name, what) in lines {
         let _ = writeln!(text, "{name:<11}{what}");
     }
@@ -145,7 +146,7 @@ fn json(found: &Inspection) -> Value {
     })
 }
 
-/// Two bars, one after the other, on standard error if that is a terminal.
+/// Shows a progress bar for the log and then one for the state, on standard error if that is a terminal.
 struct Bar {
     begun: Instant,
     drawn: Option<ProgressBar>,
@@ -176,7 +177,7 @@ impl Bar {
             } else {
                 "state  {bar:40} {human_pos}/{human_len} records, {per_sec}"
             };
-            // The templates are right, or the default serves.
+            // Fall back to the default style if a template is invalid.
             let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
             self.drawn = Some(ProgressBar::new(of).with_style(style));
             self.log = log;

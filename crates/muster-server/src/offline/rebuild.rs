@@ -16,7 +16,7 @@ pub struct RebuildArgs {
     pub node: u64,
 }
 
-/// Marks the data directory and says what comes next.
+/// Marks the data directory for a refill and prints the next step.
 pub fn rebuild(args: &RebuildArgs) -> Result<(), Error> {
     let config = ServerConfig::load(&args.config)?;
     let invalid = |reason| Error::Config {

@@ -13,25 +13,25 @@ use muster_store::{LogPosition, Store, offline};
 use crate::offline::restore;
 use crate::{NodeConfig, ServerConfig};
 
-/// How long nodes are asked before they count as gone.
+/// How long to wait for other nodes to respond before they are considered unreachable.
 const PATIENCE: Duration = Duration::from_secs(4);
 
-/// What to recover.
+/// The parameters of a recovery.
 #[derive(Clone, Debug)]
 pub struct RecoverRequest<'a> {
     /// The configuration.
     pub config: &'a ServerConfig,
-    /// The survivor, on this machine and stopped.
+    /// The id of the surviving node, which must be on this machine and stopped.
     pub node: u64,
-    /// Nodes that are gone for good, by the operator's word.
+    /// The nodes that the operator has declared permanently lost.
     pub lost: Vec<u64>,
-    /// Ends of the logs of other survivors that do not run, as [`Inspected`] tells them.
+    /// The last log positions of other survivors that are not running, as [`Inspected`] reports them.
     pub others: Vec<(u64, LogPosition)>,
-    /// Say what would happen, change nothing.
+    /// Whether to only report the result, without changing anything.
     pub dry_run: bool,
 }
 
-/// Why nothing was recovered. Nothing has changed.
+/// The reason why a recovery failed. Nothing has been changed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RecoverError {
     /// The configuration has no such node.
@@ -42,55 +42,55 @@ pub enum RecoverError {
     Data {
         /// The directory.
         dir: PathBuf,
-        /// What is wrong.
+        /// A description of the problem.
         reason: String,
     },
-    /// A rule said no.
+    /// A safety check failed.
     #[error("{0}")]
     Refused(String),
 }
 
-/// What a survivor has.
+/// The log position and state of a surviving node.
 #[derive(Clone, Debug)]
 pub struct Inspected {
     /// The node.
     pub node: u64,
-    /// The cluster.
+    /// The cluster id.
     pub cluster: u128,
-    /// The last entry of its log: what the most advanced survivor is judged by.
+    /// The last entry of the node's log, which determines the most up-to-date survivor.
     pub log_end: LogPosition,
     /// The last entry that is known to have been committed.
     pub committed: LogPosition,
     /// Replicated time at the end of the log, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// State hash there.
+    /// The state hash at the end of the log.
     pub state_hash: u64,
-    /// Live jobs there.
+    /// The counts of live jobs at the end of the log.
     pub live: muster_core::LiveCounts,
     /// Voters of the old cluster.
     pub voters: Vec<u64>,
 }
 
-/// What was recovered.
+/// The result of a recovery.
 #[derive(Clone, Debug)]
 pub struct Recovered {
-    /// What there was to begin with.
+    /// The survivor's state before the recovery.
     pub found: Inspected,
-    /// The new cluster; `None`: a dry run.
+    /// The id of the new cluster, or `None` for a dry run.
     pub cluster: Option<u128>,
-    /// Log index at which it begins.
+    /// The log index at which the new cluster starts.
     pub begin_index: u64,
-    /// Where the old directory lies now.
+    /// The path to which the old data directory was moved.
     pub kept: Option<PathBuf>,
     /// Other nodes that survived; their data is not part of the new cluster.
     pub survivors: Vec<u64>,
 }
 
-/// Recovers, or says why not.
+/// Creates a new single-node cluster from a surviving node, if the safety checks pass.
 pub async fn recover(request: &RecoverRequest<'_>) -> Result<Recovered, RecoverError> {
     let node = request.config.node(request.node).map_err(RecoverError::Config)?;
     let working = beside(&node.data, "recovering");
-    // Left by a try that was interrupted.
+    // Remove any copy left by an interrupted recovery.
     remove(&working);
     let outcome = in_copy(request, node, &working).await;
     if outcome.is_err() || request.dry_run {
@@ -108,7 +108,7 @@ pub async fn recover(request: &RecoverRequest<'_>) -> Result<Recovered, RecoverE
     Ok(recovered)
 }
 
-/// Looks at what a stopped node has, in a copy of its directory.
+/// Inspects the log and state of a stopped node, using a copy of its data directory.
 pub async fn inspect(config: &ServerConfig, node: u64) -> Result<Inspected, RecoverError> {
     let node = config.node(node).map_err(RecoverError::Config)?;
     let working = beside(&node.data, "inspecting");
@@ -126,7 +126,7 @@ pub async fn inspect(config: &ServerConfig, node: u64) -> Result<Inspected, Reco
     .await
 }
 
-/// Everything is done in a copy, so that whatever goes wrong leaves the survivor as it was.
+/// Performs the recovery in a copy of the data directory, so that a failure leaves the survivor's data unchanged.
 async fn in_copy(request: &RecoverRequest<'_>, node: &NodeConfig, working: &Path) -> Result<Recovered, RecoverError> {
     let (state, found, facts) = blocking({
         let (data, working, id) = (node.data.clone(), working.to_owned(), node.id);
@@ -223,7 +223,7 @@ fn open_copy(
     Ok((state, found, facts))
 }
 
-/// Whether recovery is the right thing. Returns the other survivors.
+/// Checks that a recovery is necessary and safe, and returns the other survivors.
 async fn judge(
     request: &RecoverRequest<'_>,
     node: &NodeConfig,
@@ -305,9 +305,9 @@ async fn judge(
     Ok(survivors)
 }
 
-/// All that may know of the cluster, by the log's word where it differs from the file's.
+/// Returns the other members of the cluster, according to the membership in the log rather than the configuration file.
 fn others(own: u64, facts: &StateFacts, configured: &[MemberConfig]) -> Vec<MemberConfig> {
-    // The file says where nodes are today; only members count.
+    // Prefer the addresses in the configuration file, which are current. Nodes that are not members are ignored.
     let place = |member: &MemberConfig| {
         let configured = configured.iter().find(|other| other.id == member.id);
         configured.unwrap_or(member).clone()
@@ -333,7 +333,7 @@ fn compare(found: &Inspected, other: u64, theirs: Option<LogPosition>) -> Result
     Ok(())
 }
 
-/// A position as `--survivor` takes it.
+/// Formats a log position in the syntax of `--survivor`.
 fn position(LogPosition { term, node, index }: LogPosition) -> String {
     format!("{term}.{node}.{index}")
 }

@@ -5,7 +5,7 @@ use muster_raft::MemberConfig;
 
 use crate::ServerConfig;
 
-/// All nodes of the file, as the members of a new cluster.
+/// Returns all configured nodes as the members of a new cluster.
 pub fn members(config: &ServerConfig) -> Vec<MemberConfig> {
     let member = |node: &crate::NodeConfig| MemberConfig {
         id: node.id,
@@ -15,7 +15,7 @@ pub fn members(config: &ServerConfig) -> Vec<MemberConfig> {
     config.nodes.iter().map(member).collect()
 }
 
-/// The directories of these nodes.
+/// Returns the data directories of the given nodes.
 pub fn restore_nodes(config: &ServerConfig, nodes: &[u64]) -> Result<Vec<RestoreNode>, String> {
     let node = |id: &u64| {
         let node = config.node(*id)?;

@@ -46,7 +46,7 @@ impl Cluster {
         locked.map_err(|_| ControlError::Timeout("an earlier control request to finish".to_owned()))
     }
 
-    /// The body of every successful response.
+    /// Returns the cluster's status, which is the body of every successful response.
     pub(super) async fn status(&self, deadline: Instant) -> Result<Value, ControlError> {
         let (raft, now) = (self.leader(deadline).await?.raft(), self.now());
         let (next, workers, live) = raft.read(|core| (next_timer(core, now), core.workers().len(), core.live()));
@@ -113,7 +113,7 @@ impl Cluster {
         loop {
             match old.hand_over(successor, deadline).await {
                 Ok(HandOver::Done | HandOver::LeadsAlready) => break,
-                // A node that has just started or become leader may not have heard from the successor yet.
+                // A node that has just started or become leader may not have had contact with the successor yet.
                 Ok(HandOver::Unreachable | HandOver::NotTaken { .. }) | Err(_) => {
                     pause(deadline, "another node to become leader").await?;
                 }

@@ -19,7 +19,7 @@ pub(super) enum ControlError {
 }
 
 impl ControlError {
-    /// The HTTP status and the `code` field of the response.
+    /// Returns the HTTP status and the `code` field of the response.
     pub(super) fn code(&self) -> (StatusCode, &'static str) {
         match self {
             Self::Invalid(_) => (StatusCode::BAD_REQUEST, "invalid_argument"),

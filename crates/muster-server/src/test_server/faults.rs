@@ -101,7 +101,7 @@ struct State {
     faults: Vec<Fault>,
     /// The attempts whose outcome must not be recorded.
     discarded: HashSet<LeaseId>,
-    /// The number of sessions that a fault has ended and that have not been replaced, by worker name.
+    /// For each worker that a fault has disconnected, by name, the number of sessions that it must have again.
     disconnected: HashMap<muster_core::Name, usize>,
     notes_at: Timestamp,
 }
@@ -120,7 +120,7 @@ impl State {
         Some(fault)
     }
 
-    /// Whether the attempt is discarded, either already or by a fault of this type.
+    /// Returns whether the attempt is discarded, either already or by a fault of this type.
     fn discards(&mut self, r#type: FaultType, attempt: &Attempt) -> bool {
         if !self.discarded.contains(&attempt.lease) && self.trigger(r#type, attempt, None).is_some() {
             self.discarded.insert(attempt.lease);
@@ -145,7 +145,7 @@ impl Faults {
         self.0.lock().faults.clear();
     }
 
-    /// The `faults` field of the status.
+    /// Returns the `faults` field of the status.
     pub(super) fn describe(&self) -> Value {
         let describe = |fault: &Fault| {
             let jobs: Vec<_> = fault.jobs.iter().map(JobId::to_string).collect();
@@ -167,7 +167,7 @@ impl Faults {
         }
     }
 
-    /// Whether a worker that a fault disconnected has not reconnected yet.
+    /// Returns whether a worker that a fault disconnected has yet to reconnect.
     pub(super) fn awaits_reconnection(&self, core: &Core) -> bool {
         let state = self.0.lock();
         let mut expected = state.disconnected.iter();
@@ -211,7 +211,7 @@ impl Faults {
                     return Ok(());
                 };
                 if self.discards(FaultType::DuplicateDelivery, &attempt) {
-                    // Succeeds and changes nothing.
+                    // Substitute a command that succeeds and changes nothing.
                     *command = Command::Vouch { sessions: Vec::new() };
                 } else if let Some(is_stored) = self.crashes(&attempt, &report.step.name) {
                     if is_stored {
@@ -278,7 +278,8 @@ impl Faults {
     }
 }
 
-/// Workers in one process have the same default name.
+/// Counts the sessions with a worker name. There can be several, because workers in one process have the same default
+/// name.
 fn sessions_of(core: &Core, worker: &str) -> usize {
     core.attached_sessions()
         .filter(|row| &*row.spec.worker == worker)

@@ -8,12 +8,12 @@ use tokio::time::Instant;
 
 use super::faults::Faults;
 
-/// The least time for which a call waits for a worker to connect or to request an available job.
+/// The minimum time that a call waits for a worker to connect or to request an available job.
 const WORKER_PATIENCE: Duration = Duration::from_secs(5);
 /// How far ahead to search for the time at which a rate-limited redrive can continue.
 const REDRIVE_HORIZON: u64 = 366 * 86_400_000;
 
-/// Something that a drain waits for.
+/// A condition that a drain waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Pending {
     Timer,
@@ -53,7 +53,7 @@ pub(super) struct Settler {
     patience: Duration,
     /// Whether the call stops waiting for an attempt after `patience`.
     leaves_attempts_running: bool,
-    /// Since when each pending item has been pending without interruption.
+    /// The time since which each item has been pending without interruption.
     since: HashMap<Pending, Instant>,
 }
 
@@ -128,7 +128,7 @@ impl Settler {
     }
 }
 
-/// The earliest time at which the cluster has something to do.
+/// Returns the earliest time at which the cluster has work to do.
 pub(super) fn next_timer(core: &Core, now: Timestamp) -> Option<Timestamp> {
     core.next_wake().into_iter().chain(next_redrive(core, now)).min()
 }
@@ -150,7 +150,7 @@ fn running_attempts(core: &Core) -> Vec<Pending> {
     attempts.collect()
 }
 
-/// The earliest time from `now` at which a bulk redrive can continue. Redrives are polled and have no timers.
+/// Returns the earliest time from `now` at which a bulk redrive can continue. Redrives are polled and have no timers.
 fn next_redrive(core: &Core, now: Timestamp) -> Option<Timestamp> {
     let continues_at = |row: &RedriveRow| {
         if row.what.limit != 0 && row.revived >= row.what.limit {

@@ -20,7 +20,7 @@ use tonic::{Status, Streaming};
 
 use crate::identities::as_tenant;
 
-/// Longest wait for anything.
+/// The timeout for every wait in these tests.
 pub const LONG: Duration = Duration::from_secs(20);
 
 pub struct Cluster {
@@ -29,19 +29,19 @@ pub struct Cluster {
     dir: tempfile::TempDir,
 }
 
-/// Ports that were free a moment ago.
+/// Returns ports that were free at the time of the call.
 fn ports<const N: usize>() -> [u16; N] {
     let listeners = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     listeners.map(|listener| listener.local_addr().expect("bound").port())
 }
 
 impl Cluster {
-    /// Starts three nodes; each node's public interface is open when this returns.
+    /// Starts three nodes, and returns once each node is serving its public API.
     pub async fn start() -> Self {
         Self::start_with("").await
     }
 
-    /// The same with further tables of the configuration.
+    /// Starts three nodes with additional configuration tables.
     pub async fn start_with(tables: &str) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let ports: [u16; 6] = ports();
@@ -73,7 +73,7 @@ impl Cluster {
         Self { nodes, channels, dir }
     }
 
-    /// The data directory of a node, by its id.
+    /// Returns the data directory of the node with the given id.
     pub fn data(&self, id: u64) -> PathBuf {
         self.dir.path().join(format!("node-{id}"))
     }
@@ -182,7 +182,7 @@ pub fn job(kind: &str, payload: &str) -> v1::JobSpec {
     }
 }
 
-/// A worker of few words.
+/// A minimal worker that sends and receives raw frames.
 pub struct Worker {
     frames: mpsc::Sender<v1::WorkRequest>,
     pub answers: Streaming<v1::WorkResponse>,
@@ -194,7 +194,7 @@ impl Worker {
         Self::open_with(channel, hello, "").await
     }
 
-    /// The same with a key.
+    /// Opens a session with an API key.
     pub async fn open_with(channel: Channel, hello: v1::WorkerHello, key: &str) -> Result<Self, Status> {
         let (frames, receiver) = mpsc::channel(16);
         let first = v1::WorkRequest {
@@ -225,7 +225,7 @@ impl Worker {
         self.frames.send(frame).await.expect("the stream is open");
     }
 
-    /// The next job handed out.
+    /// Waits for the next leased job.
     pub async fn job(&mut self) -> v1::LeasedJob {
         loop {
             if !self.seen.jobs.is_empty() {
@@ -235,7 +235,7 @@ impl Worker {
         }
     }
 
-    /// The next acknowledgement.
+    /// Waits for the next acknowledgement of a report.
     pub async fn ack(&mut self) -> v1::ReportAck {
         loop {
             if !self.seen.acks.is_empty() {
@@ -245,7 +245,7 @@ impl Worker {
         }
     }
 
-    /// The next attempt to stop.
+    /// Waits for the next request to stop an attempt.
     pub async fn stop(&mut self) -> v1::StopAttempt {
         loop {
             if !self.seen.stops.is_empty() {

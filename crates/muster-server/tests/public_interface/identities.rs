@@ -18,7 +18,7 @@ pub fn grant(tenant: &str, role: v1::Role) -> v1::Grant {
     }
 }
 
-/// A request for a tenant, with a key; either may be empty.
+/// Builds a request with a tenant and an API key, either of which may be empty.
 pub fn as_tenant<T>(tenant: &str, key: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
     let metadata = request.metadata_mut();
@@ -73,7 +73,7 @@ async fn a_key_opens_what_it_is_for_until_it_is_revoked() {
         .expect_err("no key");
     check(&refused, Code::Unauthenticated, "KEY_INVALID");
 
-    // The first one comes from the machine of a node.
+    // The first key is created through a node's admin socket.
     let socket = format!("unix:{}", cluster.data(1).join("admin.sock").display());
     let local = Endpoint::from_shared(socket)
         .unwrap()
@@ -92,7 +92,7 @@ async fn a_key_opens_what_it_is_for_until_it_is_revoked() {
     create_tenant(&cluster, &admin, "shop").await;
     create_tenant(&cluster, &admin, "docs").await;
 
-    // The only tenant of a key needs no name.
+    // A key that has a single tenant does not need to name it.
     let producer = create_key(&cluster, &admin, "ci", vec![grant("shop", v1::Role::Producer)])
         .await
         .unwrap();
@@ -138,7 +138,7 @@ async fn a_key_opens_what_it_is_for_until_it_is_revoked() {
         .unwrap_err();
     check(&refused, Code::PermissionDenied, "NOT_PERMITTED");
 
-    // Its use is written down, and its end is heard by all nodes and by open streams.
+    // The key's use is recorded, and its revocation reaches all nodes and open streams.
     let begun = Instant::now();
     let info = loop {
         let listed = keys
@@ -180,7 +180,7 @@ async fn a_key_opens_what_it_is_for_until_it_is_revoked() {
     cluster.stop().await;
 }
 
-/// Whoever knows a lease of another tenant can do nothing with it.
+/// Knowing another tenant's lease does not allow a worker to use it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_ends_no_jobs_of_others() {
     let cluster = Cluster::start().await;
@@ -322,7 +322,7 @@ async fn a_new_tenant_of_an_old_name_gets_nothing_from_callers_of_the_old_one() 
         let listed = audit.list_audit(as_tenant("", key, request)).await;
         listed.unwrap().into_inner().records.len()
     };
-    // The second read is gathered for ten seconds after the first one is recorded.
+    // After the first read is recorded, further reads are aggregated for ten seconds.
     let recorded = async |count| {
         let (end, mut looks) = (Instant::now() + LONG, tokio::time::interval(LONG / 200));
         while reads("").await < count {

@@ -140,7 +140,7 @@ async fn priorities_are_changed_and_refused() {
     cluster.stop().await;
 }
 
-/// Clients repeat a call whose outcome they do not know under the id of its request.
+/// If the outcome of a call is unknown, clients retry it with the same request id.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_of_priorities_may_be_repeated_after_jobs_have_come_and_gone() {
     let cluster = Cluster::start().await;

@@ -275,7 +275,7 @@ async fn a_throttled_key_starts_nothing_until_it_opens() {
     assert!(limiter.opens_at.is_some());
     assert_eq!(limiter.waiters, [first.id.clone(), second.id.clone()]);
 
-    // A job that does not carry the key waits alone.
+    // If the job does not have the throttled key, only that job is delayed.
     let ack = worker.report(&passed, throttled).await;
     assert_eq!(ack.state(), JobState::Scheduled);
 
@@ -337,7 +337,7 @@ async fn a_dead_strict_job_holds_its_key_until_it_is_redriven_or_released() {
     let queues = cluster.queues().list_queues(v1::ListQueuesRequest::default()).await;
     assert_eq!(queues.expect("listed").into_inner().queues[0].blocked, 2);
 
-    // Redriven, it comes first, in its old place.
+    // The redriven job runs first, in the dead job's original position.
     let redrive = v1::RedriveJobRequest {
         id: first.id.clone(),
         new_id: String::new(),
@@ -354,7 +354,7 @@ async fn a_dead_strict_job_holds_its_key_until_it_is_redriven_or_released() {
     worker.report(&leased, fatal("broken again")).await;
     assert_eq!(held().await[0].held_by, revived.id);
 
-    // Released, the others go on, one after the other; the death of one that may be skipped holds up nothing.
+    // After the release, the other jobs run in order. A dead job with the `SkipDead` policy does not block the key.
     let release = v1::ReleaseOrderRequest {
         queue: "default".to_owned(),
         ordering_key: "account:1".to_owned(),

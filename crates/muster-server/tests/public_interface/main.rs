@@ -85,7 +85,7 @@ async fn a_job_is_run_once_and_its_repeats_find_it() {
         JobState::Succeeded
     );
 
-    // By key, by id, and by both with other contents.
+    // Duplicates are detected by idempotency key and by id. A duplicate with different contents is a conflict.
     let repeated = cluster.enqueue(keyed.clone()).await.expect("found");
     assert_eq!((repeated.id.as_str(), repeated.existed), (accepted.id.as_str(), true));
     assert_eq!(repeated.state(), JobState::Succeeded);
@@ -94,7 +94,8 @@ async fn a_job_is_run_once_and_its_repeats_find_it() {
         ..job("mail", "hello")
     };
     assert!(cluster.enqueue(by_id).await.expect("found").existed);
-    // A client that got no answer sends the call again: what it finds is its own job, live or ended, with or without an id.
+    // A client that received no response retries the call. It gets its own job back, whether that is live or finished,
+    // and even without an id.
     let own = |nonce, key: &str| v1::JobSpec {
         idempotency_key: key.to_owned(),
         nonce,
@@ -121,7 +122,7 @@ async fn a_job_is_run_once_and_its_repeats_find_it() {
         "JOB_CONFLICT",
     );
 
-    // A report repeated after its end, and one under a lease that is not in force.
+    // A report that is retried after the job has finished is accepted. A report for an inactive lease is rejected.
     let again = worker.report(&leased, succeeded("done")).await;
     assert_eq!(again.result(), v1::report_ack::Result::Accepted);
     let stale = v1::LeasedJob {
@@ -140,7 +141,7 @@ async fn frames_of_jobs_are_answered_under_their_sequence_and_listed_in_pages() 
     let cluster = Cluster::start().await;
     let frames = (1..=20u64).map(|sequence| {
         let mut jobs = vec![job("import", "x"); 50];
-        // One bad apple a frame.
+        // Each frame contains one invalid job.
         jobs[7].kind = "no good".to_owned();
         v1::EnqueueStreamRequest {
             sequence,
@@ -173,7 +174,7 @@ async fn frames_of_jobs_are_answered_under_their_sequence_and_listed_in_pages() 
     }
     assert_eq!((sequences.len(), accepted.len()), (20, 20 * 49));
 
-    // Jobs that end while they are listed appear once, whether they had been listed or not.
+    // A job that finishes during the listing appears exactly once, whether or not it has already been listed.
     let mut listed = HashSet::new();
     let mut request = v1::ListJobsRequest {
         page_size: 300,
@@ -222,7 +223,7 @@ async fn frames_of_jobs_are_answered_under_their_sequence_and_listed_in_pages() 
 async fn jobs_are_cancelled_and_redriven() {
     let cluster = Cluster::start().await;
     let mut worker = cluster.worker(0, "work", 2).await;
-    // Waiting: ends at once. Far away, so that no worker gets it.
+    // A waiting job is cancelled immediately. Its delay is long, so that no worker receives it.
     let delay = Some(prost_types::Duration {
         seconds: 3_600,
         nanos: 0,
@@ -254,7 +255,7 @@ async fn jobs_are_cancelled_and_redriven() {
         .into_inner();
     assert_eq!(answer.state(), JobState::Cancelled);
 
-    // Running: its worker is told.
+    // For a running job, the worker is asked to stop.
     let running = cluster.enqueue(job("work", "b")).await.expect("accepted");
     let leased = worker.job().await;
     let answer = cluster
@@ -274,7 +275,7 @@ async fn jobs_are_cancelled_and_redriven() {
         .await;
     assert_eq!(cluster.wait(&running.id).await.state(), JobState::Cancelled);
 
-    // Dead: revived once for each new id.
+    // A dead job is redriven once per new id.
     let dead = cluster.enqueue(job("work", "c")).await.expect("accepted");
     let leased = worker.job().await;
     let ack = worker.report(&leased, fatal("broken")).await;
@@ -506,10 +507,10 @@ async fn tenants_and_queues_are_administered() {
     let queue = queues.iter().find(|queue| queue.name == "default").expect("there");
     assert_eq!((queue.paused, queue.note.as_str(), queue.available), (true, "why", 1));
 
-    // It does not start, so the wait ends with the live job before the call's deadline.
+    // The job does not start, so the wait returns the live job before the call's deadline.
     let mut worker = cluster.worker(1, "mail", 1).await;
     let mut request = Request::new(v1::WaitJobRequest { id: held.id.clone() });
-    // The node answers a fiftieth of the time early, which must be enough for a busy machine.
+    // The node responds 2% of the timeout early, and that margin must be large enough on a busy machine.
     request.set_timeout(Duration::from_secs(5));
     let live = cluster
         .jobs(1)
@@ -596,7 +597,7 @@ async fn health_reflection_and_status_answer_and_nodes_end_on_stop() {
         assert!(names.contains(service), "{names:?}");
     }
 
-    // A node that has answered a read has heard of the members.
+    // Once a node has served a read, it knows the membership.
     let read = cluster.jobs(2).list_jobs(v1::ListJobsRequest::default()).await;
     read.expect("answered");
     let mut admin = v1::cluster_service_client::ClusterServiceClient::new(cluster.channels[2].clone());
@@ -610,7 +611,7 @@ async fn health_reflection_and_status_answer_and_nodes_end_on_stop() {
         (3, 3, 32)
     );
 
-    // Open streams do not hold up the stop.
+    // Open streams do not delay the shutdown.
     let worker = cluster.worker(0, "mail", 1).await;
     let (frames, receiver) = tokio::sync::mpsc::channel(1);
     let stream = tokio_stream::wrappers::ReceiverStream::<v1::EnqueueStreamRequest>::new(receiver);
@@ -618,7 +619,7 @@ async fn health_reflection_and_status_answer_and_nodes_end_on_stop() {
     for node in [cluster.nodes.remove(2), cluster.nodes.remove(0)] {
         tokio::time::timeout(LONG, node.stop()).await.expect("it stops in time");
     }
-    // The one that is left has no majority.
+    // The remaining node has no majority.
     told(ServingStatus::NotServing).await;
     tokio::time::timeout(LONG, cluster.stop())
         .await

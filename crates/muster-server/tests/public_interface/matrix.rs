@@ -20,11 +20,11 @@ use tonic_types::StatusExt;
 use crate::cluster::{Cluster, LONG, Worker, hello, job};
 use crate::identities::{as_tenant, create_key, grant};
 
-/// Stands in everything that the other tenant has, and in nothing that a request says.
+/// A marker that appears in all of the other tenant's data and in no request.
 const MARK: &str = "xyzzy";
 const ABSENT: &str = "01900000-0000-7000-8000-000000000001";
 
-/// Messages as their bytes.
+/// A codec that passes messages through as raw bytes.
 #[derive(Clone, Default)]
 struct Raw;
 
@@ -60,7 +60,7 @@ impl Decoder for Raw {
     }
 }
 
-/// Request messages by the paths of their calls.
+/// The request message types, by RPC path.
 struct Requests {
     messages: BTreeMap<String, DescriptorProto>,
     calls: BTreeMap<String, String>,
@@ -89,7 +89,8 @@ impl Requests {
         Self { messages, calls }
     }
 
-    /// A request with every field set, so that it names this job and this tenant wherever it can name one.
+    /// Builds a request with every field set, so that it names `job` and `tenant` in every field that can refer to
+    /// them.
     fn naming(&self, path: &str, job: &str, tenant: &str) -> Vec<u8> {
         self.fill(&self.calls[path], job, tenant, 0)
     }
@@ -98,7 +99,7 @@ impl Requests {
         let mut bytes = Vec::new();
         let mut chosen = Vec::new();
         for field in &self.messages[message].field {
-            // One of several: the first.
+            // Set only the first field of a `oneof`.
             if let Some(choice) = field.oneof_index {
                 if chosen.contains(&choice) {
                     continue;
@@ -111,11 +112,11 @@ impl Requests {
                     name if name == "id" || name.ends_with("ids") || name.ends_with("_id") => job.as_bytes().to_vec(),
                     "tenant" | "tenants" => tenant.as_bytes().to_vec(),
                     "name" if message.contains("Tenant") => tenant.as_bytes().to_vec(),
-                    // They begin where something else ended.
+                    // Leave pagination cursors unset.
                     "after" | "page_token" => continue,
                     _ => b"x".to_vec(),
                 },
-                // None: who asks for jobs is not to wait for them.
+                // Use a zero wait, so that a fetch returns immediately.
                 Type::Message if field.name() == "wait" => Vec::new(),
                 Type::Message if depth < 4 && !field.type_name().starts_with(".google") => {
                     self.fill(field.type_name(), job, tenant, depth + 1)
@@ -135,7 +136,7 @@ impl Requests {
     }
 }
 
-/// The first answer to a call, of whatever sort it is.
+/// Makes a unary or streaming call, and returns its first response message.
 async fn call(channel: &Channel, path: &str, key: &str, tenant: &str, message: Vec<u8>) -> Result<Vec<u8>, Status> {
     let mut client = Grpc::new(channel.clone()).max_decoding_message_size(32 << 20);
     client.ready().await.expect("connected");
@@ -163,7 +164,8 @@ fn shows(answer: &Result<Vec<u8>, Status>) -> bool {
     }
 }
 
-/// The other tenant has one of everything; returns a job of it that runs.
+/// Creates one object of every type in the other tenant. Returns the id of its running job, and the worker that runs
+/// it.
 async fn furnish(cluster: &Cluster, admin: &str) -> (String, Worker) {
     for name in ["shop", "docs"] {
         let tenant = v1::Tenant {
@@ -180,7 +182,7 @@ async fn furnish(cluster: &Cluster, admin: &str) -> (String, Worker) {
     let worker = v1::WorkerHello {
         name: MARK.to_owned(),
         tenants: vec!["docs".to_owned()],
-        // It has nothing to say while others try.
+        // The worker stays silent while the test runs, so its session needs a long TTL.
         session_ttl: Some(prost_types::Duration { seconds: 600, nanos: 0 }),
         ..hello(MARK)
     };
@@ -231,7 +233,8 @@ async fn furnish(cluster: &Cluster, admin: &str) -> (String, Worker) {
     (id, worker)
 }
 
-/// What makes the other tenant's jobs, under the name and the id that requests ask for.
+/// Creates the other tenant's schedule, event rule, batch and workflow, with the name and id that the generated
+/// requests use.
 async fn furnish_sources(cluster: &Cluster, admin: &str, id: &str) {
     let made = || Some(job(MARK, MARK));
     let schedule = v1::Schedule {
@@ -280,9 +283,9 @@ async fn furnish_sources(cluster: &Cluster, admin: &str, id: &str) {
     }
 }
 
-/// What an administrator sees of the other tenant.
+/// Returns the other tenant's data as an administrator sees it.
 async fn state(cluster: &Cluster, admin: &str, id: &str) -> Vec<Vec<u8>> {
-    // Not the list of batches: those who have a role in all tenants open some.
+    // Get one batch rather than listing them, because roles that apply to all tenants open further batches.
     let batch = v1::GetBatchRequest { id: id.to_owned() }.encode_to_vec();
     let batch = call(
         &cluster.channels[0],
@@ -309,7 +312,8 @@ async fn state(cluster: &Cluster, admin: &str, id: &str) -> Vec<Vec<u8>> {
     seen
 }
 
-/// What a role with this right in `shop` alone must be told.
+/// Returns the expected error reason for a call that requires `right`, made for `tenant` with a role that applies only
+/// in `shop`.
 fn expected(right: v1::Right, has: bool, tenant: &str) -> Option<&'static str> {
     use v1::Right::{Find, ManageCluster, ManageTenants, ReadCluster};
     match right {
@@ -329,7 +333,7 @@ const REFUSED: [&str; 5] = [
     "KEY_EXPIRED",
 ];
 
-/// A role in `shop` tries a call there, for another tenant, and for what another tenant has.
+/// Tests one RPC with a role in `shop`: in `shop`, in another tenant, and with references to another tenant's objects.
 async fn try_in_one(
     channel: &Channel,
     requests: &Requests,
@@ -348,7 +352,7 @@ async fn try_in_one(
         }
         assert!(!shows(&answer), "{name} for {tenant} shows what is of docs");
     }
-    // What the other tenant has is as if it did not exist.
+    // The other tenant's objects must be indistinguishable from nonexistent ones.
     let theirs = call(channel, path, key, "shop", requests.naming(path, foreign, "docs")).await;
     let absent = call(channel, path, key, "shop", requests.naming(path, ABSENT, "none")).await;
     assert!(!shows(&theirs), "{name} shows what is of docs");
@@ -369,7 +373,7 @@ async fn try_in_one(
     );
 }
 
-/// One role tries everything.
+/// Tests every RPC with one role.
 async fn try_all(channel: Channel, role: Role, key: Option<String>, key_for_all: String, foreign: String) {
     let requests = Requests::read();
     for (path, right) in muster_proto::rights() {
@@ -381,7 +385,7 @@ async fn try_all(channel: Channel, role: Role, key: Option<String>, key_for_all:
         if let Some(key) = &key {
             try_in_one(&channel, &requests, (&path, right, has), (&name, key), &foreign).await;
         }
-        // The same role for all tenants.
+        // Test the same role when it is granted in all tenants.
         let answer = call(&channel, &path, &key_for_all, "docs", Vec::new()).await;
         let refused = REFUSED.contains(&reason(&answer).as_str());
         assert_eq!(refused, !has, "{name} for all tenants: {answer:?}");
@@ -407,7 +411,7 @@ async fn every_role_may_do_what_it_may_and_sees_its_own_tenants_alone() {
         };
         let for_all = create_key(&cluster, &admin, "all", role_in("*")).await.unwrap();
         let own = create_key(&cluster, &admin, "one", role_in("shop")).await;
-        // Nobody is the administrator of the cluster within one tenant.
+        // The cluster administrator role cannot be granted for a single tenant.
         assert_eq!(own.is_err(), *role == Role::ClusterAdmin);
         trying.spawn(try_all(
             cluster.channels[1].clone(),

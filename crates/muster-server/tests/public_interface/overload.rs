@@ -10,10 +10,10 @@ use tonic_types::StatusExt;
 use crate::check;
 use crate::cluster::{Cluster, job};
 
-/// Leaves little more than the least for live jobs.
+/// A configuration that leaves little more than the minimum memory for live jobs.
 const TABLES: &str = "[raft]\nmemory_limit = \"344MiB\"\n[store]\nlog_tail = \"1MiB\"\ncache = \"1MiB\"";
 const PAYLOAD: usize = 128 << 10;
-/// What a job takes besides: its own 512 bytes and its names.
+/// The memory that a job uses in addition to its payload: 512 bytes plus its names.
 const BESIDE: u64 = 600;
 
 fn as_greedy<T>(message: T) -> Request<T> {
@@ -40,7 +40,7 @@ async fn the_greedy_tenant_is_refused_and_not_its_neighbour() {
     let cluster = Cluster::start_with(TABLES).await;
     let limit = memory(&cluster).await.limit_bytes;
     assert!(limit < 344 << 20 && limit > 16 << 20, "{limit}");
-    // Four fifths of it.
+    // The tenant can use four fifths of the limit.
     let fits = (limit * 4 / 5 / (PAYLOAD as u64 + BESIDE)) as usize;
     let tenant = v1::Tenant {
         name: "greedy".to_owned(),
@@ -58,7 +58,7 @@ async fn the_greedy_tenant_is_refused_and_not_its_neighbour() {
             Err(status) => break status,
         }
     };
-    // The node judges by what it has applied: the last job may be missing in that.
+    // The node decides from its applied state, which may not include the last job yet.
     assert!(
         (fits - 1..=fits + 2).contains(&taken.len()),
         "{} were taken of {fits}",
@@ -80,7 +80,7 @@ async fn the_greedy_tenant_is_refused_and_not_its_neighbour() {
         "{shown:?}"
     );
 
-    // A repeat is no new job, and who holds little has room.
+    // A duplicate is not a new job, and a tenant that uses little memory can still enqueue.
     let again = v1::JobSpec {
         id: taken[0].clone(),
         ..job("mail", &payload)
@@ -88,14 +88,14 @@ async fn the_greedy_tenant_is_refused_and_not_its_neighbour() {
     assert!(enqueue_as_greedy(&cluster, again).await.expect("known").existed);
     cluster.enqueue(job("mail", &payload)).await.expect("accepted");
 
-    // What ends jobs goes on and makes room.
+    // Commands that finish jobs are still accepted, and they free memory.
     for id in taken.drain(..4) {
         let cancel = as_greedy(v1::CancelJobRequest {
             id: id.clone(),
             ..Default::default()
         });
         cluster.jobs(1).cancel_job(cancel).await.expect("cancelled");
-        // Served by the same node once it has applied that.
+        // The same node serves this read only after it has applied the cancellation.
         let get = v1::GetJobRequest {
             id,
             ..Default::default()

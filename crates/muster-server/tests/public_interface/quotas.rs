@@ -37,8 +37,8 @@ impl Cluster {
         Ok(answer.into_inner().job.expect("a job"))
     }
 
-    /// Until the node that gets the jobs here knows what was done through the others: its reads are linearizable. Before, it may refuse
-    /// a job by what it knew.
+    /// Waits until the node that receives the enqueues has applied the changes made through other nodes, by making a
+    /// linearizable read. Until then, the node may reject a job based on stale state.
     async fn caught_up(&self, job: &str) {
         let request = as_acme(v1::GetJobRequest {
             id: job.to_owned(),
@@ -78,7 +78,7 @@ async fn a_quota_refuses_with_numbers_until_there_is_room() {
     let after = details.retry_info().and_then(|info| info.retry_delay);
     assert_eq!(after, Some(Duration::from_secs(1)));
 
-    // A repeat is no new job, also when there is no room.
+    // A duplicate is not a new job, so it succeeds even if the quota is exhausted.
     let again = v1::JobSpec {
         id: first.id.clone(),
         ..job("mail", "1")
@@ -89,7 +89,7 @@ async fn a_quota_refuses_with_numbers_until_there_is_room() {
     assert_eq!((shown.bytes, shown.available, shown.enqueue_tokens), (3, 2, None));
     assert_eq!(shown.quota.expect("bounded").jobs_max, 2);
 
-    // Another tenant has room of its own.
+    // Another tenant is not affected by the quota.
     cluster.enqueue(job("mail", "4")).await.expect("accepted");
     let cancel = as_acme(v1::CancelJobRequest {
         id: first.id.clone(),

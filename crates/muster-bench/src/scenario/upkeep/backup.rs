@@ -13,9 +13,9 @@ use crate::report::Operation;
 use crate::scenario::Bench;
 
 const TIMES: usize = 3;
-/// Calls a second meanwhile.
+/// The rate of the background load, in calls per second.
 const RATE: u32 = 500;
-/// A span of quiet for comparison.
+/// The length of the baseline periods before and after each backup.
 const SPAN: Duration = Duration::from_secs(10);
 const MIB: f64 = 1_048_576.0;
 
@@ -72,7 +72,7 @@ pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Res
     let mut verify = Operation::new("muster backup verify", "s");
     let mut restore = Operation::new("muster backup restore of one node", "s");
     let mut serve = Operation::new("restored nodes: from their start until the first acknowledgement", "s");
-    // Machines restore at the same time, each its own directory: one counts.
+    // In practice each machine restores its own directory in parallel, so the time for one node is representative.
     for time in 0..TIMES {
         verify
             .values
@@ -95,7 +95,7 @@ pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Res
     Ok(vec![took, size, sent, before, during, after, verify, restore, serve])
 }
 
-/// Runs a command of the program that the nodes run; returns how long it took in seconds.
+/// Runs a command of the nodes' binary, and returns its duration in seconds.
 async fn muster(cluster: &Cluster, arguments: &[&str], config: &std::path::Path) -> Result<f64> {
     let begun = Instant::now();
     let output = Command::new(cluster.server())

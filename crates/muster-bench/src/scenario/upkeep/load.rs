@@ -14,7 +14,7 @@ use crate::measure::{Quantiles, Times};
 
 type Calls = Arc<Mutex<Vec<(Instant, Option<Duration>)>>>;
 
-/// A load that goes on in the background.
+/// A load that runs in the background.
 pub(crate) struct Load {
     calls: Calls,
     stop: oneshot::Sender<()>,
@@ -29,7 +29,7 @@ impl Load {
         let (client, bytes, noted) = (bench.client.clone(), bench.args.payload_bytes, calls.clone());
         let task = tokio::spawn(async move {
             loop {
-                // Late calls count from when they were due.
+                // Latency is measured from when a call was due, even if the call is made late.
                 let due = tokio::select! {
                     due = clock.tick() => due,
                     _ = &mut stopped => return,
@@ -45,12 +45,12 @@ impl Load {
         Ok(Self { calls, stop, task })
     }
 
-    /// Times of calls that were due in a span, and how many failed.
+    /// Returns the latency quantiles and the failure count of the calls that were due between `from` and `to`.
     pub(crate) fn between(&self, from: Instant, to: Instant) -> Result<(Option<Quantiles>, u64)> {
         self.of(|due| (from..to).contains(&due))
     }
 
-    /// The same of the calls that are chosen by when they were due.
+    /// Returns the latency quantiles and the failure count of the calls whose due time satisfies `chosen`.
     pub(crate) fn of(&self, chosen: impl Fn(Instant) -> bool) -> Result<(Option<Quantiles>, u64)> {
         let mut times = Times::new()?;
         let mut failed = 0;
@@ -66,7 +66,7 @@ impl Load {
 
     pub(crate) async fn stop(self) {
         drop(self.stop);
-        // It cannot fail but by a panic, which was printed.
+        // The task fails only if it panics, and the panic has already been printed.
         let _ = self.task.await;
     }
 }

@@ -16,13 +16,14 @@ use tokio::time::Instant;
 use super::{Bench, bar, payload, to};
 use crate::cluster::Cluster;
 
-/// Longest wait for a node or a cluster to be back.
+/// The maximum time to wait for a node or a cluster to recover.
 const BACK: Duration = Duration::from_mins(5);
-/// Jobs in one call while a queue is filled.
+/// The number of jobs per call while filling a queue.
 const BATCH: u64 = 1_000;
 const LANES: u64 = 8;
 
-/// Settings under which these scenarios make sense: a short log, so that purges and snapshots happen, and backups.
+/// Returns the configuration tables that these scenarios need: backups, and a short log so that purges and snapshots
+/// occur.
 pub(crate) fn tables(dir: &std::path::Path) -> String {
     format!(
         "\n[raft]\nlog_keep_bytes = \"16MiB\"\n\n[backup]\nurl = '{}'\nunsigned = true\ninterval = \"0s\"\n",
@@ -31,7 +32,7 @@ pub(crate) fn tables(dir: &std::path::Path) -> String {
 }
 
 impl Bench {
-    /// Sees to it that so many jobs are queued that nobody takes.
+    /// Tops up a queue that no worker serves, until `jobs` jobs are available in the cluster.
     pub(crate) async fn fill(&self, jobs: u64) -> Result<()> {
         let status = self
             .client
@@ -68,7 +69,7 @@ impl Bench {
     }
 }
 
-/// The cluster that these scenarios need.
+/// Returns the spawned cluster, or an error if there is none or it has fewer than three nodes.
 pub(crate) fn own(cluster: Option<&mut Cluster>) -> Result<&mut Cluster> {
     let Some(cluster) = cluster else {
         bail!("this scenario kills nodes, so it requires --spawn")
@@ -77,13 +78,13 @@ pub(crate) fn own(cluster: Option<&mut Cluster>) -> Result<&mut Cluster> {
     Ok(cluster)
 }
 
-/// A client of one node alone.
+/// Returns a client that is given only one node's address.
 fn client_of(address: &str) -> Result<Client> {
     let builder = Client::builder().addresses([address]).deadline(Duration::from_secs(1));
     Ok(builder.connect_lazy()?)
 }
 
-/// Number of a node that does not lead, from 0.
+/// Returns the zero-based index of a node that is not the leader.
 async fn follower(bench: &Bench) -> Result<usize> {
     let leader = bench
         .client
@@ -94,7 +95,7 @@ async fn follower(bench: &Bench) -> Result<usize> {
     Ok(usize::from(leader == Some(1)))
 }
 
-/// Waits until a node has applied an entry.
+/// Waits until a node has applied the log entry at `index`.
 pub(crate) async fn until_applied(address: &str, index: u64) -> Result<()> {
     let client = client_of(address)?;
     let deadline = Instant::now() + BACK;
@@ -112,7 +113,7 @@ pub(crate) async fn until_applied(address: &str, index: u64) -> Result<()> {
     }
 }
 
-/// Waits until a call is acknowledged by a cluster.
+/// Waits until the cluster acknowledges an enqueue.
 async fn until_acknowledged(addresses: &[String]) -> Result<()> {
     let client = Client::builder().addresses(addresses).deadline(BACK).connect_lazy()?;
     let now = Instant::now();

@@ -13,20 +13,21 @@ use crate::report::Operation;
 use crate::scenario::{Bench, bar};
 
 const TIMES: usize = 3;
-/// Calls a second meanwhile.
+/// The rate of the background load, in calls per second.
 const RATE: u32 = 500;
-/// A span of quiet for comparison.
+/// The length of one measurement period, such as the baseline before a snapshot.
 const SPAN: Duration = Duration::from_secs(10);
-/// Spans in which calls about the time of a purge are compared with all others.
+/// The number of periods in which calls near a purge are compared with all other calls.
 const SPANS: u32 = 18;
-/// Calls are about the time of a purge that were due so long before it began or after it ended.
+/// A call counts as near a purge if it was due between this long before the purge started and this long after it
+/// finished.
 const ABOUT: Duration = Duration::from_millis(500);
-/// What a node logs when it has built a snapshot and purged its log.
+/// The message that a node logs after it has built a snapshot and purged its log.
 const PURGED: &str = "purged the log";
-/// Jobs by which a node falls behind: more log than is kept.
+/// The number of jobs by which a node falls behind. They produce more log than the nodes retain.
 const BEHIND: u64 = 150_000;
 
-/// From when to when.
+/// The start and end of a time interval.
 type Window = (Instant, Instant);
 
 pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Result<Vec<Operation>> {
@@ -87,7 +88,8 @@ pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Res
     Ok([vec![install, before, during, after], purge].concat())
 }
 
-/// Calls that were due about the time when some node built a snapshot and purged its log, against all others of the same span.
+/// Compares the latency of calls that were due while some node built a snapshot and purged its log with that of the
+/// other calls in the same period.
 async fn purge(bench: &Bench, cluster: &Cluster) -> Result<Vec<Operation>> {
     let load = Load::start(bench, 4 * RATE)?;
     let p99 = |which: &str| Operation::new(&format!("p99 of enqueue at {}/s, {which}", 4 * RATE), "ms");
@@ -122,7 +124,8 @@ async fn purge(bench: &Bench, cluster: &Cluster) -> Result<Vec<Operation>> {
     Ok(vec![about, others, part])
 }
 
-/// When purges began and ended that ended after a moment, which is given by both clocks.
+/// Returns the start and end of each purge that finished after `anchor`, which gives one point in time on both the
+/// monotonic and the wall clock.
 fn purge_windows(cluster: &Cluster, anchor: (Instant, Timestamp)) -> Result<Vec<Window>> {
     let mut windows = Vec::new();
     for node in 0..cluster.addresses.len() {
@@ -132,7 +135,7 @@ fn purge_windows(cluster: &Cluster, anchor: (Instant, Timestamp)) -> Result<Vec<
             let ended: Timestamp = words.first().context("a log line has no timestamp")?.parse()?;
             let took = words.iter().find_map(|word| word.strip_prefix("took_ms="));
             let took: u64 = took.context("a purge log line has no took_ms field")?.parse()?;
-            // Those before the moment are of no use here.
+            // Skip purges that finished before the anchor.
             let Ok(after) = Duration::try_from(ended.duration_since(anchor.1)) else {
                 continue;
             };
