@@ -7,7 +7,7 @@ use std::path::Path;
 ///
 /// With `MUSTER_WRITE_SEEDS=1`, this crate's seeds are first added to the corpora.
 #[test]
-fn the_corpora_do_no_harm() {
+fn fuzz_targets_survive_the_corpora() {
     let write = std::env::var_os("MUSTER_WRITE_SEEDS").is_some_and(|set| set == "1");
     for (name, target) in TARGETS {
         let file = Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bucket_that_is_used_up_is_not_exceeded() {
+    fn fully_used_bucket_has_no_excess() {
         // A burst of three, then one start every 100 ms, a pause, and another burst of three.
         let starts = single(&[0, 0, 0, 100, 200, 300, 400, 900, 900, 900, 1_000]);
         assert_eq!(excess(RATE, &starts), 0);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn one_start_too_early_by_a_millisecond_is_seen() {
+    fn start_one_millisecond_early_is_detected() {
         assert_eq!(excess(RATE, &single(&[0, 0, 0, 99])), 1);
         // An excess is detected even if only a long window contains it.
         let mut times = vec![0, 0];
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn every_window_is_looked_at() {
+    fn excess_matches_brute_force_over_all_windows() {
         // Compare with the definition, evaluated for all pairs of starts.
         let mut number = 7_u64;
         for _ in 0..2_000 {
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn starts_and_what_runs_are_counted_behind_every_limiter() {
+    fn starts_and_concurrency_are_counted_per_limiter() {
         let id = Id;
         let accepted = |job| {
             Effect::Accepted(Box::new(AcceptedJob {

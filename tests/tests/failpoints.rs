@@ -6,7 +6,7 @@ use muster_tests::chaos::failpoints::points;
 const LEAST: usize = 150;
 
 #[test]
-fn names_are_well_formed_and_there_once() {
+fn failpoint_names_are_well_formed_and_unique() {
     let points = points();
     assert!(points.len() >= LEAST, "{} points", points.len());
     for pair in points.windows(2) {

@@ -276,7 +276,7 @@ fn workspace() -> (BTreeSet<String>, Vec<Edge>) {
 }
 
 #[test]
-fn our_crates_depend_on_each_other_as_the_layer_table_says() {
+fn workspace_dependencies_match_layer_table() {
     let (packages, edges) = workspace();
     for (name, _) in LAYERS {
         assert!(
@@ -289,7 +289,7 @@ fn our_crates_depend_on_each_other_as_the_layer_table_says() {
 }
 
 #[test]
-fn the_core_knows_nothing_that_does_input_or_output() {
+fn core_has_no_io_dependencies() {
     let (_, edges) = workspace();
     let allowed = [
         "blake3",
@@ -311,7 +311,7 @@ fn the_core_knows_nothing_that_does_input_or_output() {
 }
 
 #[test]
-fn a_producer_compiles_no_server_and_no_generator_of_code() {
+fn minimal_client_builds_without_server_or_codegen_crates() {
     let output = Command::new(env!("CARGO"))
         .args("tree --frozen -p muster-client --no-default-features --edges no-dev --prefix none".split(' '))
         .current_dir(env!("CARGO_MANIFEST_DIR"))
@@ -326,7 +326,7 @@ fn a_producer_compiles_no_server_and_no_generator_of_code() {
 }
 
 #[test]
-fn a_bad_graph_is_refused() {
+fn forbidden_dependencies_are_rejected() {
     let packages: BTreeSet<String> = LAYERS
         .iter()
         .map(|(name, _)| (*name).to_owned())

@@ -91,7 +91,7 @@ fn resolve(page: &Path, target: &str) -> PathBuf {
 }
 
 #[test]
-fn every_link_leads_to_a_file_and_a_heading() {
+fn all_links_resolve_to_files_and_headings() {
     let pages = pages();
     let mut checked = 0;
     let mut broken = Vec::new();
@@ -116,7 +116,7 @@ fn every_link_leads_to_a_file_and_a_heading() {
 }
 
 #[test]
-fn every_page_that_the_source_names_is_there() {
+fn pages_referenced_from_source_exist() {
     let mut sources = vec!["Cargo.toml".into(), "cluster.toml".into()];
     for folder in SOURCES {
         files(folder, &mut sources);
@@ -153,7 +153,7 @@ fn every_page_that_the_source_names_is_there() {
 /// A code block that follows an HTML comment with a path must equal that file, so that the code that readers copy is
 /// known to compile.
 #[test]
-fn programs_in_the_manual_are_files_that_are_compiled() {
+fn manual_code_samples_match_compiled_files() {
     let mut found = 0;
     for (page, text) in pages() {
         for block in text.split("<!-- ").skip(1) {

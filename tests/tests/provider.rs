@@ -19,7 +19,7 @@ fn follow(issuer: &str) -> Provider {
 }
 
 #[tokio::test]
-async fn a_token_counts_for_its_time_its_audience_and_its_issuer() {
+async fn token_requires_valid_time_audience_issuer_and_signature() {
     let company = IdentityProvider::start().await;
     let provider = follow(&company.issuer);
     assert!(provider.look_again().await, "the first keys are there");
@@ -66,7 +66,7 @@ async fn a_token_counts_for_its_time_its_audience_and_its_issuer() {
 }
 
 #[tokio::test]
-async fn new_keys_are_fetched_when_needed_and_old_ones_outlive_the_provider() {
+async fn new_keys_are_fetched_and_known_keys_survive_outage() {
     let company = IdentityProvider::start().await;
     let provider = follow(&company.issuer);
     assert!(provider.look_again().await);
@@ -86,7 +86,7 @@ async fn new_keys_are_fetched_when_needed_and_old_ones_outlive_the_provider() {
 }
 
 #[tokio::test]
-async fn a_provider_that_calls_itself_otherwise_is_not_believed() {
+async fn provider_with_mismatched_issuer_is_not_trusted() {
     let company = IdentityProvider::start().await;
     let provider = follow(&format!("{}/", company.issuer));
     let is_asked = || async { (company.calls("/.well-known/openid-configuration") > 0).then_some(()) };

@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_server_that_ends_at_once_is_reported_with_its_log() {
+    async fn early_server_exit_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let server = Path::new("/bin/false");
         let error = Cluster::start(Some(server), 1, dir.path(), Setup::Plain)
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_differ() {
+    fn free_ports_are_distinct() {
         let mut ports = free_ports(9).unwrap();
         ports.sort_unstable();
         ports.dedup();

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_gets_table_json_and_the_plots_there_is_something_for() {
+    fn save_writes_table_json_and_plots_with_data() {
         let figures = |name: &str, acknowledged_ms| Figures {
             name: name.into(),
             jobs: 1,

@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_to_draw_is_an_empty_plot() {
+    fn empty_series_renders_empty_plot() {
         let plot = Plot {
             file: "a.svg",
             title: String::new(),

@@ -81,14 +81,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_found_behind_any_name() {
+    fn parses_cpu_time_when_process_name_contains_parentheses() {
         let stat = "42 (a ) b) S 1 42 42 0 -1 4194560 100 0 0 0 250 50 0 0 20 0 5 0 1000 0 0";
         assert_eq!(ticks(stat), Some(300.0));
         assert_eq!(ticks(""), None);
     }
 
     #[test]
-    fn a_process_that_is_gone_gives_nothing() {
+    fn missing_process_has_no_measurements() {
         assert_eq!(cpu_seconds(&[]), None);
         assert_eq!(cpu_seconds(&[u32::MAX]), None);
         assert!(own_cpu_seconds().is_some());

@@ -238,14 +238,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn thousands_are_set_apart() {
+    fn formats_thousands_separators() {
         assert_eq!(grouped(0.4), "0");
         assert_eq!(grouped(999.0), "999");
         assert_eq!(grouped(1_234_567.0), "1,234,567");
     }
 
     #[test]
-    fn the_table_names_disk_and_durability_and_gaps() {
+    fn table_shows_disk_durability_and_missing_values() {
         let report = Report {
             version: "0.1.0".into(),
             nodes: 3,

@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn one_line_says_what_and_why() {
+    fn error_line_contains_action_and_cause() {
         assert_eq!(
             invalid().render(Format::Table),
             "error: cannot get job x: id: \"x\" is not a UUID"
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn an_accepted_job_is_told_from_a_refused_one() {
+    fn failure_after_acceptance_reports_job_as_accepted() {
         let id: JobId = "0190a5d2-0000-7000-8000-000000000001".parse().unwrap();
         let live = Error::StillLive {
             id: id.to_string(),
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn scripts_get_an_object() {
+    fn json_format_renders_error_object() {
         let failure = Failure::usage("read the payload", "no such file\nor directory");
         assert_eq!(
             failure.render(Format::Table),
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_did_not_succeed_has_its_own_code() {
+    fn unsuccessful_job_has_distinct_exit_code() {
         let ended = Error::JobEnded {
             id: "a".into(),
             state: JobState::Dead,
@@ -415,13 +415,13 @@ mod tests {
     }
 
     #[test]
-    fn codes_are_named_as_in_grpc() {
+    fn code_names_match_grpc() {
         assert_eq!(code_name(Code::NotFound), "NOT_FOUND");
         assert_eq!(code_name(Code::Unavailable), "UNAVAILABLE");
     }
 
     #[tokio::test]
-    async fn a_read_that_nobody_answers_is_no_refusal() {
+    async fn unanswered_read_exits_as_unavailable() {
         let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = muster_client::Client::builder()
             .addresses([silent.local_addr().unwrap().to_string()])
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_unreachable_cluster_is_not_done_and_says_where_to_look() {
+    async fn unreachable_cluster_exits_as_unavailable_with_hint() {
         let client = muster_client::Client::builder()
             .addresses(["http://127.0.0.1:1"])
             .deadline(std::time::Duration::from_millis(200))

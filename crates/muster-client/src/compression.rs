@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_is_compressed_once_and_only_if_it_shrinks() {
+    fn payload_is_compressed_once_and_only_if_it_shrinks() {
         let mut payload = compressed(vec![7; 1_000]);
         compress(&mut payload);
         assert_eq!(payload.encoding(), v1::Encoding::Zstd);

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_said_is_refused_with_its_bound() {
+    fn oversized_duration_is_rejected_with_limit_in_message() {
         assert_eq!(length("delay", Duration::from_millis(1_500)).unwrap().seconds, 1);
         assert!(length("delay", Duration::from_secs(LONGEST_SECONDS)).is_ok());
         let refused = length("delay", Duration::MAX).unwrap_err().to_string();
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn instants_have_room_for_every_wait() {
+    fn longest_wait_does_not_overflow_instant() {
         let now = Instant::now();
         assert!(after(now, Duration::MAX) > after(now, Duration::from_hours(1)));
     }

@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_clusters_own_word_proves_that_nothing_happened() {
+    fn only_cluster_status_proves_call_had_no_effect() {
         check(Status::unavailable("tcp reset"), "unanswered");
         check(Status::unknown("h2"), "unanswered");
         check(Status::internal("h2"), "unanswered");
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_found_no_connection_never_left() {
+    fn connect_error_is_retried_as_not_sent() {
         let refused = std::io::Error::from(ErrorKind::ConnectionRefused);
         let Attempt::Retry(reason) =
             Attempt::from_status(&Status::from_error(Box::new(ConnectError(Box::new(refused)))))
@@ -416,14 +416,14 @@ mod tests {
     }
 
     #[test]
-    fn an_unanswered_attempt_makes_later_refusals_unknown() {
+    fn rejection_after_unanswered_attempt_is_unknown_outcome() {
         assert!(settle(local(Code::ResourceExhausted, "R", ""), true).is_unknown());
         assert!(!settle(local(Code::ResourceExhausted, "R", ""), false).is_unknown());
         assert!(!settle(local(Code::InvalidArgument, "R", ""), true).is_unknown());
     }
 
     #[test]
-    fn an_unknown_outcome_does_not_claim_that_nothing_was_done() {
+    fn unknown_outcome_does_not_claim_call_had_no_effect() {
         let check = |code, reason, expected: &str| {
             let error = settle(local(code, reason, "words"), true);
             assert_eq!(error.to_string(), format!("outcome unknown: {expected}{reason}: words"));
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn details_are_read() {
+    fn reason_and_retry_delay_are_parsed_from_details() {
         let Attempt::Retry(reason) = Attempt::from_status(&of_cluster(Code::Unavailable, Some(Duration::from_secs(1))))
         else {
             panic!("not a retry");

@@ -430,7 +430,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_go_there_and_back() {
+    fn limit_rules_round_trip_through_proto() {
         for level in LimitLevel::ALL {
             assert_eq!(level.as_str().parse::<LimitLevel>().unwrap(), level);
             let limit = Limit::new(LimitSelector::new(level, "a*").of_tenants("acme"))

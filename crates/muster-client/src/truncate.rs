@@ -20,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_ends_of_a_long_text_are_kept() {
+    fn truncation_keeps_start_and_end() {
         assert_eq!(truncate_middle("short".to_owned(), 100), "short");
         let text = truncate_middle(format!("first{}last", "é".repeat(100)), 100);
         assert!(text.len() <= 100 && text.starts_with("first") && text.ends_with("last") && text.contains("truncated"));

@@ -32,7 +32,7 @@ impl Job for Charge {
 }
 
 #[tokio::test]
-async fn an_attempt_continues_the_trace_of_its_enqueue() {
+async fn attempt_continues_trace_of_its_enqueue() {
     let (sender, spans) = mpsc::channel();
     global::set_tracer_provider(
         SdkTracerProvider::builder()

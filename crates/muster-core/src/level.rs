@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_level_up_to_the_highest_is_explained() {
+    fn every_supported_level_has_description() {
         let unknown = level_means(LEVEL_MAX + 1);
         assert_eq!(unknown, "not supported by this version");
         assert!((LEVEL_MIN..=LEVEL_MAX).all(|level| level_means(level) != unknown));

@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_that_mean_something_else_elsewhere_get_a_warning() {
+    fn ambiguous_patterns_produce_warning() {
         let quartz = describe("0 0 9 ? * 2-6").unwrap();
         assert_eq!(
             quartz.text,

@@ -25,7 +25,7 @@ async fn bytes(answer: Response<Body>) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn every_page_is_the_one_document() {
+async fn every_page_serves_the_same_document() {
     for path in PAGES {
         let answer = get(path, &[]).await;
         assert_eq!(answer.status(), StatusCode::OK, "{path}");
@@ -40,7 +40,7 @@ async fn every_page_is_the_one_document() {
 }
 
 #[tokio::test]
-async fn the_first_page_is_small_and_comes_once() {
+async fn first_page_load_is_small_and_cacheable() {
     let mut all = 0;
     for path in ["/", "/assets/app.js", "/assets/app.css", "/assets/icon.svg"] {
         let answer = get(path, &[("accept-encoding", "gzip, br")]).await;
@@ -78,7 +78,7 @@ fn sources() -> String {
 }
 
 #[test]
-fn the_pages_are_built_from_the_sources_of_now() {
+fn built_files_match_current_sources() {
     let built_from = include_str!("../built/sources.sha256").trim();
     assert_eq!(
         built_from,

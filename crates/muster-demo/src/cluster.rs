@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn free_ports_of_the_configuration_are_kept_and_the_data_moves() {
+    fn free_ports_are_kept_and_data_path_is_rewritten() {
         let api = free_ports(1).unwrap()[0];
         let (text, addresses) = adapt(&source(api), Path::new("/tmp/x")).unwrap();
         assert_eq!(addresses[&1], format!("http://127.0.0.1:{api}"));
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_taken_port_moves_all() {
+    fn port_in_use_reassigns_all_ports() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port();
         let (_, addresses) = adapt(&source(port), Path::new("/tmp/x")).unwrap();
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_without_nodes_is_refused() {
+    fn configuration_without_nodes_is_rejected() {
         assert!(adapt("cluster = \"x\"", Path::new("/tmp/x")).is_err());
     }
 }

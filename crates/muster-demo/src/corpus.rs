@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_files_are_found_by_folder_and_others_are_not() {
+    fn collects_only_text_files_grouped_by_folder() {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, bytes: &[u8]| fs::write(dir.path().join(name), bytes).unwrap();
         fs::create_dir(dir.path().join("sub")).unwrap();
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_folder_comes_in_parts() {
+    fn large_folder_is_split_into_groups() {
         let dir = tempfile::tempdir().unwrap();
         for number in 0..=GROUP_MAX {
             fs::write(dir.path().join(format!("{number:04}")), b"x").unwrap();
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_without_text_is_refused() {
+    fn directory_without_text_files_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         assert!(collect(dir.path(), 10).is_err());
         assert!(collect(&dir.path().join("missing"), 10).is_err());

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_counted() {
+    fn file_index_counts_words_and_lines() {
         let index = FileIndex::of("one two\nthree  ärger\n\nx");
         assert_eq!((index.words, index.lines, index.longest_line), (5, 4, 12));
         assert_eq!(
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_add_up() {
+    fn folder_index_combines_file_indexes() {
         let files = [FileIndex::of("a b"), FileIndex::of("longer line\nz")];
         let folder = FolderIndex::of(&files);
         assert_eq!(

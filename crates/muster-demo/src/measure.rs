@@ -136,21 +136,21 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_gap_is_between_neighbours() {
+    fn longest_gap_is_between_consecutive_acknowledgements() {
         let list = [50, 0, 10, 20, 60].map(|at| acknowledged("a", at));
         assert_eq!(longest_gap(&list), (ms(30), ms(20)));
         assert_eq!(longest_gap(&[]), (ms(0), ms(0)));
     }
 
     #[test]
-    fn a_second_excludes_its_end() {
+    fn one_second_window_excludes_its_end() {
         assert_eq!(most_in_a_second(&[0, 999, 1_000]), 2);
         assert_eq!(most_in_a_second(&[5, 5, 5, 2_000]), 3);
         assert_eq!(most_in_a_second(&[]), 0);
     }
 
     #[test]
-    fn only_jobs_with_two_runs_ran_again() {
+    fn job_with_several_runs_counts_as_one_rerun() {
         let (a, b) = (JobId::new(), JobId::new());
         let list = [
             execution(a, "t", 0, 1),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_count_only_while_both_wait() {
+    fn shares_count_only_while_both_tenants_have_backlog() {
         let mut events = Events::default();
         // The last job of `b` starts at 400. From then on, only `a` has a backlog.
         for tenant in ["a", "b", "a", "b", "a", "a", "a"] {

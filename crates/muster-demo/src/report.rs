@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_bad_verdict_spoils_all() {
+    fn one_failed_check_fails_the_report() {
         let mut report = Report::default();
         report.tell("files", "12", "");
         report.judge("lost", "0", "must be 0", true);

@@ -48,7 +48,7 @@ mod tests {
     use crate::tenants::{DOCS, PULSES};
 
     #[test]
-    fn the_demo_goes_on_as_long_as_work_moves() {
+    fn run_continues_while_jobs_make_progress() {
         let begun = Instant::now().checked_sub(STANDSTILL + Duration::from_secs(5)).unwrap();
         let record = Record::new(begun);
         let patience = RunTimeout::new(record.clone(), None);
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn the_demo_has_no_time_limit_unless_one_is_given() {
+    fn no_time_limit_by_default() {
         let args: crate::args::Args = clap::Parser::parse_from(["muster-demo"]);
         assert_eq!(args.max_time, None);
     }

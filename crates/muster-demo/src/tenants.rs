@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_tenants_get_their_part() {
+    fn groups_are_split_sixty_to_forty() {
         let groups = (0..100)
             .map(|number| Group {
                 name: number.to_string(),

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_difference_is_found() {
+    fn mismatched_results_are_detected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a");
         std::fs::write(&path, "one two").unwrap();

@@ -69,7 +69,7 @@ fn new() -> impl Strategy<Value = New> {
 }
 
 #[test]
-fn fields_that_are_zero_at_the_end_take_no_room() {
+fn trailing_zero_fields_are_omitted() {
     let name = "ab".to_owned();
     assert_eq!(
         bytes(&New { name, ..New::default() })[..5],
@@ -94,7 +94,7 @@ fn fields_that_are_zero_at_the_end_take_no_room() {
 }
 
 #[test]
-fn a_new_field_is_zero_in_older_bytes_and_unused_ones_do_not_bother_older_programs() {
+fn added_fields_are_backward_and_forward_compatible() {
     let old = Old {
         number: 7,
         name: "seven".into(),
@@ -138,7 +138,7 @@ fn a_new_field_is_zero_in_older_bytes_and_unused_ones_do_not_bother_older_progra
 }
 
 #[test]
-fn bytes_without_counts_are_read_by_known_ones() {
+fn bytes_without_field_counts_decode_with_known_counts() {
     let counts = |name: &str, variant: Option<&str>| match (name, variant) {
         ("New", None) => Some(4),
         ("Mood", Some("Loud")) => Some(1),
@@ -163,7 +163,7 @@ fn bytes_without_counts_are_read_by_known_ones() {
 }
 
 #[test]
-fn hostile_bytes_take_neither_stack_nor_memory() {
+fn hostile_input_cannot_exhaust_stack_or_memory() {
     // Each level is a struct with five fields, the last of which contains the next level.
     let nested: Vec<u8> = [5, 0, 0, 0, 0, 1].repeat(100_000);
     assert!(value::<New>(&nested).unwrap_err().to_string().contains("nested"));
@@ -184,7 +184,7 @@ fn hostile_bytes_take_neither_stack_nor_memory() {
 
 proptest! {
     #[test]
-    fn what_is_written_comes_back(new in new()) {
+    fn values_round_trip(new in new()) {
         let bytes = bytes(&new);
         prop_assert_eq!(value::<New>(&bytes).unwrap(), new.clone());
         for cut in 0..bytes.len() {
@@ -195,7 +195,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_panic(bytes: Vec<u8>) {
+    fn arbitrary_bytes_never_panic(bytes: Vec<u8>) {
         // Any value that decodes must survive a round trip.
         if let Ok(new) = value::<New>(&bytes) {
             prop_assert_eq!(value::<New>(&self::bytes(&new)).unwrap(), new);

@@ -103,7 +103,7 @@ mod tests {
     use crate::{Injected, failpoint, injected};
 
     #[test]
-    fn a_file_arms_and_disarms() {
+    fn file_arms_and_disarms_points() {
         let file = std::env::temp_dir().join(format!("muster-failpoint-test-{}", std::process::id()));
         let mut known = BTreeMap::new();
         let mut read = |text: &str| {
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_leaves_the_function_around_the_point() {
+    fn injected_error_returns_from_enclosing_function() {
         fn fails() -> std::io::Result<()> {
             failpoint!("test.fails", std::io::Error::from);
             Ok(())

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_the_feature_nothing_happens() {
+    fn points_do_nothing_without_the_feature() {
         fn passes() -> std::io::Result<u32> {
             failpoint!("test.here");
             failpoint!("test.there", std::io::Error::from);
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_its_point() {
+    fn injected_error_names_its_point() {
         let error = std::io::Error::from(Injected("log.group.before_write"));
         assert_eq!(
             error.to_string(),

@@ -230,7 +230,7 @@ mod tests {
     const PATIENCE: Duration = Duration::from_millis(200);
 
     #[tokio::test]
-    async fn silence_breaks_a_connection_and_bytes_keep_it() {
+    async fn connection_times_out_only_without_incoming_bytes() {
         let (near, mut far) = duplex(64);
         let mut near = Watched::new(near, PATIENCE);
         let begun = Instant::now();
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_large_message_goes_through_however_slowly_and_not_to_the_dead() {
+    async fn large_write_survives_slow_reader_but_not_dead_one() {
         let (near, mut far) = duplex(64);
         let mut near = Watched::new(near, PATIENCE);
         let begun = Instant::now();
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_link_gets_more_patience_and_a_dead_one_does_not() {
+    fn timeout_grows_for_slow_link_and_resets_for_dead_link() {
         let seconds = Duration::from_secs;
         let link = Link::new(seconds(4));
         let made = |tries: u32| {

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_is_raised_as_far_as_it_may_be() {
+    fn soft_limit_is_raised_to_hard_limit() {
         let maximum = getrlimit(Resource::Nofile).maximum;
         setrlimit(
             Resource::Nofile,

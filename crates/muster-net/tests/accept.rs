@@ -43,7 +43,7 @@ async fn hear(connections: &mut Connections, caller: &mut TcpStream) -> Vec<u8> 
 }
 
 #[tokio::test]
-async fn above_its_places_a_port_refuses_with_a_reason_and_goes_on() {
+async fn full_port_rejects_with_reason_and_recovers() {
     let (mut connections, address) = listen(2).await;
     let _callers = [
         TcpStream::connect(address).await.unwrap(),
@@ -65,7 +65,7 @@ async fn above_its_places_a_port_refuses_with_a_reason_and_goes_on() {
 }
 
 #[tokio::test]
-async fn a_connection_ends_at_its_age() {
+async fn connection_closes_at_maximum_age() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let port = Port {
@@ -83,7 +83,7 @@ async fn a_connection_ends_at_its_age() {
 }
 
 #[tokio::test]
-async fn callers_with_http_1_may_wait_in_silence() {
+async fn http_1_callers_get_longer_stall_timeout() {
     let (mut connections, address) = listen_with(2, Duration::from_millis(100)).await;
     let mut callers = Vec::new();
     let mut opened = Vec::new();

@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 const LONG: Duration = Duration::from_secs(30);
 
 #[tokio::test]
-async fn without_files_a_listener_waits_until_there_are_some() {
+async fn listener_retries_until_file_descriptors_are_available() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let port = Port {

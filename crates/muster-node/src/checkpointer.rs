@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pause_follows_the_lock_time() {
+    fn pause_adapts_to_lock_time() {
         let options = CheckpointOptions::default();
         let next = |pause, lock_micros| {
             let last = Checkpointed {

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_reads_slowly_is_told_that_something_is_missing() {
+    async fn slow_subscriber_is_notified_of_gap() {
         let feeds = Arc::new(JobFeeds::default());
         assert!(feeds.is_idle());
         let mut feed = feeds.follow(TenantId(1), JobFilter::default());

@@ -298,7 +298,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn attempts_that_say_much_keep_no_later_one_from_being_heard() {
+    fn large_notes_do_not_starve_later_attempts() {
         const ATTEMPTS: u32 = 100;
         let (mut state, mut heard) = (State::default(), BTreeSet::new());
         for _ in 0..2 {

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_session_is_lost_after_its_ttl_and_not_before() {
+    fn silent_session_is_lost_exactly_at_its_ttl() {
         let start = Instant::now();
         let mut roster = Roster::begin(&[known(1, 500), known(2, 500)], start);
         roster.heard(&[SessionId(2)], after(start, 4_000));
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_counts_the_silence_that_the_log_shows() {
+    fn new_leader_counts_silence_recorded_in_log() {
         let start = Instant::now();
         // The first session was silent for 5 s longer than the second, of which a third of the TTL is normal.
         let mut roster = Roster::begin(&[known(1, 1_000), known(2, 6_000)], start);
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_is_told_once_in_a_third_of_the_ttl() {
+    fn renewal_is_recorded_once_per_third_of_ttl() {
         let start = Instant::now();
         let mut roster = Roster::begin(&[known(1, 500), known(2, 500)], start);
         roster.heard(&[SessionId(1)], after(start, 100));
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refresh_follows_the_state() {
+    fn refresh_adds_and_removes_sessions() {
         let start = Instant::now();
         let mut roster = Roster::begin(&[known(1, 500)], start);
         roster.refresh(&[known(2, 600)], after(start, 1_000));

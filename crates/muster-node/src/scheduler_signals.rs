@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_earlier_due_time_or_a_change_of_the_roster_wakes() {
+    fn wakes_only_for_earlier_due_time_or_roster_change() {
         let desk = SchedulerSignals::default();
         assert!(!desk.applied(1, Some(10), true), "nobody leads here");
         assert!(desk.take_roster_changed());

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_grow_and_the_window_forgets() {
+    fn restart_delay_grows_and_old_crashes_expire() {
         let options = RestartOptions {
             max: 3,
             window: Duration::from_secs(10),

@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_latest_change_wins_and_nothing_stays_behind() {
+    async fn watch_sees_latest_change_and_is_removed_on_drop() {
         let watches = Arc::new(JobWatches::default());
         assert!(watches.is_idle());
         let job = JobId(7);

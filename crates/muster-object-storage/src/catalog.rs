@@ -279,7 +279,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_name_beyond_every_log_is_no_stretch() {
+    fn segment_name_with_maximum_index_is_ignored() {
         let last = |last: u64| {
             let meta = object_store::ObjectMeta {
                 location: format!("log/7-{last}.seg").into(),
@@ -299,7 +299,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_path_takes_the_longest_stretches_and_stops_at_the_target() {
+    fn path_uses_longest_segments_and_stops_at_target() {
         let segments = [(1, 10), (5, 12), (11, 20), (13, 30), (21, 40)];
         assert_eq!(path(&segments, 9, Some(12)).unwrap(), [(5, 12)]);
         assert_eq!(path(&segments, 9, None).unwrap(), [(5, 12), (13, 30), (21, 40)]);
@@ -309,7 +309,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_gap_is_named_unless_the_target_lies_before_it() {
+    fn gap_is_reported_unless_target_precedes_it() {
         let segments = [(1, 10), (14, 20)];
         assert_eq!(path(&segments, 5, Some(8)).unwrap(), [(1, 10)]);
         for target in [None, Some(12), Some(15)] {

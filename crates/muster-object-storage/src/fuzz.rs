@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_beyond_the_last_index_are_refused() {
+    fn entries_beyond_maximum_index_are_rejected() {
         let mut raw = BytesMut::new();
         for _ in 0..2 {
             raw.extend_from_slice(&[0; 20]);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn more_entries_than_are_written_are_refused() {
+    fn segment_with_too_many_entries_is_rejected() {
         let entries = |count| {
             let one = [&[0; 20][..], &[EntryKind::Blank as u8]].concat();
             segment::take_entries(one.repeat(count).into(), 1)

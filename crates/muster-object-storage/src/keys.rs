@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_comes_back_from_its_file_and_is_never_replaced() {
+    fn key_file_round_trips_and_is_never_replaced() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("backup.key");
         let key = SigningKey::create(&file).unwrap();
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn trust_is_as_wide_as_it_was_given() {
+    fn each_trust_level_accepts_only_its_signers() {
         let dir = tempfile::tempdir().unwrap();
         let ours = SigningKey::create(&dir.path().join("a")).unwrap();
         let theirs = SigningKey::create(&dir.path().join("b")).unwrap();

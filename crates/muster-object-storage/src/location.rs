@@ -359,7 +359,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_wrong_with_a_location_is_said_without_its_secrets() {
+    fn location_errors_omit_credentials() {
         let check = |url: &str, part: &str| {
             let error = Location::open(url, None).unwrap_err().to_string();
             assert!(error.contains(part), "{url}: {error}");
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_that_took_the_place_of_the_others_is_found() {
+    fn successor_is_the_cluster_that_replaced_the_others() {
         let at = |second| Timestamp::from_second(second).ok();
         let writer = |cluster, first, last| Writer {
             cluster,
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn clusters_lie_apart() {
+    async fn clusters_have_separate_repositories() {
         let dir = tempfile::tempdir().unwrap();
         let location = Location::open(&dir.path().display().to_string(), None).unwrap();
         assert!(matches!(location.find(None).await, Err(Error::NoSuchCluster { .. })));
@@ -428,7 +428,7 @@ mod tests {
 
     #[cfg(feature = "s3")]
     #[tokio::test]
-    async fn a_download_from_a_bucket_may_take_minutes() {
+    async fn slow_download_from_bucket_does_not_time_out() {
         use object_store::ObjectStoreExt;
         use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
         let _ = rustls::crypto::ring::default_provider().install_default();

@@ -146,7 +146,7 @@ mod tests {
     use crate::location::Location;
 
     #[tokio::test]
-    async fn a_prune_and_a_backup_exclude_each_other() {
+    async fn prune_and_backup_are_mutually_exclusive() {
         let repository = Location::in_memory().repository(1);
         let begin = |work| Marker::begin(&repository, work, "a test");
         let first = begin(Work::Backup).await.unwrap();

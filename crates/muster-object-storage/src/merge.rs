@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_follows_becomes_one_and_reads_the_same() {
+    async fn consecutive_segments_merge_and_keep_their_entries() {
         let repository = Location::in_memory().repository(7);
         let end = archive(&repository, ArchiveEnd::beginning(7, 1), 20).await;
         // Leave a gap, after which the archive starts again.
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn encrypted_ones_are_merged_by_nodes_that_cannot_read_them() {
+    async fn encrypted_segments_merge_without_decryption_key() {
         let dir = tempfile::tempdir().unwrap();
         let keys = ["a", "b"].map(|name| DecryptKey::create(&dir.path().join(name)).unwrap());
         let location = Location::in_memory();
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_reads_them_meanwhile_reads_on() {
+    async fn replay_continues_after_concurrent_merge() {
         let repository = Location::in_memory().repository(7);
         archive(&repository, ArchiveEnd::beginning(7, 0), 5).await;
         let catalog = Catalog::load(&repository, &Trust::Unsigned).await.unwrap();
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_signed_by_others_stays() {
+    async fn untrusted_segments_are_not_merged() {
         let repository = Location::in_memory().repository(7);
         archive(&repository, ArchiveEnd::beginning(7, 1), 5).await;
         let dir = tempfile::tempdir().unwrap();
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn overlaps_and_large_ones_stay_as_they_are() {
+    fn overlapping_and_large_segments_are_not_merged() {
         let segment = |first, last, bytes| Segment { first, last, bytes };
         let (a, b, c) = (segment(1, 5, 9), segment(6, 9, 9), segment(10, 12, 9));
         assert_eq!(runs(&[a, b, c]), [vec![a, b, c]]);
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn of_a_long_archive_only_the_part_that_matters_is_listed() {
+    async fn only_recent_part_of_long_archive_is_listed() {
         let repository = Location::in_memory().repository(7);
         for at in 0..20_000 {
             let path = repository.segment(at * EACH + 1, at * EACH + EACH);

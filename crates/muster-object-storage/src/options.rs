@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_that_is_not_there_is_known_before_anything_is_sent() {
+    fn missing_key_is_detected_before_any_request() {
         let dir = tempfile::tempdir().unwrap();
         let key = dir.path().join("backup.key");
         let options = BackupOptions {
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_are_named() {
+    fn invalid_options_are_reported_by_name() {
         let with_url = || BackupOptions {
             url: Some("/backups".into()),
             unsigned: true,

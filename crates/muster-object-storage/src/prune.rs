@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn old_backups_go_with_what_only_they_need() {
+    async fn prune_removes_old_backups_and_unshared_objects() {
         let backups = [
             backup(10, 50, &[1, 2]),
             backup(20, 30, &[2, 3]),
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_newest_is_always_kept() {
+    async fn newest_backup_is_always_retained() {
         let repository = repository(&[backup(10, 50, &[1]), backup(20, 40, &[2])], None).await;
         let none = Retention {
             keep: 0,
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_backup_that_is_not_believed_stops_it() {
+    async fn untrusted_backup_aborts_prune() {
         let dir = tempfile::tempdir().unwrap();
         let key = SigningKey::create(&dir.path().join("key")).unwrap();
         let repository = repository(&[backup(10, 50, &[1]), backup(20, 40, &[2])], None).await;

@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_listing_goes_on_as_long_as_objects_come() {
+    async fn listing_continues_while_objects_arrive() {
         let list = async |wait_list_per_entry| {
             let repository = far(ThrottleConfig {
                 wait_list_per_entry,
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_object_is_read_as_long_as_bytes_come() {
+    async fn read_continues_while_bytes_arrive() {
         let get = async |wait_get_per_byte| {
             let repository = far(ThrottleConfig {
                 wait_get_per_byte,

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn every_changed_byte_and_every_cut_is_noticed() {
+    fn every_bit_flip_and_truncation_is_detected() {
         let dir = tempfile::tempdir().unwrap();
         let key = SigningKey::create(&dir.path().join("key")).unwrap();
         let trust = Trust::Keys(vec![key.verify_key()]);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn unsigned_ones_and_newer_ones() {
+    fn unsigned_needs_permission_and_newer_format_is_rejected() {
         let sealed = seal(&note(1), None, b"rest").unwrap();
         assert!(matches!(
             open::<Note>("note", &sealed, &Trust::AnySigner),

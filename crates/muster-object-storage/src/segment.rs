@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn stretches_of_different_nodes_fit_together() {
+    fn segments_from_different_nodes_share_one_chain() {
         let all: Vec<_> = (5..25).map(|index| entry(index, &format!("entry {index}"))).collect();
         let begin = ArchiveEnd::beginning(7, 5);
         let (first, object) = encode(7, 1, &begin, &all[..10], 0, None, None).unwrap();
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_changed_is_noticed() {
+    fn modified_segment_is_detected() {
         let entries = [entry(1, "one"), entry(2, "two")];
         let (head, object) = encode(7, 1, &ArchiveEnd::beginning(7, 1), &entries, 0, None, None).unwrap();
         let check = |bytes: Bytes| decode("it", &bytes, 7, &Trust::Unsigned);

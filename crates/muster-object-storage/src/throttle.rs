@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_waits_for_those_before_it() {
+    fn reservations_are_served_in_order() {
         let start = Instant::now();
         let after = |ms: u64| start + Duration::from_millis(ms);
         let mut free_at = start;

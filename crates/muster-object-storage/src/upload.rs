@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whatever_ends_an_upload_has_its_parts_removed() {
+    async fn failed_or_dropped_upload_is_aborted() {
         let seen = Arc::new(Seen::default());
         let mut failed = upload(&seen);
         for _ in 0..3 {
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn short_ones_and_long_ones_arrive_whole() {
+    async fn objects_of_any_size_upload_intact() {
         let store = Arc::new(InMemory::new());
         for length in [0, 5, PART, 3 * PART + 5] {
             let bytes = Bytes::from((0..length).map(|at| at as u8).collect::<Vec<_>>());

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn an_rsa_key_signs_as_the_provider_says_it_does() {
+    fn rsa_key_verifies_only_with_allowed_algorithms() {
         let signature = |text| URL_SAFE_NO_PAD.decode(text).unwrap();
         let signed = |key: &Key, by, text| key.signed(by, MESSAGE, &signature(text));
         let any = key(json!({ "kty": "RSA", "n": N, "e": "AQAB" })).unwrap();
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_of_a_curve_has_one_algorithm() {
+    fn curve_key_accepts_only_its_own_algorithm() {
         let random = SystemRandom::new();
         let secret = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &random).unwrap();
         let secret = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, secret.as_ref(), &random).unwrap();
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn other_keys_are_left_out() {
+    fn unusable_keys_are_ignored_and_ids_select_keys() {
         for other in [
             json!({ "kty": "oct", "k": "c2VjcmV0", "alg": "HS256" }),
             json!({ "kty": "RSA", "n": N, "e": "AQAB", "use": "enc" }),

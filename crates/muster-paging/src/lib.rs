@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_the_same_and_gone_with_its_last_part() {
+    fn written_bytes_round_trip_and_last_reference_frees_file() {
         let dir = tempfile::tempdir().unwrap();
         let pages = Pages::new(dir.path());
         let all: Vec<Bytes> = (0..1_000)
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_takes_no_file_and_a_missing_directory_is_an_error() {
+    fn empty_buffers_need_no_file_and_missing_directory_fails() {
         let pages = Pages::new("/nowhere/at/all");
         assert_eq!(pages.write(&[Bytes::new(), Bytes::new()]).unwrap().len(), 2);
         assert!(pages.write(&[Bytes::from_static(b"x")]).is_err());

@@ -9,7 +9,7 @@ use std::path::Path;
 const NOW: &str = include_str!(concat!(env!("OUT_DIR"), "/public/muster.v1.rs"));
 
 #[test]
-fn the_code_for_clients_follows_the_interface() {
+fn checked_in_client_code_matches_proto_files() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/public.rs");
     if std::env::var_os("MUSTER_WRITE_FIXTURES").is_some_and(|set| set == "1") {
         std::fs::write(&path, NOW).unwrap();

@@ -81,7 +81,7 @@ fn schema() -> BTreeSet<String> {
 }
 
 #[test]
-fn the_interfaces_only_grow() {
+fn schema_changes_are_additive() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/schema.txt");
     let now = schema();
     if std::env::var_os("MUSTER_WRITE_FIXTURES").is_some_and(|set| set == "1") {

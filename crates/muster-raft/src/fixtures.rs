@@ -69,7 +69,7 @@ fn header() -> wire::Header {
 }
 
 #[test]
-fn what_is_kept_on_disk_is_read_and_written_alike() {
+fn stored_values_match_fixtures() {
     let bytes = convert::vote_bytes(vote());
     check("vote-1", &bytes, |bytes| {
         convert::vote_from_bytes(Bytes::copy_from_slice(bytes)).unwrap() == vote()
@@ -93,7 +93,7 @@ fn what_is_kept_on_disk_is_read_and_written_alike() {
 }
 
 #[test]
-fn messages_between_nodes_are_read_and_written_alike() {
+fn peer_messages_match_fixtures() {
     let log_id = convert::log_id_out(LogId::new(leader(), 19));
     let higher = convert::vote_out(vote());
     let vote = Some(higher);

@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_silence_before_an_election_is_as_configured() {
+    fn election_timeouts_match_configured_range() {
         let member = MemberConfig {
             id: 1,
             ..MemberConfig::default()

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn lives_follow_each_other_and_a_cut_line_is_left_out() {
+    fn incarnations_are_read_in_order_and_truncated_lines_are_skipped() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().join("applied");
         for (life, indexes) in [(1, 1..4), (2, 3..5)] {
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_no_entry_is_named() {
+    fn malformed_entry_reports_its_line_number() {
         let dir = tempfile::tempdir().unwrap();
         let log = AppliedLog::create(dir.path(), 1).unwrap();
         log.append(&entry(1)).unwrap();

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_line_is_named() {
+    fn malformed_line_reports_its_line_number() {
         let header = r#"{"muster_history":1,"source":"test"}"#;
         for (text, expected) in [
             (String::new(), Some(1)),

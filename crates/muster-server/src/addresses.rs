@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bind_address_follows_from_the_advertised_one_unless_it_is_set() {
+    fn bind_address_defaults_from_advertised_address() {
         for (keys, key, bound) in [
             ("api = '10.0.0.1:7001'", "api", "10.0.0.1:7001"),
             ("api = 'localhost:7001'", "api", "127.0.0.1:7001"),
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exposed_bind_or_advertised_address_requires_tls_and_keys() {
+    fn exposed_address_requires_tls_and_keys() {
         for (keys, key, needs_keys) in [
             (
                 "api = 'jobs.example:1'\napi_listen = '127.0.0.1:1'\npeer = 'localhost:2'",

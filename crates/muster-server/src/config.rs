@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_those_of_the_crates_and_data_lies_beside_the_file() {
+    fn defaults_apply_and_data_is_relative_to_file() {
         let config = load(GOOD).unwrap();
         assert_eq!(config.raft.heartbeat, Duration::from_millis(100));
         assert_eq!(config.store.log_tail, 16 << 20);
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn what_bounds_memory_follows_from_one_key() {
+    fn memory_limits_derive_from_one_setting() {
         let config = load(&format!("{GOOD}\n[raft]\nmemory_limit = \"512MiB\"")).unwrap();
         let memory = config.memory();
         let raft = config.raft_options(1);
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_may_be_reached_in_another_way() {
+    fn dial_table_overrides_peer_addresses() {
         let config = load(&format!(
             "{GOOD}\n[dial]\n2 = \"127.0.0.1:9102\"\n7 = \"127.0.0.1:9107\""
         ))
@@ -487,7 +487,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_on_different_machines_may_name_the_same_directory() {
+    fn nodes_on_different_machines_may_use_same_directory() {
         let together = format!(
             "{}\n[tls]",
             GOOD.replace("node-2", "node-1").replace("127.0.0.", "10.0.0.")
@@ -497,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn with_certificates_other_machines_are_reached() {
+    fn tls_permits_remote_addresses_and_requires_certificate() {
         let config = load(&format!("{}\n[tls]", GOOD.replace("127.0.0.", "10.0.0."))).unwrap();
         let error = config.read_certificates(&config.nodes[1]).unwrap_err();
         let told = error.to_string();
@@ -516,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_as_editors_save_it() {
+    fn file_may_be_utf_16_but_not_latin_1() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("cluster.toml");
         let units = GOOD.encode_utf16().flat_map(u16::to_le_bytes);
@@ -531,7 +531,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_wanted_where_others_can_call() {
+    fn exposed_api_requires_keys() {
         assert!(!load(GOOD).unwrap().api_options().key_required);
         let on = load(&format!("{GOOD}\n[identity]\nrequired = true")).unwrap();
         assert!(on.api_options().key_required);
@@ -547,7 +547,7 @@ mod tests {
     }
 
     #[test]
-    fn files_lie_beside_the_configuration() {
+    fn file_paths_are_relative_to_configuration() {
         let worker =
             "[[server.http_worker]]\nname = \"a\"\nkinds = [\"a\"]\nurl = \"https://a.example/\"\nsecret = \"s\"";
         let config = load(&format!("{GOOD}\n{worker}\nca = \"ca.pem\"")).unwrap();
@@ -561,7 +561,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn errors_name_invalid_setting() {
         let check = |from: &str, to: &str, expected: &str| {
             let error = load(&GOOD.replacen(from, to, 1)).unwrap_err();
             assert!(error.contains(expected), "{to:?}: {error}");
@@ -674,7 +674,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_file_and_a_missing_node_are_named() {
+    fn errors_name_missing_file_and_missing_node() {
         let error = ServerConfig::load(Path::new("no/such/cluster.toml")).unwrap_err();
         assert!(
             error.to_string().contains("no/such/cluster.toml: cannot be read"),

@@ -69,7 +69,7 @@ fn context(table: &str) -> &'static str {
 }
 
 #[test]
-fn documented_defaults_are_those_in_force() {
+fn documented_defaults_match_actual_defaults() {
     let (mut typed, mut untouched) = (REQUIRED.to_owned(), REQUIRED.to_owned());
     let mut table = "";
     let mut count = 0;
@@ -96,7 +96,7 @@ fn documented_defaults_are_those_in_force() {
 }
 
 #[test]
-fn every_documented_value_is_taken() {
+fn every_documented_value_is_accepted() {
     for row in rows().iter().filter(|row| row.table.starts_with('[')) {
         for value in &row.values {
             let (table, key) = (row.table, row.key);

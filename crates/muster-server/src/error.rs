@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn too_many_open_files_are_named_wherever_they_show() {
+    fn open_file_limit_is_recognised_in_other_errors() {
         let listen = |reason: &str| Error::Listen {
             node: 1,
             key: "api",

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_parts_are_no_more_than_the_whole() {
+    fn shares_do_not_exceed_limit() {
         for (limit, calls) in [
             (256, 0),
             (1_024, 0),
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_usual_is_as_the_manual_has_it() {
+    fn typical_limits_are_divided_as_documented() {
         let parts = |limit| {
             let plan = FilePlan::new(limit, 0, 16_384);
             (plan.databases, plan.peers, plan.clients)

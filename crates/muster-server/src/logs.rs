@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn only_openraft_falls_silent() {
+    fn shutdown_silences_only_openraft() {
         for filter in ["info,openraft=error", "info"] {
             let quieter = without_openraft(&EnvFilter::new(filter)).to_string();
             assert!(
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_cannot_control_the_terminal_or_forge_a_record() {
+    fn field_cannot_control_terminal_or_forge_record() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let handle = file.reopen().unwrap();
         let subscriber = fmt()

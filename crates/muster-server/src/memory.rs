@@ -117,7 +117,7 @@ mod tests {
     const KEPT: u64 = 80 * MIB;
 
     #[test]
-    fn the_parts_are_no_more_than_the_whole() {
+    fn shares_do_not_exceed_limit() {
         for mib in [420, 512, 1_024, 4_096, 100_000] {
             let plan = MemoryPlan::new(Some(mib * MIB), KEPT);
             assert_eq!(plan.validate(), Ok(()), "{mib}");
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_small_is_refused_with_the_least_that_is_not() {
+    fn too_small_limit_is_rejected_with_minimum() {
         let plan = MemoryPlan::new(Some(64 * MIB), KEPT);
         let error = plan.validate().expect_err("too small");
         let least = plan.fixed + 20 * MIB;
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_bound_nothing_is_bounded_and_without_a_word_half_of_the_machine() {
+    fn zero_is_unlimited_and_default_is_half_of_machine() {
         let plan = MemoryPlan::new(Some(0), KEPT);
         assert_eq!((plan.jobs, plan.waiting), (0, 128 * MIB));
         assert_eq!(plan.validate(), Ok(()));
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn all_groups_around_a_process_count() {
+    fn all_enclosing_cgroups_are_considered() {
         let paths = |own| {
             let files = limits(own).into_iter();
             files.map(|path| path.display().to_string()).collect::<Vec<_>>()
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn the_machine_is_read() {
+    fn reads_machine_memory() {
         assert_eq!(total("MemFree: 12 kB\nMemTotal:       16384 kB\n"), Some(16 * MIB));
         assert_eq!(total("MemFree: 12 kB\n"), None);
         assert!(machine_memory() > 0);

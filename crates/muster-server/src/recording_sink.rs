@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_is_recorded_with_its_hash_and_digest() {
+    fn entry_is_recorded_with_hash_and_digest() {
         let dir = tempfile::tempdir().unwrap();
         let witness = RecordingSink::begin(NodeHub::new(), dir.path(), 3).unwrap();
         let mut core = Core::new();

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_ascend_and_are_of_version_7() {
+    fn ids_are_increasing_version_7_uuids() {
         let mut mint = IdGenerator::new();
         let ids: Vec<_> = (0..1_000)
             .map(|step| mint.job_id(1_700_000_000_000 + step / 100))

@@ -115,7 +115,7 @@ mod tests {
     const SOON: Duration = Duration::from_millis(100);
 
     #[test]
-    fn what_is_over_the_limit_is_told_when_to_come_back() {
+    fn call_over_limit_is_rejected_with_retry_delay() {
         let gate = Permits::new("calls", 1, SOON);
         let tenant = Name::from("acme");
         let first = gate.enter(&tenant).expect("room for one");
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_leaves_room_for_the_others() {
+    fn flooding_tenant_leaves_capacity_for_others() {
         let gate = Permits::new("calls", 1_000, SOON);
         let (greedy, quiet) = (Name::from("greedy"), Name::from("quiet"));
         let enqueue = |tenant| gate.enter_with_jobs(tenant, 1);

@@ -171,7 +171,7 @@ mod tests {
     use crate::history::Reader;
 
     #[test]
-    fn what_is_generated_is_good() {
+    fn generated_history_passes_all_checkers() {
         let mut text = Vec::new();
         serde_json::to_writer(&mut text, &super::header()).expect("it is plain data");
         text.push(b'\n');

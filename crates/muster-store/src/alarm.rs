@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_failure_is_told_once_and_damage_is_noted() {
+    fn first_failure_is_reported_once_and_corruption_is_recorded() {
         let dir = tempfile::tempdir().unwrap();
         let alarm = Alarm::new(dir.path());
         let told = Arc::new(Mutex::new(Vec::new()));

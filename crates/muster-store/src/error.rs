@@ -290,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lack_of_resources_is_no_damage() {
+    fn lack_of_resources_is_not_corruption() {
         let io = |code| Error::io("reading")(io::Error::from_raw_os_error(code));
         for (error, damage) in [
             (io(EIO), true),

@@ -39,7 +39,7 @@ fn check<T: PartialEq + Debug>(name: &str, value: &T, encoded: &[u8], decode: im
 }
 
 #[test]
-fn old_bytes_are_read_and_written_alike() {
+fn fixtures_decode_and_encode_unchanged() {
     let batch = samples::batch();
     check("batch-2", &batch, &encode_batch(&batch).unwrap(), |bytes| {
         assert_eq!(batch_stamp(bytes).unwrap(), batch.stamped_at);
@@ -159,7 +159,7 @@ fn old_bytes_are_read_and_written_alike() {
 }
 
 #[test]
-fn the_encoding_of_suspects_is_stable() {
+fn suspect_encoding_is_stable() {
     let batch = suspects::batch();
     check("batch-suspects-2", &batch, &encode_batch(&batch).unwrap(), |bytes| {
         decode_batch(bytes).unwrap()
@@ -176,7 +176,7 @@ fn the_encoding_of_suspects_is_stable() {
 }
 
 #[test]
-fn the_encoding_of_rollout_fallbacks_is_stable() {
+fn rollout_fallback_encoding_is_stable() {
     let (row, batch) = operations::rollout_with_fallback();
     check("row-rollout-fallback-2", &row, &encode_row(&row).unwrap(), |bytes| {
         decode_row(bytes).unwrap()
@@ -192,7 +192,7 @@ fn the_encoding_of_rollout_fallbacks_is_stable() {
 /// Values stored by release 0.1 must keep their meaning. Fields that were added later decode as zero and take no space,
 /// so re-encoding such a value always produces the same bytes. `format-1.txt` lists their hashes.
 #[test]
-fn what_the_first_release_wrote_means_the_same() {
+fn first_release_data_keeps_its_meaning() {
     type Read = fn(&[u8]) -> Vec<u8>;
     let kinds: [(&str, Read); 5] = [
         ("batch", |bytes| {
@@ -223,7 +223,7 @@ fn what_the_first_release_wrote_means_the_same() {
 /// The samples must contain every variant, so that the fixtures do too. A new variant does not compile until it has a
 /// number here, and the test fails until the variant is in the samples.
 #[test]
-fn the_samples_have_every_command_and_reply() {
+fn samples_cover_every_command_and_reply() {
     let command = |command: &Command| match command {
         Command::Bootstrap { .. } => 0,
         Command::Enqueue(_) => 1,

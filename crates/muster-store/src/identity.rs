@@ -205,7 +205,7 @@ mod tests {
     use crate::log::record::Vote;
 
     #[test]
-    fn comes_back_and_refuses_what_it_does_not_know() {
+    fn round_trips_and_rejects_newer_or_truncated_files() {
         let identity = Identity::new(0x00ab_cdef, 3);
         let bytes = encode(&identity).unwrap();
         assert_eq!(decode(&bytes).unwrap(), identity);
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn no_changed_bit_makes_another_identity_or_another_format() {
+    fn bit_flip_never_changes_identity_or_format() {
         let identity = Identity {
             predecessor: Some(0x12),
             ..Identity::new(0x00ab_cdef, 3)
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mark_knows_whose_a_damaged_directory_is() {
+    fn high_water_mark_restores_corrupt_identity() {
         let dir = tempfile::tempdir().unwrap();
         let owned = HighWaterMark {
             owner: Some(Owner {

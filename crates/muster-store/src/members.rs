@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comes_back_and_a_damaged_one_names_nobody() {
+    fn round_trips_and_ignores_corrupt_file() {
         let dir = tempfile::tempdir().unwrap();
         assert!(load(dir.path()).is_empty());
         let members = BTreeMap::from([(2, "10.0.0.2:7101".to_owned()), (9, "node-9.internal:7101".to_owned())]);

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_done_in_a_copy_leaves_the_original_alone() {
+    fn changing_copy_does_not_affect_original() {
         let dir = tempfile::tempdir().unwrap();
         let (from, to) = (dir.path().join("a"), dir.path().join("b"));
         fs::create_dir_all(from.join("log")).unwrap();
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_in_use_is_not_copied() {
+    fn directory_in_use_is_not_copied() {
         let dir = tempfile::tempdir().unwrap();
         let from = dir.path().join("a");
         let store = crate::Store::open(crate::StoreOptions::new(&from)).unwrap();
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_working_directory_replaces_nothing_but_an_empty_one() {
+    fn working_directory_replaces_only_empty_directory() {
         let dir = tempfile::tempdir().unwrap();
         let (working, data) = (dir.path().join("w"), dir.path().join("d"));
         for name in ["w", "d"] {

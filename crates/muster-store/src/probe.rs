@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn measures_and_leaves_nothing_behind() {
+    fn measures_sync_rate_and_removes_scratch_file() {
         let dir = tempfile::tempdir().unwrap();
         assert!(disk_sync_rate(dir.path()).unwrap() > 0.0);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_directory_is_emptied_refilled_and_forgets_the_damage() {
+    fn corrupt_directory_is_emptied_and_refilled() {
         let dir = damaged();
         assert!(Store::open(options(dir.path())).unwrap_err().is_damage());
         assert!(!dir.path().join(ASIDE).exists(), "a refusal changes nothing");
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn emptying_goes_on_from_any_step() {
+    fn emptying_resumes_from_any_step() {
         for step in 0..5 {
             let dir = damaged();
             let (files, mark) = HighWaterMarkFiles::open(dir.path()).unwrap();
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_in_a_refill_begins_it_anew_and_keeps_the_first_damage() {
+    fn corruption_during_refill_restarts_it_and_keeps_original_data() {
         let dir = damaged();
         let store = DamagedStore::open(options(dir.path())).unwrap().empty().unwrap();
         append(&store, 0..4);
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_honoured_by_the_next_open_alone() {
+    fn refill_request_applies_only_to_next_open() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(options(dir.path())).unwrap();
         let unbound = request(options(dir.path()), "because");

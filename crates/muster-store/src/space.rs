@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ballast_is_made_when_there_is_room_and_given_up_when_there_is_none() {
+    fn ballast_is_created_with_space_and_deleted_without() {
         let dir = tempfile::tempdir().unwrap();
         let ballast = dir.path().join(FILE);
         let guard = SpaceGuard::new(dir.path(), Some(16 << 20));
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ballast_that_cannot_be_made_is_tried_once() {
+    fn failed_ballast_creation_is_not_retried() {
         let dir = tempfile::tempdir().unwrap();
         let ballast = dir.path().join(FILE);
         std::fs::create_dir(&ballast).unwrap();

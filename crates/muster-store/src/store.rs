@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_open_once_and_belongs_to_one_node() {
+    fn directory_is_locked_and_belongs_to_one_node() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path()).unwrap();
         assert!(matches!(open(dir.path()), Err(Error::Locked { .. })));
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn data_of_a_newer_level_is_not_touched() {
+    fn newer_feature_level_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path()).unwrap();
         store.raise_level(3).unwrap();
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_becomes_the_beginning_of_another_cluster() {
+    fn directory_can_start_new_cluster() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path()).unwrap();
         store.set_identity(Identity::new(7, 1)).unwrap();
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_ends_before_the_log_begins_does_not_open() {
+    fn gap_between_state_and_log_fails_open() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path()).unwrap();
         store.log().append((0..5).map(entry).collect(), Box::new(|_| {}));
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_lost_its_marks_is_not_taken_for_a_new_one() {
+    fn directory_without_marks_is_not_treated_as_new() {
         for (what, gone) in [
             (
                 "all but the identity",

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_numbers_with_units() {
+    fn parses_short_long_and_iso_durations() {
         let check = |text, ms: u64| assert_eq!(parse(text), Ok(Duration::from_millis(ms)), "{text:?}");
         check("5s", 5_000);
         check("250ms", 250);
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_none_is_shown_one() {
+    fn invalid_duration_error_shows_examples() {
         for wrong in [
             "",
             " ",
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_is_read_again() {
+    fn formatted_durations_round_trip() {
         let check = |ms, text: &str| {
             let length = Duration::from_millis(ms);
             assert_eq!((show(length).as_str(), parse(text)), (text, Ok(length)));

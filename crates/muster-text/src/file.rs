@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_text_is_read_from_every_unicode_encoding() {
+    fn utf8_and_utf16_decode_to_same_text() {
         let check = |bytes: &[u8]| assert_eq!(decode(bytes).as_deref(), Ok(TEXT), "{bytes:02x?}");
         check(TEXT.as_bytes());
         check(&[b"\xef\xbb\xbf", TEXT.as_bytes()].concat());
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn other_encodings_are_refused_with_the_place() {
+    fn invalid_encodings_are_rejected_with_line_number() {
         let refused = |bytes: &[u8]| decode(bytes).unwrap_err().to_string();
         let error = refused(b"a = 1\nb = \"Zo\xeb\"\n");
         assert!(error.starts_with("line 2 contains the byte 0xeb"), "{error}");
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_replaced_whole_and_keeps_secrets() {
+    fn write_replaces_file_and_sets_permissions() {
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("new/a.key");
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_whole() {
+    fn read_decodes_file_and_reports_error_kinds() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.toml");
         fs::write(&path, utf16_bytes(b"\xff\xfe", u16::to_le_bytes)).unwrap();

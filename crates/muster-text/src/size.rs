@@ -52,7 +52,7 @@ mod tests {
     use super::parse;
 
     #[test]
-    fn a_size_has_a_unit() {
+    fn sizes_require_integer_and_binary_unit() {
         let check = |text, expected| assert_eq!(parse(text), Ok(expected), "{text:?}");
         check("64MiB", 64 << 20);
         check("1 GiB", 1 << 30);

@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn certificates_name_whose_they_are_and_keys_are_the_owners() {
+    fn certificates_identify_subject_and_keys_are_private() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
         let made = Authority::create(&path("tls/ca.pem"), &path("tls/ca.key"), None).unwrap();

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn certificates_and_keys_are_read_as_editors_save_them() {
+    fn pem_files_may_use_bom_or_utf16() {
         let key = rcgen::KeyPair::generate().unwrap();
         let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
         let text = format!("\u{feff}{}{}", certificate.pem(), key.serialize_pem());

@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unsupported_signature_algorithm_is_explained_in_one_sentence() {
+    fn unsupported_signature_algorithm_error_is_readable() {
         let error = rustls::Error::from(CertificateError::UnsupportedSignatureAlgorithmContext {
             signature_algorithm_id: vec![6, 9, 42, 134, 72, 134, 247, 13, 1, 1, 5],
             supported_algorithms: vec![rustls::pki_types::alg_id::ED25519],

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_names_of_nodes_are_taken_for_such() {
+    fn parse_accepts_only_canonical_node_names() {
         let name = NodeName::parse("node-12.jobs.example").unwrap();
         assert_eq!((name.node, name.domain.as_str()), (12, "jobs.example"));
         assert_eq!(name.to_string(), "node-12.jobs.example");

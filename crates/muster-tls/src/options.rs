@@ -97,14 +97,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_file_serves_all_nodes() {
+    fn paths_resolve_directory_and_node_placeholder() {
         let options = TlsOptions::default().beside(Path::new("/etc/muster")).of_node(3);
         assert_eq!(options.certificate, Path::new("/etc/muster/tls/node-3.pem"));
         assert_eq!(options.authority, Path::new("/etc/muster/tls/ca.pem"));
     }
 
     #[test]
-    fn a_certificate_needs_its_key() {
+    fn api_certificate_requires_api_key() {
         assert!(TlsOptions::default().validate().is_ok());
         let half = TlsOptions {
             api_certificate: Some("public.pem".into()),

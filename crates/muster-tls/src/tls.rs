@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_file_leaves_the_old_certificate_in_force() {
+    fn invalid_file_leaves_previous_certificate_active() {
         let (dir, authority) = folder(&[1]);
         let own = options(dir.path(), 1);
         let tls = Tls::load(own.clone(), 1).unwrap();
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_everybody_can_read_are_refused() {
+    fn world_readable_keys_are_rejected() {
         use std::os::unix::fs::PermissionsExt;
         let (dir, _) = folder(&[1]);
         let own = options(dir.path(), 1);
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_would_not_trust_is_refused_at_once() {
+    fn load_rejects_certificates_that_peers_would_not_trust() {
         let (dir, _) = folder(&[1, 2]);
         let refused = |options: TlsOptions, node, words: &str| {
             let error = Tls::load(options, node).unwrap_err().to_string();
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn another_authority_takes_over_without_a_gap() {
+    fn authority_can_be_rotated_without_interruption() {
         let (dir, old) = folder(&[1]);
         let own = options(dir.path(), 1);
         let tls = Tls::load(own.clone(), 1).unwrap();
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn callers_are_nodes_of_this_cluster_or_nobody() {
+    fn caller_must_be_node_of_this_cluster() {
         let (dir, authority) = folder(&[1, 2]);
         let tls = Tls::load(options(dir.path(), 1), 1).unwrap();
         let first = |path: &Path| file::certificates(path).unwrap().remove(0);
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_signs_for_a_new_node() {
+    fn member_signs_certificate_for_new_node() {
         let (dir, _) = folder(&[1]);
         let tls = Tls::load(options(dir.path(), 1), 1).unwrap();
         let enrolment = crate::Enrolment::begin().unwrap();

@@ -140,7 +140,7 @@ fn the_manual_shows_commands_that_exist() {
 }
 
 #[test]
-fn lines_are_split_as_a_shell_does_it() {
+fn lines_are_split_like_shell_commands() {
     let split = |line| commands(line).iter().map(|words| words.join("|")).collect::<Vec<_>>();
     assert_eq!(
         split("X=1 muster job enqueue a --payload '{\"b\": 1}'  # why"),

@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_budget_ends_by_jobs_and_by_time() {
+    fn budget_limits_job_count_and_duration() {
         let budget = |left, until| Budget {
             left: AtomicU64::new(left),
             until,

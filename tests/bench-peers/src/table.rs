@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lower_middle_of_an_even_number_is_the_median() {
+    fn median_of_even_count_is_lower_middle_value() {
         let found = Spread::of([3.0, 1.0, 2.0, 9.0]).unwrap();
         assert_eq!((found.least, found.median, found.most), (1.0, 2.0, 9.0));
         assert_eq!(Spread::of([]), None);

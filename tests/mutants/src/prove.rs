@@ -42,7 +42,7 @@ pub fn prove(args: &Args, bugs: &Bugs, names: &[String], built: &Built) -> anyho
 fn found_by(args: &Args, built: &Built, number: u32, bug: &Bug) -> anyhow::Result<Option<String>> {
     let (program, arguments, found): (_, &[&str], _) = if bug.shares {
         let properties = built.tests.iter().find(|(name, _)| name == "properties");
-        let test = ["--exact", "ideal::a_busy_fleet_is_near_the_ideal"];
+        let test = ["--exact", "ideal::busy_fleets_stay_close_to_ideal"];
         (properties.map(|(_, program)| program), &test.clone(), 101)
     } else {
         let run = ["run", "--seeds", SEEDS, "--until-failure", "--no-recounts"];

@@ -50,7 +50,7 @@ async fn debug_mode_reaches_the_worker_and_retains_the_job_longer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_history_quota_removes_the_oldest_jobs_and_any_that_exceed_it_alone() {
+async fn history_quota_removes_oldest_and_oversized_jobs() {
     let (_server, node) = start().await;
     node.rejects(
         "UsageService/SetHistoryQuota",
@@ -86,7 +86,7 @@ async fn a_history_quota_removes_the_oldest_jobs_and_any_that_exceed_it_alone() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_is_recorded_with_its_actions_and_sees_only_its_own_tenant() {
+async fn api_key_actions_are_attributed_and_limited_to_its_tenant() {
     let cluster = Cluster::start().await;
     let (node, address) = (Node(cluster.address(1)), cluster.address(1));
     node.call(

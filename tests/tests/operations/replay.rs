@@ -23,7 +23,7 @@ async fn run_in_order(node: &Node, count: usize) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replays_are_new_jobs_that_keep_the_order_of_their_key_and_are_audited() {
+async fn replays_create_new_jobs_in_key_order_and_are_audited() {
     let (server, node) = start().await;
     let ids = node
         .enqueue((0..4).map(|_| json!({ "kind": "post", "orderingKey": "account" })))
@@ -130,7 +130,7 @@ async fn a_replay_waits_for_an_unmet_event_and_marks_its_children() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_command_fails_if_jobs_leave_the_history_before_their_turn() {
+async fn replay_command_fails_if_jobs_are_purged_before_replay() {
     let (server, node) = start().await;
     node.enqueue(vec![json!({ "kind": "post" }); 5]).await;
     node.run("post", None).await;

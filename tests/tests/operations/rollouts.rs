@@ -83,7 +83,7 @@ fn assert_contains(text: &str, words: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pipeline_that_runs_again_strands_no_jobs() {
+async fn restarting_promoted_rollout_strands_no_jobs() {
     let (_server, node) = start().await;
     node.fetch("mail", "v2").await;
     node.muster("rollout start --kind mail --build v2 --percent 10").await;

@@ -8,7 +8,7 @@ const QUERY: &str = "MonitoringService/QueryStats";
 const USAGE: &str = "UsageService/GetUsage";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn statistics_show_which_kind_fails_since_when_and_why_for_30_days() {
+async fn statistics_show_failure_onset_and_cause_for_30_days() {
     let (server, node) = start().await;
     let mail = || json!({ "kind": "mail", "maxAttempts": 1 });
     node.enqueue([mail(), mail(), json!({ "kind": "report", "queue": "slow" })])

@@ -166,7 +166,7 @@ async fn verify_full_accepts_the_same_certificates_as_psql() {
 }
 
 #[tokio::test]
-async fn weaker_modes_have_their_libpq_meaning_only_on_request() {
+async fn weaker_ssl_modes_follow_libpq_only_with_flag() {
     let mut server = Server::start().await;
     let libpq = ["--libpq-sslmode"];
     for (mode, accepted) in [("allow", true), ("prefer", true), ("require", false)] {
@@ -189,7 +189,7 @@ async fn weaker_modes_have_their_libpq_meaning_only_on_request() {
 }
 
 #[tokio::test]
-async fn the_relay_exits_with_the_remedy_for_a_wrong_tls_setting() {
+async fn relay_exits_and_suggests_fix_for_wrong_tls_setting() {
     let mut server = Server::start().await;
     let url = server.url("db.shop.test", "sslmode=require");
     outbox("relay", &url, &[]).await.bad(&["sslmode=disable"]);

@@ -16,12 +16,12 @@ impl Drop for Frozen {
 }
 
 #[tokio::test]
-async fn the_relay_leaves_a_frozen_primary() {
+async fn relay_fails_over_from_frozen_primary() {
     fail_over("SELECT pid FROM pg_stat_activity").await;
 }
 
 #[tokio::test]
-async fn the_relay_leaves_a_primary_that_serves_only_its_open_sessions() {
+async fn relay_fails_over_from_primary_that_accepts_no_new_connections() {
     fail_over("SELECT 0 WHERE false").await;
 }
 

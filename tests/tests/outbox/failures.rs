@@ -48,7 +48,7 @@ async fn progress(outbox: &Outbox) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_committed_row_becomes_one_job_while_everything_is_killed() {
+async fn each_committed_row_becomes_one_job_despite_crashes() {
     let mut outbox = Outbox::start().await;
     outbox.sql("CREATE TABLE orders (id uuid PRIMARY KEY)").await;
     let mut relays = [outbox.relay(), outbox.relay()];

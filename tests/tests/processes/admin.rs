@@ -32,7 +32,7 @@ async fn is_paused(cluster: &Cluster, queue: &str) -> bool {
 /// retry arrives. The retry must receive the original response and leave the queue unchanged, even if the leader has
 /// changed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_repeat_does_not_undo_what_another_client_did_in_between() {
+async fn retry_does_not_undo_later_change_by_another_client() {
     let mut cluster = Cluster::start().await;
     let first = "0195f0e2-7c1e-7000-8000-000000000001";
     let mut service = QueueServiceClient::connect(cluster.address(1)).await.unwrap();

@@ -60,7 +60,7 @@ fn corrupt(dir: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_differs_from_a_majority_ends_and_is_rebuilt_by_one_command() {
+async fn divergent_node_exits_and_can_be_rebuilt() {
     let tables = "\n[raft]\nstate_hash_every = 8\n[store]\nflush_interval = \"200ms\"\n";
     for leads in [false, true] {
         let mut cluster = Cluster::start_with(tables).await;
@@ -117,7 +117,7 @@ async fn a_node_that_differs_from_a_majority_ends_and_is_rebuilt_by_one_command(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_majority_it_is_told_and_nobody_ends() {
+async fn divergence_without_majority_is_logged_and_stops_no_node() {
     let mut cluster = Cluster::start_with("\n[store]\nflush_interval = \"200ms\"\n").await;
     let client = cluster.client().await;
     enqueue(&client, 20).await;

@@ -22,7 +22,7 @@ fn facts(records: &Value) -> Vec<[&str; 5]> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_did_what_is_recorded_and_verified_on_every_node() {
+async fn actions_are_recorded_and_verified_on_every_node() {
     let mut cluster = Cluster::start().await;
     let all = cluster.addresses().join(",");
     // These two calls are unauthenticated, so their caller is recorded as `local`.

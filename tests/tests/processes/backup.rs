@@ -163,7 +163,7 @@ fn hash(value: &serde_json::Value) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_is_restored_to_exactly_what_it_was() {
+async fn restore_reproduces_exact_cluster_state() {
     let (dir, table, mut old) = cluster(None, "").await;
     old.start_all();
     old.leader().await;
@@ -315,7 +315,7 @@ fn running(dir: &Path) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_goes_away_takes_its_backup_with_it() {
+async fn client_disconnect_aborts_backup() {
     let (dir, _, mut cluster) = cluster(None, "bandwidth = \"64KiB\"\narchive = false\n").await;
     cluster.start_all();
     let leader = cluster.leader().await;
@@ -357,7 +357,7 @@ async fn a_client_that_goes_away_takes_its_backup_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_not_set_up_is_said() {
+async fn missing_backup_configuration_is_reported() {
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let address = cluster.address(leader);
@@ -454,7 +454,7 @@ impl Moto {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_object_store_that_speaks_s3_will_do() {
+async fn backup_and_restore_work_with_s3() {
     let scratch = tempfile::tempdir().unwrap();
     let mut moto = Moto::start(scratch.path()).await;
     moto.bucket("backups").await;

@@ -41,7 +41,7 @@ async fn fetch(client: &Client, kind: &str) -> FetchedJob {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_grows_by_its_workers_fails_and_succeeds_after_a_retry() {
+async fn batch_extended_by_workers_fails_then_succeeds_after_retry() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let opened = cluster
@@ -127,7 +127,7 @@ async fn a_batch_grows_by_its_workers_fails_and_succeeds_after_a_retry() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_follows_a_job_is_as_durable_as_its_end() {
+async fn callbacks_children_and_dependants_are_as_durable_as_report() {
     let place = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start_with(&format!("[payloads]\nurl = {:?}", place.path().display().to_string())).await;
     let client = cluster.client().await;

@@ -23,7 +23,7 @@ fn without_reader(line: &str) -> Option<i32> {
 }
 
 #[test]
-fn a_lost_reader_changes_no_exit_code() {
+fn closed_pipe_does_not_change_exit_code() {
     let empty = tempfile::tempdir().unwrap();
     let empty = empty.path().display();
     let config = concat!(env!("CARGO_MANIFEST_DIR"), "/../cluster.toml");
@@ -42,7 +42,7 @@ fn a_lost_reader_changes_no_exit_code() {
 }
 
 #[test]
-fn lost_output_is_no_success() {
+fn failure_to_write_output_is_an_error() {
     let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
     let output = Command::new(binary())
         .args(["completion", "bash"])
@@ -57,7 +57,7 @@ fn lost_output_is_no_success() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_accepted_job_that_does_not_run_is_no_refusal() {
+async fn wait_timeout_is_distinguished_from_rejection() {
     let cluster = Cluster::start().await;
     let ran = cluster.muster("job enqueue mail --wait --timeout 8s").await;
     assert_eq!(ran.code, Some(7), "{ran:?}");
@@ -97,7 +97,7 @@ async fn an_accepted_job_that_does_not_run_is_no_refusal() {
 }
 
 #[tokio::test]
-async fn a_check_misses_the_key_that_signs_backups() {
+async fn config_check_detects_missing_backup_signing_key() {
     let cluster = Cluster::prepare("[backup]\nurl = \"backups\"\nsign_key = \"absent.key\"\n");
     let checked = cluster.run_to_exit_with(&cluster.config(), 1, &["--check"]).await;
     assert!(
@@ -117,7 +117,7 @@ async fn until_silent(cluster: &Cluster, asked: u64, silent: &[u64]) -> Vec<Memb
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_operator_is_told_what_is_so_while_node_after_node_goes() {
+async fn commands_report_cluster_state_as_nodes_fail_in_turn() {
     let mut cluster = Cluster::start().await;
     let first = cluster.leader().await;
     let figures = cluster.figures(first).await.unwrap();
@@ -164,7 +164,7 @@ async fn an_operator_is_told_what_is_so_while_node_after_node_goes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_interrupted_measurement_leaves_no_jobs_behind() {
+async fn interrupted_benchmark_leaves_no_jobs_behind() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let live = async || client.get_tenant("default").await.unwrap().live();
@@ -181,7 +181,7 @@ async fn an_interrupted_measurement_leaves_no_jobs_behind() {
 }
 
 #[tokio::test]
-async fn files_of_schedules_and_workflows_are_read_as_editors_save_them() {
+async fn schedule_and_workflow_files_can_be_utf16_with_crlf() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let utf16 = "\u{feff}colour = 1\r\n".encode_utf16().flat_map(u16::to_le_bytes);
     std::fs::write(&file, utf16.collect::<Vec<_>>()).unwrap();

@@ -58,7 +58,7 @@ async fn all_there(client: &Client, ids: &[JobId]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_with_damaged_data_come_back_by_themselves() {
+async fn corrupt_nodes_are_refilled_automatically() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let mut ids = enqueue(&client, 300).await;
@@ -105,7 +105,7 @@ async fn nodes_with_damaged_data_come_back_by_themselves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refill_that_is_killed_goes_on() {
+async fn refill_resumes_after_node_is_killed() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ids = enqueue(&client, 200).await;
@@ -182,7 +182,7 @@ async fn a_node_that_lost_its_votes_must_be_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_majority_waits_and_throws_nothing_away() {
+async fn corrupt_majority_waits_and_deletes_no_data() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ids = enqueue(&client, 50).await;
@@ -218,7 +218,7 @@ async fn a_damaged_majority_waits_and_throws_nothing_away() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn damage_that_a_running_node_meets_ends_it_and_the_next_start_refills() {
+async fn corruption_at_runtime_stops_node_and_restart_refills_it() {
     let mut cluster = Cluster::start_with("\n[store]\nflush_interval = \"200ms\"\n").await;
     let client = cluster.client().await;
     let ids = enqueue(&client, 300).await;
@@ -271,7 +271,7 @@ async fn damage_that_a_running_node_meets_ends_it_and_the_next_start_refills() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stopped_node_can_be_looked_into() {
+async fn fsck_and_log_dump_inspect_stopped_node() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ids = enqueue(&client, 30).await;
@@ -353,7 +353,7 @@ async fn a_stopped_node_can_be_looked_into() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_operator_can_have_a_node_rebuilt() {
+async fn node_rebuild_command_triggers_one_refill() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ids = enqueue(&client, 50).await;

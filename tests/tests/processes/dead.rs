@@ -43,7 +43,7 @@ async fn succeeded(client: &Client) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn dead_jobs_are_grouped_and_revived_once_whoever_leads() {
+async fn dead_jobs_are_grouped_and_redriven_once_across_failover() {
     const JOBS: usize = 300;
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;

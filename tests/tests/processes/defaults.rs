@@ -8,7 +8,7 @@ use muster_client::{Backoff, Enqueue, Error, JobDefaults, JobId, JobOption, JobS
 use muster_tests::Cluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn jobs_get_what_their_kind_and_queue_give() {
+async fn jobs_inherit_kind_and_queue_defaults() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let of_queue = JobDefaults {

@@ -9,7 +9,7 @@ use muster_tests::{Cluster, Working};
 const LONG: Duration = Duration::from_secs(40);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_secret_event_reaches_its_jobs_once_whoever_leads() {
+async fn encrypted_event_is_delivered_once_across_failover() {
     let mut cluster = Cluster::start().await;
     let keys = cluster.path().join("keyring");
     Keyring::create(&keys).unwrap();

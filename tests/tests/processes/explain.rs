@@ -20,7 +20,7 @@ async fn reasons(client: &Client, job: JobId) -> Vec<WaitReason> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_waiting_job_is_explained_until_it_has_ended() {
+async fn explain_gives_wait_reasons_until_job_finishes() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     client

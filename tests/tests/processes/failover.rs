@@ -20,7 +20,7 @@ fn job(kind: &str) -> RawJob {
 
 /// A leader that shuts down transfers leadership, so the other nodes need not wait for an election timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_stopped_hands_over_first() {
+async fn leader_transfers_leadership_before_shutdown() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let first = client.enqueue_raw(job("stopped"), Enqueue::new()).await.unwrap();
@@ -41,7 +41,7 @@ async fn a_leader_that_is_stopped_hands_over_first() {
 
 /// A frozen machine keeps its connections open, so a failed leader can be detected only by its lack of responses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frozen_leader_is_left_as_soon_as_another_leads() {
+async fn client_abandons_frozen_leader_once_another_is_elected() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     // The timeouts are long enough that no call switches nodes because of them.
@@ -143,7 +143,7 @@ async fn a_leader_killed_under_load_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_lives_through_a_change_of_leader() {
+async fn session_survives_leader_change() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let node = cluster.follower().await;
@@ -174,7 +174,7 @@ async fn a_session_lives_through_a_change_of_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_worker_loses_its_job_and_its_late_report_is_refused() {
+async fn silent_worker_loses_job_and_late_report_is_rejected() {
     let cluster = Cluster::start().await;
     let node = cluster.leader().await;
     let client = cluster.client().await;
@@ -237,7 +237,7 @@ async fn a_worker_whose_connection_breaks_has_its_jobs_run_elsewhere() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_nodes_killed_at_once_keep_what_they_acknowledged() {
+async fn acknowledged_jobs_survive_kill_of_all_nodes() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ledger = Ledger::default();
@@ -289,7 +289,7 @@ async fn all_nodes_killed_at_once_keep_what_they_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_repeated_enqueue_is_one_job_through_a_leader_kill() {
+async fn duplicate_enqueues_create_one_job_across_leader_kill() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ids: Vec<_> = (0..60).map(|_| JobId::new()).collect();
@@ -353,7 +353,7 @@ async fn a_paused_leader_is_replaced_and_acknowledges_nothing_on_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn followers_restarted_in_turn_disturb_nobody() {
+async fn rolling_restart_fails_no_calls() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ledger = Ledger::default();
@@ -395,7 +395,7 @@ async fn followers_restarted_in_turn_disturb_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_missed_what_was_purged_gets_a_snapshot() {
+async fn node_behind_purged_log_receives_snapshot() {
     const JOBS: usize = 80;
     let mut cluster = Cluster::start_with("[raft]\nlog_keep_bytes = \"1MiB\"\n").await;
     let away = cluster.follower().await;
@@ -463,7 +463,7 @@ async fn a_dead_follower_does_not_flood_the_leaders_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_waited_for_a_leader_before_its_first_flush_starts_again() {
+async fn node_restarts_after_checkpointing_without_leader() {
     let mut cluster = Cluster::start_with("\n[store]\nflush_interval = \"2s\"\n").await;
     let client = cluster.client().await;
     client.enqueue_raw(job("first"), Enqueue::new()).await.unwrap();

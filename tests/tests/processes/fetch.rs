@@ -35,7 +35,7 @@ fn done(job: &Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lease_belongs_to_no_node_and_ends_without_heartbeats() {
+async fn lease_is_valid_on_any_node_and_expires_without_heartbeats() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     // Fetch from a follower, so that killing that node causes no leader change.
@@ -160,7 +160,7 @@ async fn a_lease_belongs_to_no_node_and_ends_without_heartbeats() {
 
 /// Runs the Ruby, PHP and shell workers from the manual. Skips any language that is not installed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_workers_of_the_manual_run() {
+async fn example_workers_in_manual_run_jobs() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let page = include_str!("../../../docs/guides/http-workers.md");
@@ -220,7 +220,7 @@ async fn the_workers_of_the_manual_run() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_a_majority_vouches_for_no_lease() {
+async fn node_without_majority_does_not_renew_leases() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     client
@@ -275,7 +275,7 @@ async fn polling_takes_two_log_entries_per_job_and_none_when_idle() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_polling_worker_is_one_worker_and_cannot_be_drained() {
+async fn polling_worker_is_listed_once_and_cannot_be_drained() {
     let cluster = Cluster::start().await;
     let (client, address) = (cluster.client().await, cluster.address(1));
     let print = || client.enqueue_raw(RawJob::new("print", ""), Enqueue::new());

@@ -73,7 +73,7 @@ async fn enqueue(client: &Client, deadline: Duration) -> muster_client::Result<J
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_of_one_node_stops_nobody() {
+async fn one_full_disk_does_not_stop_cluster() {
     let mut small = Small::start().await;
     let client = small.cluster.client().await;
     let mut ids = vec![enqueue(&client, LONG).await.unwrap()];
@@ -107,7 +107,7 @@ async fn a_full_disk_of_one_node_stops_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn full_disks_of_a_majority_refuse_writes_serve_reads_and_recover() {
+async fn majority_with_full_disks_rejects_writes_serves_reads_and_recovers() {
     let mut small = Small::start().await;
     let client = small.cluster.client().await;
     let mut ids = Vec::new();

@@ -103,7 +103,7 @@ async fn kill_leader_in_the_change(cluster: &mut Cluster, node: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_three_nodes_to_five_and_back_nothing_is_lost() {
+async fn growing_to_five_nodes_and_shrinking_loses_no_jobs() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ledger = Ledger::default();
@@ -210,7 +210,7 @@ async fn fill(client: &Client, kind: &str, count: usize) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_drained_node_gives_up_the_lead_and_its_workers_and_no_attempt_is_lost() {
+async fn drain_moves_leadership_and_workers_without_losing_attempts() {
     const JOBS: usize = 60;
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
@@ -287,7 +287,7 @@ async fn a_drained_node_gives_up_the_lead_and_its_workers_and_no_attempt_is_lost
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_node_hands_its_workers_over_first() {
+async fn node_removal_moves_its_workers_first() {
     const JOBS: usize = 40;
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;

@@ -16,7 +16,7 @@ async fn with_key(cluster: &Cluster, key: &str, line: &str) -> Ran {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_administrator_begins_on_a_node_and_gives_keys_to_others() {
+async fn admin_init_creates_key_that_manages_other_keys() {
     let cluster = Cluster::start().await;
     let config = cluster.config_file(1).display().to_string();
     let first = muster(&["admin", "init", "--config", &config], &[]).await.good();
@@ -56,7 +56,7 @@ async fn at_home(home: &str, line: &str) -> Ran {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_identity_provider_and_certificates_vouch_for_callers() {
+async fn provider_tokens_and_client_certificates_authenticate_callers() {
     let company = IdentityProvider::start().await;
     let mut cluster = Cluster::prepare(&format!(
         r#"
@@ -173,7 +173,7 @@ async fn an_identity_provider_and_certificates_vouch_for_callers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_application_role_needs_the_upgrade_and_then_serves_a_whole_service() {
+async fn application_role_requires_upgrade_and_can_enqueue_fetch_and_cancel() {
     let mut cluster = Cluster::prepare("");
     cluster.start_node_with(1, &["--level-max", "3"]);
     cluster.start_node(2);
@@ -210,7 +210,7 @@ async fn with_certificates() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_aged_certificate_is_renewed_with_all_its_host_names() {
+async fn expiring_certificate_is_renewed_with_all_host_names() {
     let mut cluster = with_certificates().await;
     let tls = cluster.path().join("tls");
     let read = |name: &str| muster_tls::Certificate::read(&tls.join(name)).unwrap().remove(0);

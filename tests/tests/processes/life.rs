@@ -40,7 +40,7 @@ fn start_worker(client: &Client) -> tokio::task::JoinHandle<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn jobs_go_in_at_any_node_and_results_come_out_at_any() {
+async fn any_node_accepts_jobs_and_returns_results() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let worker = start_worker(&client);
@@ -58,7 +58,7 @@ async fn jobs_go_in_at_any_node_and_results_come_out_at_any() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failures_are_retried_and_the_dead_come_back_by_redrive() {
+async fn failed_jobs_are_retried_and_dead_jobs_can_be_redriven() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let worker = start_worker(&client);

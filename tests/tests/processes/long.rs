@@ -21,7 +21,7 @@ impl Job for Export {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_next_attempt_goes_on_where_the_last_one_was_and_all_can_see_it() {
+async fn retry_resumes_from_checkpoint_and_progress_survives_failover() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let (go, gate) = mpsc::channel::<()>(1);
@@ -85,7 +85,7 @@ impl Job for Import {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_handlers_log_is_shown_while_they_run_and_after() {
+async fn job_logs_are_visible_during_and_after_attempts() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let go = std::sync::Arc::new(tokio::sync::Notify::new());

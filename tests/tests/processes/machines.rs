@@ -178,7 +178,7 @@ fn shown(said: &str) -> (String, String) {
 }
 
 #[tokio::test]
-async fn three_machines_are_a_cluster_and_a_fourth_joins() {
+async fn three_machines_form_cluster_and_fourth_joins() {
     if let Some(need) = lacking() {
         panic!("this test needs {need}");
     }

@@ -242,7 +242,7 @@ async fn run(block: &Block<'_>, page: &str, dir: &Path, addresses: &str) -> Resu
 
 /// Runs the blocks against a worker and a three-node cluster that writes backups to a local directory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_commands_of_the_manual_do_what_it_says() {
+async fn manual_commands_work_as_documented() {
     let dir = tempfile::Builder::new().prefix("muster-manual-").tempdir().unwrap();
     let key = dir.path().join("nodes.key").display().to_string();
     muster(&["backup", "keygen", &key], &[]).await.good();
@@ -295,7 +295,7 @@ async fn the_commands_of_the_manual_do_what_it_says() {
 
 /// Runs the commands that `muster dev` prints at startup, exactly as they are shown.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn muster_dev_says_what_to_type_next() {
+async fn commands_suggested_by_muster_dev_work() {
     // `muster dev` derives nine ports from the first one. All of them are in the range reserved for this test process.
     let port = free_ports(1)[0].to_string();
     let mut dev = Command::new(binary())

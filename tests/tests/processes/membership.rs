@@ -175,7 +175,7 @@ async fn a_node_is_added_and_a_member_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_removed_while_it_is_refilled_finds_out_from_nodes_that_its_configuration_does_not_list() {
+async fn refilling_node_learns_of_removal_from_unconfigured_peers() {
     let mut cluster = Cluster::start().await;
     let only = [cluster.ports(1)];
     cluster.prepare_node_with(NodePorts::of(4), &only, &[]);
@@ -233,7 +233,7 @@ async fn a_learner_is_added_promoted_demoted_and_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tokens_are_made_listed_and_revoked() {
+async fn join_tokens_are_created_listed_and_revoked() {
     let mut cluster = Cluster::start().await;
     let ran = cluster.muster("cluster token create --node 4 --ttl 1h").await.good();
     let first = ran.stdout.trim().to_owned();
@@ -297,7 +297,7 @@ async fn tokens_are_made_listed_and_revoked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_is_removed_and_the_last_nodes_stay() {
+async fn leader_can_be_removed_but_last_voter_cannot() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let leader = cluster.leader().await;
@@ -341,7 +341,7 @@ async fn a_leader_is_removed_and_the_last_nodes_stay() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_lead_goes_where_it_is_told_to() {
+async fn transfer_leader_moves_leadership_to_eligible_node() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     cluster
@@ -369,7 +369,7 @@ async fn the_lead_goes_where_it_is_told_to() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_its_disk_is_replaced() {
+async fn node_that_lost_its_disk_is_replaced() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let kept = client.enqueue_raw(job("kept"), Enqueue::new()).await.unwrap().id;
@@ -409,7 +409,7 @@ async fn a_node_without_its_disk_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_moves() {
+async fn node_moves_to_new_addresses() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     client.enqueue_raw(job("kept"), Enqueue::new()).await.unwrap();
@@ -453,7 +453,7 @@ async fn a_node_moves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_whole_cluster_moves() {
+async fn whole_cluster_moves_to_new_addresses() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let kept = client.enqueue_raw(job("kept"), Enqueue::new()).await.unwrap().id;
@@ -496,7 +496,7 @@ async fn a_whole_cluster_moves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_is_given_up() {
+async fn membership_change_can_be_aborted() {
     let mut cluster = Cluster::start().await;
     cluster.muster("cluster abort").await.bad(&["NO_SUCH_CHANGE"]);
     // The membership does not change until the new node joins. If its token is revoked before then, the waiting command

@@ -7,7 +7,7 @@ use std::time::Duration;
 use muster_tests::one_way::{Link, Links, survivable};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_majority_goes_on_though_the_leader_is_deaf_or_mute() {
+async fn majority_stays_available_despite_one_way_link_failures() {
     let links = Links::start().await;
     // Returns the links to cut, given the leader and the two followers.
     type Cut = fn(u64, u64, u64) -> Vec<Link>;

@@ -12,7 +12,7 @@ use muster_tests::Cluster;
 const LONG: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn operators_start_delete_revive_and_watch_jobs_and_drain_workers() {
+async fn operators_run_delete_redrive_and_watch_jobs_and_drain_workers() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     // The fallback handler accepts every kind.

@@ -18,7 +18,7 @@ fn job(kind: &str, payload: &str) -> RawJob {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn jobs_of_a_key_run_in_order_through_a_kill_of_the_leader() {
+async fn ordered_jobs_stay_in_order_across_leader_kill() {
     const KEYS: usize = 3;
     const JOBS: usize = 40;
     let mut cluster = Cluster::start().await;
@@ -94,7 +94,7 @@ async fn jobs_of_a_key_run_in_order_through_a_kill_of_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_that_a_dead_job_holds_stays_held_when_all_nodes_are_killed() {
+async fn key_held_by_dead_job_survives_kill_of_all_nodes() {
     let mut cluster = Cluster::start_with("\n[store]\nflush_interval = \"1s\"\n").await;
     let client = cluster.client().await;
     let handler = |payload: RawPayload, _: Context| async move {

@@ -131,7 +131,7 @@ async fn heartbeats_keep_a_lease_of_one_second() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_a_majority_names_no_leader() {
+async fn node_without_majority_reports_no_leader() {
     let mut cluster = Cluster::start().await;
     let survivor = cluster.follower().await;
     for id in cluster.ids().into_iter().filter(|id| *id != survivor) {

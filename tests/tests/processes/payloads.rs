@@ -25,7 +25,7 @@ fn objects(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_payload_comes_to_its_worker_as_it_was_sent() {
+async fn large_payload_reaches_worker_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().join("payloads");
     std::fs::create_dir(&place).unwrap();
@@ -85,7 +85,7 @@ async fn a_large_payload_comes_to_its_worker_as_it_was_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn small_jobs_do_not_starve_a_large_one_and_a_redrive_that_waits_copies_it_once() {
+async fn large_job_is_not_starved_and_waiting_redrive_copies_it_once() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start_with(&format!("[payloads]\nurl = {:?}", dir.path().display().to_string())).await;
     let client = cluster.client().await;
@@ -126,7 +126,7 @@ async fn small_jobs_do_not_starve_a_large_one_and_a_redrive_that_waits_copies_it
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_that_temporarily_finds_nothing_kills_no_job() {
+async fn temporarily_missing_payload_does_not_kill_job() {
     let dir = tempfile::tempdir().unwrap();
     let (place, away) = (dir.path().join("payloads"), dir.path().join("away"));
     std::fs::create_dir(&place).unwrap();

@@ -21,7 +21,7 @@ fn client_of(cluster: &Cluster, tenant: &str, deadline: Duration) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commands_set_and_show_it_and_producers_wait_for_room() {
+async fn commands_manage_quotas_and_producers_wait_for_capacity() {
     let cluster = Cluster::start().await;
     let ran = async |line: &str| cluster.muster(line).await;
     ran("tenant create docs --jobs-max 2").await.good();
@@ -54,7 +54,7 @@ async fn commands_set_and_show_it_and_producers_wait_for_room() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_holds_exactly_while_leaders_are_killed() {
+async fn quota_is_exact_across_leader_kills() {
     const JOBS: u64 = 300;
     const BURST: u32 = 20;
     let mut cluster = Cluster::start().await;

@@ -65,7 +65,7 @@ async fn refused(cluster: &Cluster, arguments: &[&str], part: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_that_lost_its_majority_goes_on_with_what_is_left() {
+async fn cluster_recovers_from_lost_majority_with_surviving_node() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let mut acknowledged = BTreeSet::new();

@@ -12,7 +12,7 @@ fn job() -> RawJob {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_cannot_start_says_why_and_damages_nothing() {
+async fn failed_startup_reports_cause_and_corrupts_nothing() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let kept = client.enqueue_raw(job(), Enqueue::new()).await.unwrap().id;
@@ -69,7 +69,7 @@ async fn a_node_that_cannot_start_says_why_and_damages_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_data_of_another_cluster_is_refused() {
+async fn data_directory_of_other_cluster_or_node_is_rejected() {
     let other = {
         let mut other = Cluster::start().await;
         other.kill_all();
@@ -108,7 +108,7 @@ async fn the_data_of_another_cluster_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bad_calls_are_refused_with_field_and_limit() {
+async fn invalid_calls_are_rejected_with_field_and_limit() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
 

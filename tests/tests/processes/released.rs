@@ -146,14 +146,14 @@ async fn opens(release: &str, form: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn data_of_the_first_release_after_an_orderly_stop() {
+async fn release_0_1_data_opens_after_clean_shutdown() {
     opens("0.1", "stopped").await;
 }
 
 /// Much of the log has yet to be replayed. The replay must grant the same leases at the same log positions, or finished
 /// jobs would run again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn data_of_the_first_release_after_a_kill() {
+async fn release_0_1_data_opens_after_kill() {
     opens("0.1", "killed").await;
 }
 
@@ -175,21 +175,21 @@ async fn restores(release: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn backups_of_the_first_release() {
+async fn release_0_1_backup_can_be_restored() {
     restores("0.1").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn data_of_the_second_release_after_an_orderly_stop() {
+async fn release_0_2_data_opens_after_clean_shutdown() {
     opens("0.2", "stopped").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn data_of_the_second_release_after_a_kill() {
+async fn release_0_2_data_opens_after_kill() {
     opens("0.2", "killed").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn backups_of_the_second_release() {
+async fn release_0_2_backup_can_be_restored() {
     restores("0.2").await;
 }

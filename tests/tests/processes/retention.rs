@@ -31,7 +31,7 @@ async fn found(client: &Client, search: &JobSearch) -> Vec<JobId> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ended_jobs_leave_and_a_repeat_is_still_recognised() {
+async fn duplicates_are_detected_after_finished_job_is_removed() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let new = cluster.muster("history show -o json").await.json();
@@ -73,7 +73,7 @@ async fn ended_jobs_leave_and_a_repeat_is_still_recognised() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ended_jobs_are_found_and_purged() {
+async fn finished_jobs_can_be_searched_and_purged() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let tagged = ended(
@@ -112,7 +112,7 @@ async fn ended_jobs_are_found_and_purged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_revived_and_succeeded_does_not_run_again_when_the_history_has_only_its_death() {
+async fn successful_redrive_is_not_repeated_after_its_record_expires() {
     let mut cluster = Cluster::prepare("");
     let clocks = [1, 2, 3].map(|id| Clock::of(&mut cluster, id).unwrap());
     cluster.start_all();

@@ -277,7 +277,7 @@ async fn a_workflow_whose_steps_received_large_events_can_be_retried() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn features_of_this_release_name_the_upgrade_command() {
+async fn new_features_suggest_upgrade_at_old_feature_level() {
     let mut cluster = Cluster::prepare("");
     for node in cluster.ids() {
         cluster.set_arguments(node, &["--level-max", "3"]);

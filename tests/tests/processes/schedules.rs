@@ -14,7 +14,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_secs(40);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_tick_runs_once_while_leaders_die_on_it() {
+async fn each_tick_runs_once_when_leader_is_killed_at_tick_time() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ledger = Ledger::default();

@@ -23,7 +23,7 @@ async fn run_one(worker: &mut RawWorker) -> String {
 
 /// Configures each scheduling setting in a separate tenant, kills all nodes, and checks that the settings still apply.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_decides_who_runs_next_outlives_a_kill_of_all_nodes() {
+async fn scheduling_settings_survive_kill_of_all_nodes() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     cluster.muster("kind pause send --note broken").await.good();
@@ -249,7 +249,7 @@ async fn jobs_are_cancelled_by_filter() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn jobs_that_nobody_accepts_are_listed_with_what_is_missing() {
+async fn unroutable_jobs_are_listed_with_unmet_requirement() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let node = cluster.follower().await;
@@ -295,7 +295,7 @@ async fn jobs_that_nobody_accepts_are_listed_with_what_is_missing() {
 /// Single-slot jobs keep a four-slot worker busy. A job that needs all four slots still runs, and a job that needs more
 /// slots than any worker has is listed as unroutable.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn wide_jobs_run_beside_narrow_ones() {
+async fn multi_slot_jobs_run_among_single_slot_jobs() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ledger = Ledger::default();

@@ -26,7 +26,7 @@ async fn is_known(client: &Client, id: JobId) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_leader_a_node_still_says_what_it_knows() {
+async fn stale_reads_work_without_leader() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let id = client
@@ -91,7 +91,7 @@ async fn without_a_leader_a_node_still_says_what_it_knows() {
 /// Checks each response against the acknowledged jobs: it must include every job that was acknowledged longer ago than
 /// its reported age.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_is_never_older_than_it_says() {
+async fn stale_read_is_never_older_than_reported() {
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let writer = cluster.client().await;

@@ -28,7 +28,7 @@ fn sums(stats: &Stats) -> [u64; 3] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_nodes_have_the_same_counts_also_after_a_restart() {
+async fn all_nodes_report_same_counts_even_after_restart() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let cancelled = enqueue(&client, "mail").await;
@@ -81,7 +81,7 @@ async fn until(top: &mut Child, words: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn top_goes_on_when_the_leader_is_gone_and_leaves_a_terminal_alone() {
+async fn top_survives_failover_and_restores_terminal() {
     let ran = muster(&["top"], &[]).await;
     assert_eq!(ran.code, Some(2), "{ran:?}");
     ran.bad(&["must be a terminal", "muster stats"]);

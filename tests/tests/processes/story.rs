@@ -38,7 +38,7 @@ async fn running(client: &Client, id: &str, attempts: u32) -> JobInfo {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_tells_its_story_and_its_cancel_how_it_came_out() {
+async fn job_records_attempt_history_and_cancel_outcome() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let worker = Worker::builder(&client)
@@ -133,7 +133,7 @@ async fn in_steps(_: RawPayload, context: Context, charged: Arc<AtomicU32>) -> R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_step_that_was_kept_is_not_done_again_by_a_retry_or_a_revived_job() {
+async fn stored_step_is_not_repeated_by_retry_or_redrive() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let charged = Arc::new(AtomicU32::new(0));
@@ -166,7 +166,7 @@ async fn a_step_that_was_kept_is_not_done_again_by_a_retry_or_a_revived_job() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_step_that_can_never_be_kept_is_not_done_again() {
+async fn step_too_large_to_store_is_not_retried() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let worker = Worker::builder(&client).raw_handler("pay", |_: RawPayload, context: Context| async move {

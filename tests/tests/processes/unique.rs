@@ -20,7 +20,7 @@ fn index(payload: &'static str) -> RawJob {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_unique_key_has_one_holder_through_a_kill_of_the_leader() {
+async fn unique_key_has_one_holder_across_leader_kill() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let runs: Arc<Mutex<Vec<Bytes>>> = Arc::default();

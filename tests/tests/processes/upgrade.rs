@@ -175,7 +175,7 @@ async fn a_rolling_upgrade_under_load_fails_no_call() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_older_program_stops_before_the_entry_that_it_does_not_understand() {
+async fn older_version_exits_before_applying_unsupported_entry() {
     let mut cluster = Cluster::prepare("");
     for id in cluster.ids() {
         cluster.set_arguments(id, &OLD);
@@ -216,7 +216,7 @@ async fn an_older_program_stops_before_the_entry_that_it_does_not_understand() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_cluster_begins_with_what_all_its_members_understand() {
+async fn new_cluster_starts_at_highest_common_feature_level() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     eventually("the level of a new cluster", LONG, || async {

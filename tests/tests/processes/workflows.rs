@@ -41,7 +41,7 @@ fn states(workflow: &WorkflowInfo) -> Vec<(&str, JobState)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_workflow_goes_on_after_its_leader_and_from_where_it_failed() {
+async fn workflow_survives_failover_and_retries_from_failed_step() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let file = cluster.path().join("import.toml");
@@ -140,7 +140,7 @@ async fn a_workflow_goes_on_after_its_leader_and_from_where_it_failed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_workflow_is_refused_and_a_cancel_ends_all_jobs() {
+async fn invalid_workflows_are_rejected_and_cancel_stops_all_jobs() {
     let cluster = Cluster::start().await;
     let file = cluster.path().join("flow.toml");
     let run = format!("workflow run {}", file.display());

@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_applies_to_each_message_however_it_is_split() {
+    fn limit_applies_per_message_regardless_of_chunking() {
         let job = v1::JobSpec {
             kind: "mail".to_owned(),
             max_attempts: 300,

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_without_a_majority_does_not_serve() {
+    fn node_without_quorum_is_not_serving() {
         let check = |role, age: Option<u64>, serves| {
             let found = status(role, age.map(Duration::from_secs));
             assert_eq!(found == ServingStatus::Serving, serves, "{role:?}, {age:?}");
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn every_service_tells_its_health() {
+    fn every_service_reports_health() {
         let files = prost_types::FileDescriptorSet::decode(muster_proto::DESCRIPTORS).expect("descriptors");
         let files = files.file.iter().filter(|file| file.package() == "muster.v1");
         let services = files.flat_map(|file| &file.service);

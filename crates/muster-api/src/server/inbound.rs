@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_told_apart_however_they_are_cut() {
+    fn message_boundaries_are_found_regardless_of_chunking() {
         let bytes = [message(3), message(0), message(300)].concat();
         for cut in 1..bytes.len() {
             let mut messages = Messages::default();
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_not_whole_is_bounded_and_what_is_whole_makes_room() {
+    async fn partial_messages_are_limited_and_complete_ones_release_permits() {
         let gate = Permits::new("bytes of calls that arrive", 100, Duration::from_millis(100));
         let whole = message(60);
         let halves = || vec![whole[..30].to_vec(), whole[30..].to_vec()];
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_that_stops_half_way_keeps_nobody_out() {
+    async fn stalled_client_times_out_and_releases_its_permit() {
         let gate = Permits::new("bytes of calls that arrive", 100, Duration::from_millis(100));
         let patience = Duration::from_millis(50);
         let mut body = Arriving {

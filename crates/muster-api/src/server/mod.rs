@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn cancelled_calls_do_not_end_the_connection_and_a_flood_does() {
+    async fn cancelled_calls_close_connection_only_above_limit() {
         assert_eq!(after_cancelled(CANCELLED_MAX).await, PING);
         assert_eq!(after_cancelled(CANCELLED_MAX + 1).await, GOAWAY);
     }

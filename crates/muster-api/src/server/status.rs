@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_become_the_statuses_of_the_table() {
+    fn errors_map_to_declared_statuses() {
         let job = JobId(7);
         check(
             Error::TenantNotFound("x".into()),
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_field_is_named_in_a_bad_request() {
+    fn invalid_field_is_named_in_bad_request_details() {
         let violation = Violation::new(Reason::TooLong, "note", "2000 bytes long", "at most 1024 bytes");
         let status = to_status(Error::from(violation.within("jobs[3]")));
         assert_eq!(status.code(), Code::InvalidArgument);

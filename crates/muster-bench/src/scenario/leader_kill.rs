@@ -151,14 +151,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_gap_is_found() {
+    fn finds_longest_gap() {
         let times = [0, 1, 2, 900, 901].map(Duration::from_millis);
         assert_eq!(longest_gap(&times), Duration::from_millis(898));
         assert_eq!(longest_gap(&[]), Duration::ZERO);
     }
 
     #[test]
-    fn acknowledgements_are_counted_by_spans() {
+    fn plot_counts_acknowledgements_per_bucket() {
         let times: Vec<_> = [0, 10, 60, 170].map(Duration::from_millis).into();
         let plot = plot(&times);
         let rates: Vec<_> = plot.series[0].1.iter().map(|(_, rate)| rate.round()).collect();

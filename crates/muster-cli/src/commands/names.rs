@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slips_are_recognised() {
+    fn suggests_names_for_typos() {
         let known = ["mail", "send-email", "imports", "a", "reports-eu"].map(str::to_owned);
         let check = |name: &str, expected: &str| assert_eq!(similar(name, &known), expected, "{name:?}");
         check("Mail", "; similar names: mail");

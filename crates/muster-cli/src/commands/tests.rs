@@ -18,12 +18,12 @@ fn parse<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Muster, clap::E
 }
 
 #[test]
-fn the_command_line_is_consistent() {
+fn clap_definition_is_consistent() {
     Muster::command().debug_assert();
 }
 
 #[test]
-fn what_people_type_is_understood() {
+fn valid_command_lines_parse() {
     let lines = [
         "job enqueue mail",
         "job enqueue mail --queue q --payload {} --delay 5s --priority high --key k --max-attempts 3 --wait",
@@ -217,7 +217,7 @@ fn what_people_type_is_understood() {
 }
 
 #[test]
-fn mistakes_are_refused() {
+fn invalid_command_lines_are_rejected() {
     let lines = [
         "job enqueue",
         "schedule create nightly --cron @daily",
@@ -350,7 +350,7 @@ fn mistakes_are_refused() {
 }
 
 #[test]
-fn numbers_out_of_range_are_told_with_their_option_and_what_is_allowed() {
+fn out_of_range_error_names_option_and_valid_range() {
     let lines = [
         ("limit set key k --concurrency -1", "--concurrency", "1..=1000000"),
         (
@@ -396,7 +396,7 @@ fn numbers_out_of_range_are_told_with_their_option_and_what_is_allowed() {
 
 /// `--key "$ORDER"` with an unset variable must not be treated as if no key had been given.
 #[test]
-fn no_option_takes_an_empty_value_unless_that_means_nothing_else() {
+fn options_reject_empty_values_with_known_exceptions() {
     fn check(command: &clap::Command, path: &[&str], taken: &mut BTreeSet<String>) {
         for option in command.get_arguments().filter_map(clap::Arg::get_long) {
             let empty = format!("--{option}=");
@@ -419,7 +419,7 @@ fn no_option_takes_an_empty_value_unless_that_means_nothing_else() {
 }
 
 #[test]
-fn completion_scripts_know_the_commands() {
+fn completion_scripts_include_subcommands() {
     for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
         let script = String::from_utf8(complete(shell, &mut Muster::command())).unwrap();
         assert!(script.contains("redrive") && script.contains("explain"), "{shell}");

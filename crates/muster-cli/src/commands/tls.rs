@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_expired_certificate_is_told() {
+    fn expired_certificate_is_shown_as_expired() {
         let dir = tempfile::tempdir().unwrap();
         let (certificate, key) = authority(dir.path());
         Authority::create(&certificate, &key, None).unwrap();

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_has_the_options_of_jobs_and_their_parents() {
+    fn parses_job_options_and_dependencies_from_file() {
         let good = r#"
             name = "import"
             [job.fetch]

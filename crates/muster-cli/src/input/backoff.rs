@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_accepts_a_list_of_delays() {
+    fn job_backoff_accepts_list_of_delays() {
         let delays = [1, 10, 300].map(Duration::from_secs);
         assert_eq!(parse_for_job("list:1s,10s,5m"), Ok(JobBackoff::List(delays.into())));
         assert_eq!(show_list(&delays), "list:1s,10s,5m");
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_are_read_as_they_are_written() {
+    fn backoff_round_trips_through_text() {
         for text in [
             "10s",
             "linear:2s:1m",

@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn contexts_come_back_and_belong_to_their_user() {
+    fn contexts_round_trip_and_file_is_owner_only() {
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(Contexts::read_from(dir.path()), Ok(Contexts::default()));
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_logout_leaves_no_secret_of_this_context_and_those_of_others() {
+    fn logout_deletes_only_that_contexts_credentials() {
         let dir = tempfile::tempdir().unwrap();
         for name in ["prod", "test"] {
             write(&dir.path().join("keys").join(name), "mst_a").unwrap();
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_goes_first_and_keys_stay_with_their_cluster() {
+    fn explicit_options_win_and_keys_stay_with_their_cluster() {
         let mut prod = at("https://a:1");
         prod.key_file = Some("prod.key".into());
         let contexts = Contexts {

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_set_and_taken_away() {
+    fn defaults_can_be_set_and_cleared() {
         let line =
             "x --max-attempts 5 --backoff none --priority low --attempt-timeout 2h --require gpu=a100 --prefer none";
         let Ok(line) = Line::try_parse_from(line.split(' ')) else {

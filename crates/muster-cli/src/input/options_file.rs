@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_keeps_its_values_and_a_payload_file_is_relative_to_the_source() {
+    fn payload_keeps_values_and_file_path_is_relative_to_source() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("p.json"), "[1]").unwrap();
         for (given, expected) in [

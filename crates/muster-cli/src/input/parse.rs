@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_files_stay_in_their_folder() {
+    fn file_names_cannot_escape_their_directory() {
         for good in ["billing", "a.b_c-1"] {
             assert_eq!(file_name(good).as_deref(), Ok(good));
         }
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn rates() {
+    fn parses_rates() {
         let limit = |count, ms| RateLimit {
             count,
             period: Duration::from_millis(ms),
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn limit_keys() {
+    fn parses_limit_keys() {
         assert_eq!(limit_key("a:b"), Ok(("a:b".to_owned(), 1)));
         assert_eq!(limit_key("3*a"), Ok(("a".to_owned(), 3)));
         for wrong in ["", "3*", "0*a", "x*a", "*a", "-1*a", "a*"] {
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn labels() {
+    fn parses_labels() {
         let pair = |key: &str, value: &str| Ok((key.to_owned(), value.to_owned()));
         assert_eq!(label("gpu=a100"), pair("gpu", "a100"));
         assert_eq!(label("gpu="), pair("gpu", ""));
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn orders_of_priorities() {
+    fn parses_priority_orders() {
         assert_eq!(priority_order("strict"), Ok(PriorityOrder::Strict));
         assert_eq!(priority_order("fifo"), Ok(PriorityOrder::Fifo));
         let aging = PriorityOrder::Aging(Duration::from_secs(90));
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes() {
+    fn parses_sizes() {
         assert_eq!(
             (size("17"), size("64KiB"), size("8MiB")),
             (Ok(17), Ok(65_536), Ok(8 << 20))
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds() {
+    fn parses_limits_or_none() {
         assert_eq!((bound("17"), bound("none")), (Ok(17), Ok(0)));
         assert_eq!(
             (bytes_bound("20GiB"), bytes_bound("512MiB"), bytes_bound("none")),
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn instants() {
+    fn parses_timestamps() {
         assert_eq!(
             instant("1970-01-01T00:00:01Z"),
             Ok(SystemTime::UNIX_EPOCH + Duration::from_secs(1))

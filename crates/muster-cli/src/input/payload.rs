@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_literal_is_json_unless_said_otherwise() {
+    fn literal_must_be_json_unless_content_type_is_given() {
         let job = read("k", Some(r#"{"a":1}"#), None).unwrap();
         assert_eq!(
             (&job.payload[..], job.content_type.as_str()),
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_sent_as_utf_8_however_it_was_saved() {
+    fn json_is_sent_as_utf_8_regardless_of_file_encoding() {
         let json = "{\"price\": 12.10, \"to\": \"Zoë\"}\r\n";
         let pairs = |bytes: fn(u16) -> [u8; 2]| json.encode_utf16().flat_map(bytes).collect::<Vec<_>>();
         let saved = [
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_json_file_that_is_no_json_is_refused_with_the_place() {
+    fn invalid_json_file_is_rejected_with_position() {
         let check = |data: &[u8], words: &str| {
             let refusal = file("order.JSON", data, None).unwrap_err();
             assert!(refusal.contains("order.JSON") && refusal.contains(words), "{refusal}");
@@ -167,13 +167,13 @@ mod tests {
     }
 
     #[test]
-    fn no_payload_is_an_empty_one() {
+    fn missing_payload_is_empty() {
         let job = read("k", None, None).unwrap();
         assert!(job.payload.is_empty() && job.content_type.is_empty());
     }
 
     #[test]
-    fn a_missing_file_is_named() {
+    fn error_names_missing_file() {
         let failure = read("k", Some("@/no/such/file"), None).unwrap_err();
         assert!(
             failure
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn too_much_is_refused_before_it_is_sent() {
+    fn oversized_payload_is_rejected_before_sending() {
         assert!(limited(std::io::repeat(0), "endless").is_err());
         assert_eq!(limited(&b"abc"[..], "short").unwrap(), b"abc");
     }

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_are_written_as_they_are_read() {
+    fn rules_round_trip_through_text() {
         for good in [
             "dead=14d",
             "mail:any=1h",
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_settings_on_a_page() {
+    fn page_shows_history_settings() {
         let mut history = HistoryInfo::default();
         assert_eq!(page(&history), "keep          forever\nbytes         0 B");
         history.retention = vec![rule("dead=14d").unwrap()];

@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_held_until_something_or_for_a_time() {
+    fn parses_and_formats_unique_until() {
         for (text, expected) in [
             ("finished", UniqueUntil::Finished),
             ("started", UniqueUntil::Started),
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn policies_are_read_as_they_are_written() {
+    fn conflict_policies_round_trip_through_text() {
         for policy in ["reject", "return_existing", "replace", "debounce", "supersede"] {
             assert_eq!(on_conflict(policy).map(OnConflict::as_str), Ok(policy));
         }
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_waits_for_its_key_names_the_holder() {
+    fn unique_key_wait_names_holder() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(100);
         let mut waits = UniqueKeyWait {
             key: "k".into(),

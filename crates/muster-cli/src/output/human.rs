@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn instants_are_relative_to_now() {
+    fn times_are_formatted_relative_to_now() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000);
         let at = |s| Some(SystemTime::UNIX_EPOCH + Duration::from_secs(s));
         assert_eq!(relative(at(995), now), "5s ago");
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_and_sizes() {
+    fn formats_counts_and_sizes() {
         assert_eq!(
             [0, 999, 1_000, 1_234_567].map(count),
             ["0", "999", "1,000", "1,234,567"]
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_are_cut() {
+    fn long_text_is_truncated() {
         assert_eq!(shorten("short", 10), "short");
         assert_eq!(shorten("short\n", 10), "short");
         assert_eq!(shorten("twelve chars", 6), "twelv…");

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_shown_as_what_they_are() {
+    fn bytes_are_formatted_according_to_content() {
         let check = |data: &[u8], expected: &str| assert_eq!(serde_json::to_string(&bytes(data)).unwrap(), expected);
         check(b"", "null");
         check(b"not json", r#""not json""#);
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn instants_have_milliseconds() {
+    fn timestamps_include_milliseconds() {
         let at = SystemTime::UNIX_EPOCH + Duration::from_millis(1_500);
         assert_eq!(rfc3339(at).as_deref(), Some("1970-01-01T00:00:01.500Z"));
     }

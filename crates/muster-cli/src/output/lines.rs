@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_file_is_its_owners_alone_and_an_old_one_stays() {
+    fn new_file_is_owner_only_and_existing_file_is_preserved() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lines");
         let mut lines = Lines::open("try", Some(&path)).unwrap();

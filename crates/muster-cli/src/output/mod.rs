@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_piped_table_is_plain() {
+    fn piped_table_has_no_styling() {
         let rows = vec![
             vec!["mail".to_owned(), "3".to_owned()],
             vec!["a-longer-name".to_owned(), "12".to_owned()],
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_stay_whole_in_a_narrow_terminal_and_cells_are_escaped() {
+    fn narrow_terminal_keeps_ids_whole_and_escapes_cells() {
         let id = "0197f0c2-7c1e-7000-8000-000000000001";
         for width in [40, 60, 80] {
             let row = [id, "default", "a long error message ".repeat(4).trim(), "\x1b[2J\n"].map(str::to_owned);

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_queue_or_kind_with_its_settings() {
+    fn settings_page_replaces_notes_and_omits_empty_fields() {
         let row = ["mail", "open", "in short"].map(str::to_owned).to_vec();
         let more = [("note", String::new()), ("defaults", "slots 2".to_owned())];
         let page = settings(&["QUEUE", "STATE", "NOTE"], row, more);

@@ -67,7 +67,7 @@ fn drawn(screen: &mut Screen, width: u16, height: u16) -> String {
 }
 
 #[test]
-fn the_busiest_queue_stands_first_and_what_is_chosen_stays_so() {
+fn busiest_queue_sorts_first_and_selection_follows_row() {
     let mut screen = shown();
     let ids = |screen: &Screen| screen.items().iter().map(|item| item.id.clone()).collect::<Vec<_>>();
     assert_eq!(ids(&screen), ["video", "mail", "old"]);
@@ -89,7 +89,7 @@ fn the_busiest_queue_stands_first_and_what_is_chosen_stays_so() {
 }
 
 #[test]
-fn a_suspended_tenant_needs_attention() {
+fn suspended_tenant_needs_attention() {
     let mut screen = Screen::new("shop");
     let tenant = TenantInfo {
         name: "shop".to_owned(),
@@ -103,7 +103,7 @@ fn a_suspended_tenant_needs_attention() {
 }
 
 #[test]
-fn a_queue_is_paused_only_after_a_yes() {
+fn pausing_queue_requires_confirmation() {
     let mut screen = shown();
     press(&mut screen, KeyCode::Char('p'));
     assert!(drawn(&mut screen, 80, 24).contains("Pause queue video?"));
@@ -123,7 +123,7 @@ fn a_queue_is_paused_only_after_a_yes() {
 }
 
 #[test]
-fn keys_lead_to_a_job_and_back() {
+fn keys_navigate_to_job_and_back() {
     let mut screen = shown();
     let of_queue = |job| Act::Look {
         queue: Some("video".to_owned()),
@@ -156,7 +156,7 @@ fn job(id: JobId) -> JobInfo {
 }
 
 #[test]
-fn it_fits_terminals_of_all_sizes() {
+fn draws_at_all_terminal_sizes() {
     let mut screen = shown();
     let mut stats = Stats::default();
     let mut point = StatsPoint::default();
@@ -187,7 +187,7 @@ fn it_fits_terminals_of_all_sizes() {
 }
 
 #[test]
-fn without_an_answer_it_shows_what_it_had() {
+fn failed_poll_keeps_previous_data() {
     let mut screen = shown();
     let mut update = live(Vec::new());
     (update.tenant, update.queues) = ("another".to_owned(), missing());

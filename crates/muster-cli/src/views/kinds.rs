@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_kind_in_a_list() {
+    fn formats_kind_row_and_json() {
         let kind = KindInfo {
             name: "send-email".into(),
             paused: true,
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_that_no_worker_accepts() {
+    fn formats_unroutable_jobs() {
         let group = UnroutableJobs {
             queue: "media".into(),
             kind: "video".into(),

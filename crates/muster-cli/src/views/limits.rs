@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_in_a_line() {
+    fn formats_rule_on_one_line() {
         assert_eq!(
             line(&rule()),
             "key stripe:* of acme: 100/s, burst 100, 5 at once (contract)"
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_rule_tells_where_it_applies() {
+    fn new_rule_reports_overlapping_rules() {
         let rule = |tenants: &str, names: &str, jobs| {
             Limit::new(LimitSelector::new(LimitLevel::Key, names).of_tenants(tenants)).concurrency(jobs)
         };
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limiter_on_its_page() {
+    fn formats_limiter_page() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(100);
         let limiter = LimiterInfo {
             rules: vec![rule()],

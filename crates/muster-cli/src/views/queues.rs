@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_queue_for_scripts() {
+    fn formats_queue_as_json() {
         let info = QueueInfo {
             name: "mail".into(),
             paused: true,

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_new_build_has_a_row_even_without_results() {
+    fn new_build_has_row_even_without_results() {
         let rollout = Rollout {
             target: Some(RolloutTarget {
                 kind: "send".to_owned(),

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bar_is_as_high_as_its_part_of_the_greatest() {
+    fn bar_height_is_relative_to_maximum() {
         assert_eq!(bars(&[0, 1, 50, 100]), " ▁▄█");
         assert_eq!(bars(&[0, 0]), "  ");
         assert_eq!(bars(&[u64::MAX, 1]), "█▁");
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn many_steps_are_put_together() {
+    fn steps_are_merged_to_fit_chart_width() {
         let mut stats = Stats::default();
         stats.step = Duration::from_mins(10);
         let mut point = StatsPoint::default();

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_in_a_list() {
+    fn formats_tenant_row() {
         let info = TenantInfo {
             name: "docs".into(),
             weight: 300,
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fullest_bound_is_shown() {
+    fn shows_most_heavily_used_quota() {
         assert_eq!(quota_use(&tenant()), "-");
         let mut bounded = tenant();
         bounded.quota = Quota {
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_on_its_page() {
+    fn formats_tenant_page() {
         let mut bounded = tenant();
         bounded.quota = Quota {
             jobs_max: 100_000,

@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_csv_cell_is_a_formula() {
+    fn csv_cells_are_never_formulas() {
         let row = UsageRow {
             tenant: "-A1".to_owned(),
             kind: "=SUM(1,\"2\")".to_owned(),

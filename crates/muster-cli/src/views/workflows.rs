@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_stands_below_the_last_of_its_parents() {
+    fn job_is_drawn_under_its_last_parent() {
         let members = [
             job("fetch", JobState::Succeeded, &[]),
             job("alarm", JobState::Cancelled, &[("fetch", Need::Failed)]),
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_chain_is_not_indented_for_ever() {
+    fn indentation_of_long_chain_is_limited() {
         let name = |at: usize| format!("job{at}");
         let members: Vec<MemberJob> = (0..1_000)
             .map(|at| match at {

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_are_reached_as_the_node_that_names_them() {
+    fn reported_address_uses_scheme_of_reporting_node() {
         let check = |from, address, expected: &str| assert_eq!(named_by(from, address).as_deref(), Ok(expected));
         check("https://a:1", "b:1", "https://b:1");
         check("https://a:1", "http://b:1/", "https://b:1");
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_text_is_for_this_machine() {
+    fn only_unencrypted_remote_addresses_are_flagged() {
         let local = [
             "http://127.0.0.1:1",
             "http://[::1]:1",
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_get_a_scheme() {
+    fn addresses_are_normalised_or_rejected() {
         let check = |address: &str, expected: Option<&str>| assert_eq!(parse(address).ok().as_deref(), expected);
         check(" 127.0.0.1:7001/", Some("http://127.0.0.1:7001"));
         check("HTTPS://a:1", Some("https://a:1"));

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_slow_link_is_no_dead_one() {
+    async fn slow_link_is_not_treated_as_dead() {
         let patience = Duration::from_secs(1);
         let address = slow_server().await;
         // A keep-alive timeout alone closes this connection, because the ping is delayed behind the upload.

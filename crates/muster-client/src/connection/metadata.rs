@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_goes_with_requests_and_nowhere_else() {
+    fn key_is_sent_but_never_printed() {
         let key = Key::new(" mst_7_secret\n").unwrap();
         let caller = Caller::new(None, Some(key)).unwrap();
         assert!(caller.request(()).metadata().get(TENANT).is_none());
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_key_that_is_replaced_in_its_file_counts_soon() {
+    async fn replaced_key_file_is_reloaded() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("token");
         let write = |text: &str| {
@@ -210,7 +210,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn a_key_that_everybody_can_read_is_refused() {
+    fn world_readable_key_file_is_rejected() {
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outage_is_told_at_its_start_then_rarely_and_at_its_end() {
+    fn outage_is_logged_at_start_periodically_and_at_end() {
         let begin = Instant::now();
         let at = |seconds| begin + Duration::from_secs(seconds);
         let mut outage = Outage::default();

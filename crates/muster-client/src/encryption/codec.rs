@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_is_read_with_its_key_by_its_tenant_and_kind_alone() {
+    fn payload_decrypts_only_with_matching_key_tenant_and_kind() {
         let [old, new, other] = keyrings();
         let payload = sealed(&old, job("a"));
         assert_eq!(payload.content_type, "application/vnd.muster.encrypted;key=1");
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeat_is_recognised_after_a_rotation_and_another_job_is_not() {
+    fn digest_survives_rotation_and_differs_between_jobs() {
         let [old, new, _] = keyrings();
         let keyed = |id| v1::JobSpec {
             idempotency_key: "order-17".into(),
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn results_and_errors_come_back_and_equal_errors_look_equal() {
+    fn results_and_errors_round_trip_and_equal_errors_encrypt_equally() {
         let [codec, _, other] = keyrings();
         let text = "card 4711 was refused";
         let message = codec.seal_error("shop", "pay", text.into());

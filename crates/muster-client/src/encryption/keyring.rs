@@ -271,7 +271,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_made_once_and_shown_to_nobody() {
+    fn keyring_file_is_private_and_never_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("keys");
         Keyring::create(&file).unwrap();
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_keyring_is_refused_without_quoting_it() {
+    fn invalid_keyring_is_rejected_without_quoting_secrets() {
         let key = BASE64_STANDARD.encode([7; KEY_BYTES]);
         let text = |current: &str, id: &str, key: &str| {
             format!("{{\"current\":\"{current}\",\"keys\":{{\"{id}\":\"{key}\"}},\"digest\":\"{key}\"}}")
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retired_keyring_cannot_reproduce_the_nonce_or_a_rotated_digest() {
+    fn retired_keyring_cannot_reproduce_nonce_or_rotated_digest() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("keys");
         let seal = || {

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_are_version_7_and_come_back_from_text() {
+    fn ids_are_version_7_and_round_trip_through_text() {
         let id = JobId::new();
         assert_eq!(id.as_uuid().get_version_num(), 7);
         assert_eq!(id.to_string().parse::<JobId>().unwrap(), id);

@@ -25,7 +25,7 @@ impl Job for Resize {
 }
 
 #[test]
-fn an_enqueue_overrides_the_options_of_the_kind() {
+fn enqueue_options_override_defaults_of_kind() {
     let (id, spec) = Enqueue::new()
         .priority(Priority::High)
         .metadata("b", "2")
@@ -42,7 +42,7 @@ fn an_enqueue_overrides_the_options_of_the_kind() {
 }
 
 #[test]
-fn limits_and_order_go_along() {
+fn limit_keys_cost_and_ordering_are_sent() {
     let (_, spec) = Enqueue::new()
         .limit_key("a")
         .limit_key_costing("b", 3)
@@ -59,7 +59,7 @@ fn limits_and_order_go_along() {
 }
 
 #[test]
-fn tags_add_up() {
+fn tags_are_merged_and_deduplicated() {
     let options = Enqueue::new().metadata("tags", "old").tag("vip").tag("vip");
     let (_, spec) = options
         .or(Enqueue::new().tag("mail"))
@@ -69,14 +69,14 @@ fn tags_add_up() {
 }
 
 #[test]
-fn delay_and_run_at_exclude_each_other() {
+fn delay_replaces_run_at() {
     let options = Enqueue::new().run_at(SystemTime::now()).delay(Duration::from_secs(1));
     let (_, spec) = options.raw(RawJob::new("k", "x")).unwrap();
     assert!(spec.run_at.is_none() && spec.delay.is_some());
 }
 
 #[test]
-fn what_would_reach_the_cluster_as_not_set_is_refused() {
+fn values_that_cluster_would_read_as_unset_are_rejected() {
     let check = |options: Enqueue, expected: &str| match options.raw(RawJob::new("k", "x")) {
         Err(Error::Invalid { field, .. }) => assert_eq!(field, expected),
         other => panic!("{expected}: {other:?}"),
@@ -116,7 +116,7 @@ fn null_outputs_are_empty() {
 }
 
 #[test]
-fn each_enqueue_has_a_nonce_by_which_its_repeats_are_known() {
+fn each_enqueue_has_distinct_nonce() {
     let nonce = || Enqueue::new().raw(RawJob::new("mail", "{}")).unwrap().1.nonce;
     assert_ne!(nonce(), nonce());
 }

@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_proto_values_go_there_and_back() {
+    fn names_and_proto_values_round_trip() {
         for state in JobState::ALL {
             assert_eq!(state.as_str().parse::<JobState>().unwrap(), state);
             assert_eq!(JobState::from_proto(state.to_proto()), state);

@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_sent_comes_back() {
+    fn unique_options_round_trip_through_proto() {
         for until in [
             UniqueUntil::Finished,
             UniqueUntil::Started,

@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listed_job_has_the_id_that_calls_take() {
+    fn job_id_parses_id_of_listed_job() {
         let id = JobId::new();
         let job = JobInfo::from(v1::Job {
             id: id.to_string(),

@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn defaults_come_back_as_they_were_set() {
+    fn defaults_round_trip_through_proto() {
         let all = JobDefaults {
             max_attempts: Some(5),
             max_crashes: Some(2),

@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_weight_of_0_is_refused_and_not_taken_for_none() {
+    async fn zero_weight_is_rejected() {
         let client = Client::builder().addresses(["http://127.0.0.1:1"]).connect_lazy();
         let refused = client.unwrap().set_queue_weight("mail", Some(0)).await.unwrap_err();
         assert!(matches!(refused, Error::Invalid { field: "weight", .. }), "{refused}");

@@ -430,7 +430,7 @@ mod tests {
     use crate::error::Error;
 
     #[test]
-    fn a_schedule_carries_the_options_of_its_job() {
+    fn schedule_includes_job_options() {
         let job = RawJob::new("report", "{}");
         let options = Enqueue::new().queue("slow").max_attempts(2);
         let schedule = Schedule::every("s", Duration::from_secs(90), job, options).unwrap();

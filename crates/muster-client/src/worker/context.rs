@@ -460,7 +460,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_attempt_has_the_time_that_the_node_says_whatever_the_clock_shows() {
+    fn reported_time_left_takes_precedence_over_deadline() {
         let now = SystemTime::now();
         let seconds = Duration::from_secs;
         let check = |told: Option<u64>, deadline: Option<SystemTime>, expected: Option<u64>| {

@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn every_report_is_one_that_the_cluster_takes() {
+    fn outcomes_are_clamped_to_values_that_cluster_accepts() {
         let longest = Some(WAIT_MAX.try_into().unwrap());
         let Outcome::Snoozed(snoozed) = JobError::snooze(Duration::MAX).into_outcome(&[]) else {
             panic!("not snoozed")
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_comes_back_says_why() {
+    fn snoozed_and_throttled_outcomes_include_reason() {
         let check = |error: JobError, expected: [&str; 2]| {
             let (Outcome::Snoozed(v1::Snoozed { error, .. }) | Outcome::Throttled(v1::Throttled { error, .. })) =
                 error.into_outcome(&[])
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_are_cut_between_characters() {
+    fn long_text_is_truncated_at_char_boundary() {
         let error = JobError::permanent("ä".repeat(4_000)).with_class("x".repeat(200));
         let Outcome::Failed(failed) = error.into_outcome(&[]) else {
             panic!("not a failure")

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_lines_leave_first() {
+    fn oldest_lines_are_dropped_first() {
         let lines = Lines::default();
         for number in 0..100_000 {
             lines.push(number.to_string());

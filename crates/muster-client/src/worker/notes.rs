@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn attempts_that_say_much_keep_no_later_one_from_being_heard() {
+    fn large_notes_do_not_starve_later_attempts() {
         const ATTEMPTS: u64 = 100;
         let (notes, heard) = (Notes::default(), RefCell::new(BTreeSet::new()));
         let lease = |fence| {

@@ -458,7 +458,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn by_default_a_worker_has_ended_before_kubernetes_kills_it() {
+    fn default_shutdown_fits_in_kubernetes_grace_period() {
         let client = crate::Client::builder()
             .addresses(["127.0.0.1:1"])
             .connect_lazy()

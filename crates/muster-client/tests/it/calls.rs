@@ -30,7 +30,7 @@ impl Job for Count {
 }
 
 #[tokio::test]
-async fn a_silent_node_costs_one_attempt() {
+async fn unresponsive_node_is_tried_only_once() {
     let cluster = Cluster::default();
     let silent = Fake::start(&cluster, |_| Act::Silent).await;
     let other = Fake::start(&cluster, |_| Act::Accept).await;
@@ -41,7 +41,7 @@ async fn a_silent_node_costs_one_attempt() {
 }
 
 #[tokio::test]
-async fn a_node_without_a_leader_is_left_and_a_refusal_is_final() {
+async fn leaderless_node_is_skipped_and_rejection_is_final() {
     let cluster = Cluster::default();
     let lost = Fake::start(&cluster, |_| Act::Refuse(Code::Unavailable, "NO_LEADER", None)).await;
     let refusing = Fake::start(&cluster, |_| Act::Refuse(Code::NotFound, "UNKNOWN_JOB", None)).await;
@@ -52,7 +52,7 @@ async fn a_node_without_a_leader_is_left_and_a_refusal_is_final() {
 }
 
 #[tokio::test]
-async fn what_a_proxy_says_proves_nothing() {
+async fn proxy_error_makes_outcome_unknown() {
     // The first attempt may have taken effect. After that, a proxy responds because it has no route to the node.
     let node = Fake::start(&Cluster::default(), |number| match number {
         0 => Act::Break,
@@ -68,14 +68,14 @@ async fn what_a_proxy_says_proves_nothing() {
 }
 
 #[tokio::test]
-async fn a_read_without_an_answer_is_not_done() {
+async fn read_without_cluster_response_is_not_done() {
     let node = Fake::start(&Cluster::default(), |_| Act::Intercept(Code::Unimplemented)).await;
     let error = within(client(&[&node]).unroutable()).await.unwrap_err();
     assert!(matches!(error, Error::NotDone(_)), "{error}");
 }
 
 #[tokio::test]
-async fn a_port_where_no_node_listens_is_told_at_once() {
+async fn non_muster_grpc_server_is_reported_immediately() {
     let address = stranger().await;
     let begun = std::time::Instant::now();
     let connected = within(Client::connect([address.clone()])).await.unwrap_err();
@@ -93,7 +93,7 @@ async fn a_port_where_no_node_listens_is_told_at_once() {
 }
 
 #[tokio::test]
-async fn a_port_that_speaks_something_else_is_named() {
+async fn non_grpc_server_is_described_in_error() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
@@ -112,7 +112,7 @@ async fn a_port_that_speaks_something_else_is_named() {
 }
 
 #[tokio::test]
-async fn why_a_connection_was_refused_is_told() {
+async fn connection_rejection_reason_is_reported() {
     const WHY: &[u8] = b"this node has 3 connections and takes no more";
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -145,7 +145,7 @@ async fn why_a_connection_was_refused_is_told() {
 }
 
 #[tokio::test]
-async fn times_without_end_are_kept() {
+async fn maximum_timeouts_do_not_overflow() {
     let node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let client = Client::builder()
         .addresses([node.address.clone()])
@@ -161,7 +161,7 @@ async fn times_without_end_are_kept() {
 }
 
 #[tokio::test]
-async fn all_attempts_of_an_administrative_call_are_one_request() {
+async fn retries_of_admin_call_share_request_id() {
     let cluster = Cluster::default();
     let silent = Fake::start(&cluster, |_| Act::Silent).await;
     let other = Fake::start(&cluster, |_| Act::Accept).await;
@@ -175,7 +175,7 @@ async fn all_attempts_of_an_administrative_call_are_one_request() {
 }
 
 #[tokio::test]
-async fn a_call_ends_by_its_deadline() {
+async fn call_fails_at_its_deadline() {
     let silent = Fake::start(&Cluster::default(), |_| Act::Silent).await;
     let client = Client::builder()
         .addresses([silent.address.clone()])
@@ -188,7 +188,7 @@ async fn a_call_ends_by_its_deadline() {
 }
 
 #[tokio::test]
-async fn wait_asks_again_until_the_end_and_gives_the_typed_output() {
+async fn wait_polls_until_finished_and_returns_typed_output() {
     // Frames and calls are counted separately, and the first two of each are rejected.
     let node = Fake::start(&Cluster::default(), |number| {
         if number < 2 {
@@ -205,7 +205,7 @@ async fn wait_asks_again_until_the_end_and_gives_the_typed_output() {
 }
 
 #[tokio::test]
-async fn a_wait_that_runs_out_says_where_the_job_stands() {
+async fn wait_timeout_reports_current_job_state() {
     let node = Fake::start(&Cluster::default(), |_| Act::Refuse(Code::Aborted, "LIVE", None)).await;
     let error = within(client(&[&node]).wait(JobId::new(), Duration::from_millis(200)))
         .await
@@ -223,7 +223,7 @@ async fn a_wait_that_runs_out_says_where_the_job_stands() {
 }
 
 #[tokio::test]
-async fn watch_goes_on_after_a_break_without_telling_twice() {
+async fn watch_resumes_after_broken_stream_without_duplicates() {
     let node = Fake::start(
         &Cluster::default(),
         |number| if number == 0 { Act::Break } else { Act::Accept },
@@ -240,7 +240,7 @@ async fn watch_goes_on_after_a_break_without_telling_twice() {
 }
 
 #[tokio::test]
-async fn who_watches_many_jobs_hears_what_may_be_missing() {
+async fn watch_jobs_reports_missed_updates() {
     let node = Fake::start(
         &Cluster::default(),
         |number| if number == 0 { Act::Break } else { Act::Accept },
@@ -258,7 +258,7 @@ async fn who_watches_many_jobs_hears_what_may_be_missing() {
 }
 
 #[tokio::test]
-async fn connect_learns_the_members() {
+async fn connect_discovers_members() {
     let cluster = Cluster::default();
     let first = Fake::start(&cluster, |_| Act::Accept).await;
     let second = Fake::start(&cluster, |_| Act::Accept).await;
@@ -267,7 +267,7 @@ async fn connect_learns_the_members() {
 }
 
 #[tokio::test]
-async fn connections_are_set_up_as_the_user_wants() {
+async fn custom_connector_is_used() {
     let node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let address = node.address.clone();
     let client = Client::builder()
@@ -284,7 +284,7 @@ async fn connections_are_set_up_as_the_user_wants() {
 }
 
 #[test]
-fn settings_are_checked() {
+fn invalid_settings_are_rejected() {
     let check = |builder: muster_client::ClientBuilder, expected: &str| match builder.connect_lazy() {
         Err(Error::Invalid { field, .. }) => assert_eq!(field, expected),
         other => panic!("{other:?}"),
@@ -295,7 +295,7 @@ fn settings_are_checked() {
 }
 
 #[tokio::test]
-async fn an_empty_filter_is_not_taken_for_none() {
+async fn empty_filter_value_is_rejected() {
     let client = Client::builder().addresses(["127.0.0.1:1"]).connect_lazy().unwrap();
     let filter = ListJobs {
         queue: Some(String::new()),
@@ -306,7 +306,7 @@ async fn an_empty_filter_is_not_taken_for_none() {
 }
 
 #[tokio::test]
-async fn a_call_for_many_jobs_drops_nothing_that_it_was_told() {
+async fn bulk_calls_reject_unsupported_filters_and_empty_patch() {
     let node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let client = client(&[&node]);
     let refused = |error| match error {

@@ -59,7 +59,7 @@ fn class(outcome: &Outcome) -> &str {
 }
 
 #[tokio::test]
-async fn each_job_of_a_group_has_its_own_outcome() {
+async fn each_job_in_group_has_own_outcome() {
     let mut node = node().await;
     let _stop = start(
         worker(&node).group_handler(3, LONG, |rows: Vec<GroupedJob<Row>>| async move {
@@ -87,7 +87,7 @@ async fn each_job_of_a_group_has_its_own_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
-async fn no_group_is_larger_than_it_may_be() {
+async fn groups_never_exceed_max_batch() {
     const JOBS: u64 = 4_000;
     let mut node = node().await;
     let handler = |rows: Vec<GroupedJob<Row>>| async move {
@@ -112,7 +112,7 @@ async fn no_group_is_larger_than_it_may_be() {
 }
 
 #[tokio::test]
-async fn a_cancel_or_a_failure_of_the_call_is_only_for_whom_it_concerns() {
+async fn cancellation_and_panic_affect_only_relevant_jobs() {
     let mut node = node().await;
     let (tell, mut begun) = mpsc::unbounded_channel();
     let handler = move |mut rows: Vec<GroupedJob<Row>>| {
@@ -150,7 +150,7 @@ impl Drop for Told {
 }
 
 #[tokio::test]
-async fn a_job_that_comes_again_waits_until_the_handler_has_let_go_of_it() {
+async fn redelivered_job_waits_until_handler_is_dropped() {
     let mut node = node().await;
     let (tell, mut told) = mpsc::unbounded_channel();
     let linger = Duration::from_millis(1);
@@ -177,7 +177,7 @@ async fn a_job_that_comes_again_waits_until_the_handler_has_let_go_of_it() {
 }
 
 #[tokio::test]
-async fn a_shutdown_hands_back_what_waits_for_others() {
+async fn shutdown_hands_back_jobs_waiting_for_group() {
     let mut node = node().await;
     let worker = worker(&node).group_handler(3, LONG, |_: Vec<GroupedJob<Row>>| async move {
         Err::<(), _>(JobError::permanent("it was to wait"))
@@ -205,7 +205,7 @@ async fn a_shutdown_hands_back_what_waits_for_others() {
 }
 
 #[tokio::test]
-async fn groups_have_bounds() {
+async fn invalid_group_settings_are_rejected() {
     let node = node().await;
     let refused = |max_batch, linger, expected: &str| {
         let handler = |_: Vec<GroupedJob<Row>>| async { Ok::<_, JobError>(()) };

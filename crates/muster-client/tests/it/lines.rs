@@ -33,7 +33,7 @@ async fn lines(session: &mut WorkerStream) -> (u64, Vec<String>, bool) {
 }
 
 #[tokio::test]
-async fn lines_go_out_at_once_and_again_on_a_new_session_and_before_the_end() {
+async fn lines_are_sent_promptly_resent_on_reconnect_and_flushed_with_report() {
     let mut node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let client = Client::builder()
         .addresses([node.address.clone()])
@@ -66,7 +66,7 @@ async fn lines_go_out_at_once_and_again_on_a_new_session_and_before_the_end() {
 }
 
 #[tokio::test]
-async fn events_of_a_handler_are_lines_of_its_attempt() {
+async fn tracing_events_become_attempt_log_lines() {
     let layer = LogLayer::new().with_filter(LevelFilter::INFO);
     // The subscriber applies only to this thread, on which the test's runtime runs all of its tasks.
     let _guard = tracing_subscriber::registry().with(layer).set_default();

@@ -54,7 +54,7 @@ impl Lines {
 }
 
 #[tokio::test]
-async fn attempts_that_go_wrong_are_told_with_their_job() {
+async fn failed_attempts_are_logged_with_job_fields() {
     let (lines, _guard) = Lines::of_this_thread();
     let mut node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let client = Client::builder()
@@ -102,7 +102,7 @@ async fn attempts_that_go_wrong_are_told_with_their_job() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_cannot_be_reached_is_told() {
+async fn unreachable_cluster_is_logged() {
     let (lines, _guard) = Lines::of_this_thread();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();

@@ -71,7 +71,7 @@ async fn concurrent_calls_share_frames() {
 }
 
 #[tokio::test]
-async fn a_broken_stream_repeats_the_same_id_and_the_caller_hears_once() {
+async fn broken_stream_resends_same_id_and_returns_one_result() {
     let cluster = Cluster::default();
     let node = Fake::start(&cluster, first(Act::AcceptAndBreak)).await;
     let enqueued = enqueue(&client(&[&node])).await.unwrap();
@@ -84,7 +84,7 @@ async fn a_broken_stream_repeats_the_same_id_and_the_caller_hears_once() {
 }
 
 #[tokio::test]
-async fn unanswered_until_the_deadline_is_unknown() {
+async fn no_response_by_deadline_is_unknown_outcome() {
     let cluster = Cluster::default();
     let node = Fake::start(&cluster, |_| Act::Silent).await;
     let options = Enqueue::new().deadline(Duration::from_millis(700));
@@ -96,7 +96,7 @@ async fn unanswered_until_the_deadline_is_unknown() {
 }
 
 #[tokio::test]
-async fn never_sent_is_not_done() {
+async fn unsent_job_is_not_done() {
     // Find a port on which nothing is listening.
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -115,7 +115,7 @@ async fn never_sent_is_not_done() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_not_done_and_not_repeated() {
+async fn rejection_is_not_done_and_not_retried() {
     let node = Fake::start(&Cluster::default(), |_| {
         Act::Refuse(Code::InvalidArgument, "PAYLOAD_TOO_LARGE", None)
     })
@@ -132,7 +132,7 @@ async fn a_refusal_is_not_done_and_not_repeated() {
 }
 
 #[tokio::test]
-async fn a_refusal_after_an_unanswered_attempt_is_unknown() {
+async fn rejection_after_unanswered_attempt_is_unknown() {
     let node = Fake::start(&Cluster::default(), |number| match number {
         0 => Act::AcceptAndBreak,
         _ => Act::Refuse(Code::ResourceExhausted, "TENANT_FULL", None),
@@ -144,7 +144,7 @@ async fn a_refusal_after_an_unanswered_attempt_is_unknown() {
 }
 
 #[tokio::test]
-async fn turned_away_jobs_are_repeated_under_the_same_id() {
+async fn retryable_errors_resend_job_with_same_id() {
     for code in [Code::Unavailable, Code::DeadlineExceeded] {
         let node = Fake::start(&Cluster::default(), first(Act::Refuse(code, "NO_LEADER", None))).await;
         let enqueued = enqueue(&client(&[&node])).await.unwrap();
@@ -156,7 +156,7 @@ async fn turned_away_jobs_are_repeated_under_the_same_id() {
 }
 
 #[tokio::test]
-async fn retry_after_is_honoured_within_the_deadline_and_told_beyond_it() {
+async fn retry_after_is_honoured_or_returned_if_past_deadline() {
     let after = Duration::from_millis(150);
     let refuse = Act::Refuse(Code::ResourceExhausted, "RATE", Some(after));
     let node = Fake::start(&Cluster::default(), first(refuse)).await;
@@ -174,7 +174,7 @@ async fn retry_after_is_honoured_within_the_deadline_and_told_beyond_it() {
 }
 
 #[tokio::test]
-async fn a_silent_leader_is_left_for_another_node_and_not_asked_again() {
+async fn unresponsive_leader_is_abandoned_and_not_retried() {
     let cluster = Cluster::default();
     let isolated = Fake::start(&cluster, |_| Act::Silent).await;
     let other = Fake::start(&cluster, |_| Act::Accept).await;
@@ -189,7 +189,7 @@ async fn a_silent_leader_is_left_for_another_node_and_not_asked_again() {
 }
 
 #[tokio::test]
-async fn the_hint_leads_to_the_leader() {
+async fn producer_follows_leader_hint() {
     let cluster = Cluster::default();
     let follower = Fake::start(&cluster, |_| Act::Accept).await;
     let leader = Fake::start(&cluster, |_| Act::Accept).await;
@@ -205,7 +205,7 @@ async fn the_hint_leads_to_the_leader() {
 }
 
 #[tokio::test]
-async fn many_jobs_have_their_own_results_in_order_and_bounded_frames() {
+async fn enqueue_many_returns_ordered_results_and_limits_frame_size() {
     let cluster = Cluster::default();
     let node = Fake::start(&cluster, |_| Act::Accept).await;
     let ids: Vec<_> = (0..2_500).map(|_| JobId::new()).collect();
@@ -217,7 +217,7 @@ async fn many_jobs_have_their_own_results_in_order_and_bounded_frames() {
 }
 
 #[tokio::test]
-async fn a_job_that_cannot_be_sent_does_not_keep_back_the_others() {
+async fn invalid_job_does_not_block_other_jobs() {
     let cluster = Cluster::default();
     let node = Fake::start(&cluster, |_| Act::Accept).await;
     let jobs =
@@ -229,7 +229,7 @@ async fn a_job_that_cannot_be_sent_does_not_keep_back_the_others() {
 }
 
 #[tokio::test]
-async fn a_flush_waits_for_what_has_begun() {
+async fn flush_waits_for_enqueues_in_progress() {
     let cluster = Cluster::default();
     let go = Arc::new(Notify::new());
     let node = Fake::start(&cluster, first(Act::AcceptAfter(Arc::clone(&go)))).await;
@@ -251,7 +251,7 @@ async fn a_flush_waits_for_what_has_begun() {
 }
 
 #[tokio::test]
-async fn a_dropped_call_hurts_nobody_and_tenants_have_their_own_streams() {
+async fn dropped_calls_are_harmless_and_tenants_use_separate_streams() {
     let node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let client = client(&[&node]);
     let dropped = AtomicUsize::new(0);
@@ -271,7 +271,7 @@ async fn a_dropped_call_hurts_nobody_and_tenants_have_their_own_streams() {
 }
 
 #[tokio::test]
-async fn a_full_quota_is_waited_for_at_the_same_node() {
+async fn exceeded_quota_is_retried_on_same_node() {
     let cluster = Cluster::default();
     let full = Act::Refuse(
         Code::ResourceExhausted,

@@ -19,7 +19,7 @@ async fn use_it(client: &Client) {
 }
 
 #[test]
-fn a_client_outlives_the_runtimes_that_use_it() {
+fn client_outlives_runtimes_that_use_it() {
     let servers = Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()

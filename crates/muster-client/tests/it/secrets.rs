@@ -30,7 +30,7 @@ async fn work(node: &mut Fake, client: &Client, payload: v1::Payload) -> v1::Job
 }
 
 #[tokio::test]
-async fn the_cluster_sees_nothing_and_a_worker_with_the_keyring_everything() {
+async fn cluster_sees_ciphertext_and_worker_needs_keyring() {
     let dir = tempfile::tempdir().unwrap();
     let keys = dir.path().join("keys.json");
     Keyring::create(&keys).unwrap();

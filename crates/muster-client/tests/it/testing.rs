@@ -53,7 +53,7 @@ fn worker(client: &Client) -> Worker {
 }
 
 #[tokio::test]
-async fn a_test_context_shows_what_the_handler_did() {
+async fn test_context_records_handler_activity() {
     let test = TestContext::new::<Order>().with_state(Charges::default());
     assert_eq!(order(Order(950), test.context()).await, Ok(950));
     let progress: Vec<_> = test
@@ -73,7 +73,7 @@ async fn a_test_context_shows_what_the_handler_did() {
 }
 
 #[tokio::test]
-async fn a_retry_continues_from_the_stored_steps() {
+async fn retry_resumes_from_stored_steps() {
     let charges = Charges::default();
     let first = TestContext::new::<Order>().with_state(Arc::clone(&charges));
     assert!(order(Order(0), first.context()).await.is_err());
@@ -85,7 +85,7 @@ async fn a_retry_continues_from_the_stored_steps() {
 }
 
 #[tokio::test]
-async fn a_test_context_provides_the_configured_situation() {
+async fn test_context_provides_configured_values() {
     let test = TestContext::new::<Order>()
         .with_attempt(3, 5)
         .with_step("charge", 7)
@@ -118,7 +118,7 @@ async fn a_test_context_provides_the_configured_situation() {
 }
 
 #[tokio::test]
-async fn a_recorder_records_every_way_to_enqueue_and_deduplicates() {
+async fn recorder_records_all_enqueue_methods_and_deduplicates() {
     let recorder = Recorder::new();
     let client = recorder.client();
     let options = || Enqueue::new().delay(HOUR).idempotency_key("order-1");
@@ -147,14 +147,14 @@ async fn a_recorder_records_every_way_to_enqueue_and_deduplicates() {
 
 #[tokio::test]
 #[should_panic = "expected 1 matching jobs of kind \"order\", found 0 among:\n  order 1"]
-async fn a_failed_assertion_lists_the_recorded_jobs() {
+async fn failed_assertion_lists_recorded_jobs() {
     let recorder = Recorder::new();
     recorder.client().enqueue(Order(1)).await.unwrap();
     recorder.assert_enqueued(|order: &Order| order.0 == 2);
 }
 
 #[tokio::test]
-async fn run_all_runs_jobs_and_their_children_and_reports_a_failure() {
+async fn run_all_runs_jobs_and_children_and_reports_failure() {
     let recorder = Recorder::new();
     let client = recorder.client();
     let job = client.enqueue(Order(950)).await.unwrap();
@@ -176,7 +176,7 @@ async fn run_all_runs_jobs_and_their_children_and_reports_a_failure() {
 }
 
 #[tokio::test]
-async fn an_inline_enqueue_returns_after_the_job_and_its_children_have_run() {
+async fn inline_enqueue_returns_after_job_and_children_run() {
     let recorder = Recorder::new();
     let client = recorder.client();
     recorder.run_inline(&worker(&client));
@@ -191,7 +191,7 @@ async fn an_inline_enqueue_returns_after_the_job_and_its_children_have_run() {
 }
 
 #[tokio::test]
-async fn a_recorder_rejects_calls_that_need_a_cluster() {
+async fn recorder_rejects_calls_that_need_cluster() {
     let client = Recorder::new().client();
     let error = client.pause_schedule("nightly", "").await.unwrap_err();
     assert_eq!(

@@ -112,7 +112,7 @@ async fn refusal(builder: ClientBuilder) -> String {
 }
 
 #[tokio::test]
-async fn a_client_speaks_tls_and_brings_its_key_with_every_call_and_stream() {
+async fn client_uses_tls_and_sends_key_with_every_call_and_stream() {
     let cluster = Cluster::default();
     "mst_1_good".clone_into(&mut cluster.key.lock().unwrap());
     let mut node = Fake::start(&cluster, |_| Act::Accept).await;
@@ -136,7 +136,7 @@ async fn a_client_speaks_tls_and_brings_its_key_with_every_call_and_stream() {
 }
 
 #[tokio::test]
-async fn a_stranger_is_told_at_once_and_nothing_was_done() {
+async fn unknown_key_fails_immediately_as_not_done() {
     let cluster = Cluster::default();
     "mst_1_good".clone_into(&mut cluster.key.lock().unwrap());
     let node = Fake::start(&cluster, |_| Act::Accept).await;
@@ -166,7 +166,7 @@ async fn a_stranger_is_told_at_once_and_nothing_was_done() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_certificate_is_said_in_words() {
+async fn certificate_errors_are_explained() {
     let node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let (authority, other) = (Authority::new(), Authority::new());
     let check = async |certificate, ca: &Authority, expected: &str| {
@@ -193,7 +193,7 @@ async fn what_is_wrong_with_a_certificate_is_said_in_words() {
 }
 
 #[tokio::test]
-async fn plain_text_and_tls_are_told_apart() {
+async fn scheme_mismatch_is_explained() {
     let node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let authority = Authority::new();
     let plain = node.address.replace("http://", "https://");
@@ -223,7 +223,7 @@ async fn plain_text_and_tls_are_told_apart() {
 }
 
 #[tokio::test]
-async fn a_renewed_file_counts_at_the_next_connection() {
+async fn renewed_ca_file_applies_to_next_connection() {
     let node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let (authority, old) = (Authority::new(), Authority::new());
     let address = authority
@@ -239,7 +239,7 @@ async fn a_renewed_file_counts_at_the_next_connection() {
 }
 
 #[tokio::test]
-async fn a_node_may_want_a_certificate_of_the_client() {
+async fn client_certificate_is_presented_when_required() {
     let node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let authority = Authority::new();
     let address = authority.guard(&node, authority.issue("127.0.0.1", |_| ()), true).await;
@@ -267,7 +267,7 @@ async fn a_node_may_want_a_certificate_of_the_client() {
 }
 
 #[test]
-fn files_may_begin_with_a_byte_order_mark() {
+fn pem_files_may_start_with_byte_order_mark() {
     let authority = Authority::new();
     let (certificate, key) = authority.issue("app", |_| ());
     let [ca, certificate, key] = [&authority.pem, &certificate, &key].map(|text| {

@@ -139,7 +139,7 @@ async fn node() -> Fake {
 }
 
 #[tokio::test]
-async fn says_what_it_takes_and_gives_its_concurrency_as_credits() {
+async fn worker_announces_its_kinds_and_offers_concurrency_as_credits() {
     let mut node = node().await;
     let running = Running::start(
         worker(&[&node])
@@ -165,7 +165,7 @@ async fn says_what_it_takes_and_gives_its_concurrency_as_credits() {
 }
 
 #[tokio::test]
-async fn jobs_fetched_ahead_wait_for_a_slot_and_can_be_taken_back() {
+async fn prefetched_jobs_wait_for_slot_and_can_be_withdrawn() {
     let mut node = node().await;
     let running = Running::start(worker(&[&node]).concurrency(1).prefetch(4));
     let mut session = node.worker().await;
@@ -206,7 +206,7 @@ async fn jobs_fetched_ahead_wait_for_a_slot_and_can_be_taken_back() {
 }
 
 #[tokio::test]
-async fn every_end_of_a_handler_has_its_report() {
+async fn every_handler_outcome_is_reported() {
     let mut node = node().await;
     let running = Running::start(worker(&[&node]));
     let mut session = node.worker().await;
@@ -242,7 +242,7 @@ async fn every_end_of_a_handler_has_its_report() {
 }
 
 #[tokio::test]
-async fn a_wide_job_gives_back_what_it_took() {
+async fn multi_slot_job_returns_all_its_credits() {
     let mut node = node().await;
     let running = Running::start(worker(&[&node]));
     let mut session = node.worker().await;
@@ -255,7 +255,7 @@ async fn a_wide_job_gives_back_what_it_took() {
 }
 
 #[tokio::test]
-async fn jobs_that_end_together_are_reported_together() {
+async fn jobs_that_finish_together_are_reported_together() {
     let mut node = node().await;
     let running = Running::start(worker(&[&node]).concurrency(100));
     let mut session = node.worker().await;
@@ -281,7 +281,7 @@ async fn jobs_that_end_together_are_reported_together() {
 }
 
 #[tokio::test]
-async fn a_cancel_reaches_the_handler() {
+async fn cancellation_reaches_handler() {
     let mut node = node().await;
     let running = Running::start(worker(&[&node]));
     let mut session = node.worker().await;
@@ -294,7 +294,7 @@ async fn a_cancel_reaches_the_handler() {
 }
 
 #[tokio::test]
-async fn a_lost_lease_drops_the_handler_and_is_not_reported() {
+async fn lost_lease_drops_handler_without_report() {
     let mut node = node().await;
     let stuck = Arc::new(Stuck::default());
     let running = Running::start(stuck.add_to(worker(&[&node])));
@@ -314,7 +314,7 @@ async fn a_lost_lease_drops_the_handler_and_is_not_reported() {
 }
 
 #[tokio::test]
-async fn an_attempt_ends_with_its_lease_though_no_node_takes_the_worker() {
+async fn lease_expiry_stops_attempt_without_reconnect() {
     let away = Arc::new(AtomicBool::new(false));
     let is_away = Arc::clone(&away);
     let mut node = Fake::start_with_ttl(&Cluster::default(), Duration::from_millis(300), move |_| {
@@ -340,7 +340,7 @@ async fn an_attempt_ends_with_its_lease_though_no_node_takes_the_worker() {
 }
 
 #[tokio::test]
-async fn a_job_that_comes_again_ends_its_earlier_attempt_first() {
+async fn redelivered_job_stops_earlier_attempt_first() {
     let mut node = node().await;
     let stuck = Arc::new(Stuck::default());
     let running = Running::start(stuck.add_to(worker(&[&node])));
@@ -357,7 +357,7 @@ async fn a_job_that_comes_again_ends_its_earlier_attempt_first() {
 }
 
 #[tokio::test]
-async fn the_nodes_word_that_a_session_is_over_ends_its_attempts() {
+async fn session_closed_by_node_stops_its_attempts() {
     let mut node = node().await;
     let stuck = Arc::new(Stuck::default());
     let running = Running::start(stuck.add_to(worker(&[&node])));
@@ -370,7 +370,7 @@ async fn the_nodes_word_that_a_session_is_over_ends_its_attempts() {
 }
 
 #[tokio::test]
-async fn a_connection_that_only_seems_to_live_keeps_no_lease() {
+async fn unresponsive_open_connection_loses_its_leases() {
     let cluster = Cluster::default();
     let mut node = Fake::start_with_ttl(&cluster, Duration::from_millis(300), |_| Act::Accept).await;
     let stuck = Arc::new(Stuck::default());
@@ -389,7 +389,7 @@ async fn a_connection_that_only_seems_to_live_keeps_no_lease() {
 }
 
 #[tokio::test]
-async fn a_worker_leaves_a_node_that_the_cluster_goes_on_without() {
+async fn worker_leaves_node_partitioned_from_leader() {
     let cluster = Cluster::default();
     let alone = Cluster {
         leader: Arc::default(),
@@ -409,7 +409,7 @@ async fn a_worker_leaves_a_node_that_the_cluster_goes_on_without() {
 }
 
 #[tokio::test]
-async fn attempts_end_with_the_future_of_the_worker() {
+async fn dropping_worker_future_aborts_attempts() {
     let mut node = node().await;
     let stuck = Arc::new(Stuck::default());
     let running = Running::start(stuck.add_to(worker(&[&node])));
@@ -421,7 +421,7 @@ async fn attempts_end_with_the_future_of_the_worker() {
 }
 
 #[tokio::test]
-async fn a_shutdown_lets_jobs_end_then_says_goodbye() {
+async fn shutdown_lets_jobs_finish_then_closes_session() {
     let mut node = node().await;
     let go = Arc::new(Notify::new());
     let gate = Arc::clone(&go);
@@ -448,7 +448,7 @@ async fn a_shutdown_lets_jobs_end_then_says_goodbye() {
 }
 
 #[tokio::test]
-async fn what_outlasts_the_drain_is_handed_back() {
+async fn jobs_that_outlast_drain_period_are_handed_back() {
     let mut node = node().await;
     let running = Running::start(worker(&[&node]).drain(Duration::from_millis(50)));
     let mut session = node.worker().await;
@@ -465,7 +465,7 @@ async fn what_outlasts_the_drain_is_handed_back() {
 }
 
 #[tokio::test]
-async fn at_a_second_signal_jobs_are_handed_back_at_once() {
+async fn second_signal_hands_jobs_back_immediately() {
     let signal = || {
         let sent = std::process::Command::new("kill")
             .args(["-TERM", &std::process::id().to_string()])
@@ -490,7 +490,7 @@ async fn at_a_second_signal_jobs_are_handed_back_at_once() {
 }
 
 #[tokio::test]
-async fn handlers_share_state_and_hooks_see_each_run() {
+async fn handlers_share_state_and_hooks_wrap_each_run() {
     struct Greeting(&'static str);
     let mut node = node().await;
     let seen = Arc::new(std::sync::Mutex::new(Vec::new()));
@@ -540,7 +540,7 @@ async fn handlers_share_state_and_hooks_see_each_run() {
 }
 
 #[tokio::test]
-async fn a_job_that_crosses_the_goodbye_is_handed_back() {
+async fn job_that_arrives_during_shutdown_is_handed_back() {
     let mut node = node().await;
     let running = Running::start(worker(&[&node]));
     let mut session = node.worker().await;
@@ -562,7 +562,7 @@ async fn a_job_that_crosses_the_goodbye_is_handed_back() {
 }
 
 #[tokio::test]
-async fn a_broken_stream_moves_the_worker_and_resends_what_was_not_answered() {
+async fn broken_stream_reconnects_and_resends_unacknowledged_reports() {
     let cluster = Cluster::default();
     let mut first = Fake::start(&cluster, |_| Act::Accept).await;
     let mut second = Fake::start(&cluster, |_| Act::Accept).await;
@@ -593,7 +593,7 @@ async fn a_broken_stream_moves_the_worker_and_resends_what_was_not_answered() {
 }
 
 #[tokio::test]
-async fn a_session_that_was_over_before_it_was_open_is_followed_by_another() {
+async fn session_closed_during_handshake_is_retried() {
     let mut node = Fake::start(&Cluster::default(), |call| match call {
         0 => Act::Refuse(Code::FailedPrecondition, "SESSION_CLOSED", None),
         _ => Act::Accept,
@@ -606,7 +606,7 @@ async fn a_session_that_was_over_before_it_was_open_is_followed_by_another() {
 }
 
 #[tokio::test]
-async fn a_worker_that_an_operator_drains_ends_its_jobs_and_then_its_run() {
+async fn drained_worker_finishes_jobs_then_returns() {
     let mut node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let worker = worker(&[&node]).end_when_drained().build().unwrap();
     let drained = worker.drained();
@@ -634,7 +634,7 @@ async fn a_worker_that_an_operator_drains_ends_its_jobs_and_then_its_run() {
 }
 
 #[tokio::test]
-async fn a_fallback_handler_takes_what_no_other_takes() {
+async fn fallback_handler_receives_unmatched_kinds_and_versions() {
     let mut node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let worker = worker(&[&node]).fallback_handler(|payload, context| async move {
         let kind = format!("{} {}: ", context.kind(), context.schema_version());
@@ -667,7 +667,7 @@ async fn a_fallback_handler_takes_what_no_other_takes() {
 }
 
 #[tokio::test]
-async fn a_drained_node_is_left_without_leaving_its_jobs() {
+async fn worker_leaves_drained_node_without_losing_jobs() {
     let cluster = Cluster::default();
     let ttl = Duration::from_millis(600);
     let mut drained = Fake::start_with_ttl(&cluster, ttl, |_| Act::Accept).await;
@@ -721,7 +721,7 @@ async fn a_drained_node_is_left_without_leaving_its_jobs() {
 }
 
 #[tokio::test]
-async fn attempts_of_a_session_that_is_gone_are_dropped_after_its_ttl() {
+async fn attempts_of_lost_session_are_dropped_after_ttl() {
     let mut node = Fake::start_with_ttl(&Cluster::default(), Duration::from_millis(300), |_| Act::Accept).await;
     let running = Running::start(worker(&[&node]));
     let mut session = node.worker().await;
@@ -743,7 +743,7 @@ async fn attempts_of_a_session_that_is_gone_are_dropped_after_its_ttl() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn blocking_handlers_run_on_threads_and_their_panics_are_failures() {
+async fn blocking_handlers_run_on_threads_and_panics_are_failures() {
     let mut node = node().await;
     let seen = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&seen);
@@ -778,7 +778,7 @@ async fn blocking_handlers_run_on_threads_and_their_panics_are_failures() {
 }
 
 #[tokio::test]
-async fn settings_are_checked() {
+async fn invalid_settings_are_rejected() {
     let node = node().await;
     assert!(worker(&[&node]).concurrency(0).build().is_err());
     assert!(worker(&[&node]).session_ttl(Duration::from_millis(1)).build().is_err());
@@ -809,7 +809,7 @@ async fn settings_are_checked() {
 }
 
 #[tokio::test]
-async fn a_worker_without_any_node_says_so() {
+async fn worker_fails_if_no_address_is_muster_node() {
     let client = Client::builder().addresses([stranger().await]).connect_lazy().unwrap();
     let worker = Worker::builder(&client)
         .handler(|_: Wait, _| async { Ok(()) })

@@ -54,7 +54,7 @@ fn effects(bed: &mut Harness, action: AlertAction) -> (usize, usize) {
 }
 
 #[test]
-fn an_alert_fires_once_and_resolves_once_whatever_two_leaders_propose() {
+fn alert_fires_and_resolves_once_despite_duplicate_proposals() {
     let mut bed = with_rule();
     let (fire, of_other_leader) = (transition(&bed, true, 1), transition(&bed, true, 2));
     assert_eq!(effects(&mut bed, fire.clone()), (1, 1));
@@ -67,7 +67,7 @@ fn an_alert_fires_once_and_resolves_once_whatever_two_leaders_propose() {
 }
 
 #[test]
-fn a_silence_holds_back_new_alerts_until_it_ends() {
+fn silence_suppresses_new_alerts_until_it_ends() {
     let mut bed = with_rule();
     send(
         &mut bed,
@@ -84,7 +84,7 @@ fn a_silence_holds_back_new_alerts_until_it_ends() {
 }
 
 #[test]
-fn a_full_quota_does_not_block_the_notification() {
+fn full_quota_does_not_block_notification() {
     let mut bed = with_rule();
     bed.jobs_max(1);
     bed.enqueue(job(9));

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn children_come_once_and_never_from_a_stale_attempt() {
+    fn children_are_enqueued_once_and_never_by_stale_attempt() {
         let mut bed = running(job(1));
         let stale = bed.row(1).lease.unwrap().id;
         bed.end(1, AttemptOutcome::Preempted);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_child_may_have_the_place_and_the_key_of_its_parent() {
+    fn child_can_reuse_parent_quota_and_unique_key() {
         let poll = |id| unique(id, "feed", Until::Finished, OnConflict::Reject);
         let mut bed = running(poll(1));
         bed.jobs_max(1);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn if_one_is_refused_none_comes_and_the_parent_has_not_succeeded() {
+    fn rejected_child_prevents_siblings_and_parent_success() {
         let mut bed = running(job(1));
         bed.enqueue(job(2));
         bed.jobs_max(2);

@@ -97,7 +97,7 @@ fn undone(reason: &str) -> ChangeOutcome {
 }
 
 #[test]
-fn a_node_joins_once_with_its_token() {
+fn join_token_is_single_use() {
     let mut bed = cluster(&[1, 2, 3]);
     assert_eq!(bed.token(2, 0), Err(ClusterRefusal::NodeIdUsed { node: 2, next: 4 }));
     assert_eq!(bed.join(4, 7), Err(ClusterRefusal::TokenUnknown { node: 4 }));
@@ -128,7 +128,7 @@ fn a_node_joins_once_with_its_token() {
 }
 
 #[test]
-fn a_token_can_expire_and_be_revoked_and_meant_for_an_address() {
+fn token_can_expire_be_revoked_or_require_address() {
     let mut bed = cluster(&[1, 2, 3]);
     bed.token(4, 0).unwrap();
     let at = bed.now + MINUTE;
@@ -172,7 +172,7 @@ fn a_token_can_expire_and_be_revoked_and_meant_for_an_address() {
 }
 
 #[test]
-fn changes_come_one_at_a_time_and_can_be_given_up() {
+fn membership_changes_are_serial_and_abortable() {
     let mut bed = cluster(&[1, 2, 3]);
     bed.token(4, 0).unwrap();
     bed.token(5, 0).unwrap();
@@ -223,7 +223,7 @@ fn changes_come_one_at_a_time_and_can_be_given_up() {
 }
 
 #[test]
-fn a_node_that_leaves_is_drained_first_and_never_comes_back() {
+fn removed_node_is_drained_first_and_cannot_return() {
     let mut bed = cluster(&[1, 2, 3]);
     assert!(bed.change(MembershipChange::Remove { node: 3 }).is_ok());
     assert_eq!(bed.node_state(3), Some((NodeState::Member, true, true)));
@@ -255,7 +255,7 @@ fn a_node_that_leaves_is_drained_first_and_never_comes_back() {
 }
 
 #[test]
-fn a_replacement_needs_a_voter_to_replace() {
+fn replacement_requires_existing_voter() {
     let mut bed = cluster(&[1, 2, 3]);
     bed.members(&[1, 2, 3], &[4]);
     assert_eq!(bed.token(5, 9), Err(ClusterRefusal::UnknownNode { node: 9 }));
@@ -299,7 +299,7 @@ fn a_replacement_needs_a_voter_to_replace() {
 }
 
 #[test]
-fn addresses_belong_to_one_node() {
+fn addresses_are_unique_per_node() {
     let mut bed = cluster(&[1, 2, 3]);
     let moved = |node, peer: &str| MembershipChange::SetAddress {
         node,
@@ -327,7 +327,7 @@ fn addresses_belong_to_one_node() {
 }
 
 #[test]
-fn a_node_is_where_the_membership_says() {
+fn node_addresses_follow_raft_membership() {
     let mut bed = cluster(&[1, 2]);
     for (peer, api) in [("new-peer", "api-2"), ("new-peer", "new-api")] {
         let moved = Member {
@@ -343,7 +343,7 @@ fn a_node_is_where_the_membership_says() {
 }
 
 #[test]
-fn members_of_a_state_without_nodes_are_taken_over_once() {
+fn members_are_adopted_only_if_state_has_no_nodes() {
     let mut core = Core::new();
     core.adopt_members(&[member(1, true), member(2, false)]);
     core.adopt_members(&[member(1, false)]);
@@ -355,7 +355,7 @@ fn members_of_a_state_without_nodes_are_taken_over_once() {
 }
 
 #[test]
-fn a_node_that_joins_is_no_member_yet() {
+fn joining_node_is_not_yet_member() {
     let mut bed = cluster(&[1, 2]);
     bed.token(3, 0).unwrap();
     bed.join(3, 7).unwrap();
@@ -369,7 +369,7 @@ fn a_node_that_joins_is_no_member_yet() {
 }
 
 #[test]
-fn somebody_is_left_to_lead() {
+fn last_undrained_voter_cannot_be_drained_or_removed() {
     let mut bed = cluster(&[1, 2, 3]);
     bed.drain(1, true).unwrap();
     assert!(bed.events.iter().any(|event| matches!(
@@ -398,7 +398,7 @@ fn somebody_is_left_to_lead() {
 
 /// Raft controls the membership, so the last undrained voter can be demoted despite the core's checks.
 #[test]
-fn a_drain_can_be_ended_when_nobody_else_could_lead() {
+fn drain_can_be_lifted_when_no_other_voter_remains() {
     let mut bed = cluster(&[1, 2]);
     bed.drain(1, true).unwrap();
     bed.members(&[1], &[2]);
@@ -408,7 +408,7 @@ fn a_drain_can_be_ended_when_nobody_else_could_lead() {
 }
 
 #[test]
-fn tokens_are_bounded() {
+fn number_of_join_tokens_is_limited() {
     let mut bed = cluster(&[1]);
     for node in 2..66 {
         bed.token(node, 0).unwrap();
@@ -417,7 +417,7 @@ fn tokens_are_bounded() {
 }
 
 #[test]
-fn an_administrative_request_is_done_once() {
+fn administrative_request_is_applied_once() {
     let mut bed = Harness::new();
     let pause = |paused| Command::PauseQueue {
         tenant: "default".into(),
@@ -461,7 +461,7 @@ fn an_administrative_request_is_done_once() {
 }
 
 #[test]
-fn a_request_too_old_to_be_known_is_not_done_again() {
+fn forgotten_request_is_rejected_instead_of_reapplied() {
     let mut bed = Harness::new();
     let pause = Command::PauseQueue {
         tenant: "default".into(),
@@ -486,7 +486,7 @@ fn a_request_too_old_to_be_known_is_not_done_again() {
 }
 
 #[test]
-fn a_new_cluster_has_its_members_and_no_plans_of_the_old_one() {
+fn new_cluster_discards_old_members_tokens_and_changes() {
     let mut bed = cluster(&[1, 2, 3]);
     bed.drain(1, true).unwrap();
     bed.token(4, 0).unwrap();

@@ -56,7 +56,7 @@ mod tests {
     use crate::*;
 
     #[test]
-    fn jobs_that_ran_wait_again_and_tokens_go_on() {
+    fn running_jobs_are_requeued_and_fencing_tokens_increase() {
         let mut bed = Harness::new();
         bed.one(Command::Bootstrap {
             cluster: 7,
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn no_limiter_stays_shut_for_a_job_whose_workers_are_gone() {
+    fn limiter_reopens_when_its_job_has_no_workers() {
         let mut bed = Harness::new();
         bed.limit(LimitLevel::Key, "api", Some((1, 3_600_000, 60)), 0);
         bed.open(1, 9);
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "begins above the applied index")]
-    fn the_index_must_grow() {
+    fn index_must_exceed_applied_index() {
         let mut bed = Harness::new();
         bed.enqueue(job(1));
         bed.core.refound(1, 8, &[]);

@@ -80,7 +80,7 @@ mod tests {
     const WEEK: Millis = 7 * 24 * 3_600_000;
 
     #[test]
-    fn redrives_return_to_their_positions_in_a_held_key() {
+    fn redrives_return_to_their_positions_in_held_key() {
         let orders = before_and_after(|bed| {
             bed.open(1, 99);
             (1..=4).for_each(|id| bed.enqueue(strict(job(id))));
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_successor_with_the_same_unique_key_does_not_block_the_redrive_it_waits_for() {
+    fn unique_key_successor_does_not_block_redrive() {
         let orders = before_and_after(|bed| {
             let debounced = |id| strict(unique(id, "k", Until::Finished, OnConflict::Debounce));
             bed.open(1, 99);
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_redrive_that_unblocks_its_key_may_exceed_the_quota() {
+    fn only_unblocking_redrive_may_exceed_quota() {
         let is_accepted = |level, other: JobSpec| {
             let mut bed = Harness::at_level(level);
             bed.open(1, 1);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_redrive_keeps_the_remaining_wait() {
+    fn redrive_keeps_remaining_delay() {
         for start in [Start::After(WEEK), Start::At(1_000_000 + WEEK)] {
             let mut bed = Harness::new();
             bed.enqueue(JobSpec { start, ..job(1) });
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_redrive_keeps_a_snooze_but_not_a_backoff() {
+    fn redrive_keeps_snooze_but_not_backoff() {
         for (outcome, state) in [
             (snoozed(WEEK), JobState::Scheduled),
             (failed(true, WEEK), JobState::Running),

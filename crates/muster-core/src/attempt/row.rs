@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_stack_traces_are_dropped_but_their_attempts_stay() {
+    fn old_stack_traces_are_dropped_but_attempts_remain() {
         let mut attempts = Attempts::default();
         for (number, letter) in (1..).zip(["a", "b", "c", "d", "d"]) {
             attempts.push(Attempt {

@@ -25,7 +25,7 @@ fn failed_with(message: &str) -> AttemptOutcome {
 }
 
 #[test]
-fn a_job_that_succeeds_at_once_keeps_its_worker_and_one_that_does_not_tells_all() {
+fn first_success_stores_only_worker_and_retries_store_all_attempts() {
     use AttemptEnd::*;
     let mut bed = Harness::new();
     bed.open(1, 99);
@@ -55,7 +55,7 @@ fn a_job_that_succeeds_at_once_keeps_its_worker_and_one_that_does_not_tells_all(
 }
 
 #[test]
-fn what_nobody_reported_is_told_as_what_it_was() {
+fn unreported_attempts_record_their_actual_outcome() {
     use AttemptEnd::*;
     let mut bed = Harness::new();
     bed.open(1, 9);
@@ -72,7 +72,7 @@ fn what_nobody_reported_is_told_as_what_it_was() {
 }
 
 #[test]
-fn the_first_and_the_latest_are_kept_and_an_error_that_repeats_itself_once() {
+fn first_and_latest_attempts_are_kept_and_errors_deduplicated() {
     let mut bed = Harness::new();
     bed.open(1, 99);
     let mut spec = job(1);
@@ -100,7 +100,7 @@ fn the_first_and_the_latest_are_kept_and_an_error_that_repeats_itself_once() {
 }
 
 #[test]
-fn what_the_first_release_logged_is_applied_as_then() {
+fn release_0_1_records_no_attempts() {
     let mut bed = Harness::at_level(2);
     bed.open(1, 9);
     bed.enqueue(job(1));

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn each_command_leaves_a_record_with_its_outcome_and_a_repeat_none() {
+    fn command_is_recorded_with_outcome_and_duplicate_is_not() {
         let mut bed = Harness::new();
         bed.enqueue(job(1));
         assert_eq!(bed.one(cancel(1)), Reply::Cancelled(JobState::Cancelled));
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn notes_of_nodes_are_taken_once() {
+    fn notes_from_nodes_are_recorded_once() {
         let mut bed = Harness::new();
         for (request, found) in [(1, 2), (1, 0), (2, 2)] {
             assert_eq!(bed.one(note(request, 9)), Reply::Done);
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_leave_by_age_and_size_and_the_chain_stands_on_their_hash() {
+    fn records_expire_by_age_and_size_without_breaking_chain() {
         let mut bed = Harness::new();
         let mut all = Vec::new();
         for request in 0..200 {
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn the_chain_continues_across_the_upgrade_and_records_a_restore() {
+    fn chain_continues_across_upgrade_and_records_restore() {
         let mut bed = Harness::at_level(SECOND_RELEASE);
         bed.one(note(1, 1));
         let old = records(&bed).pop().unwrap();

@@ -78,7 +78,7 @@ fn called(bed: &Harness) -> Vec<Occasion> {
 }
 
 #[test]
-fn it_does_not_end_before_it_is_sealed() {
+fn batch_does_not_finish_until_sealed() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     bed.all(vec![open(OUTER, None, &ALL), add(of(OUTER, 1))]);
@@ -112,7 +112,7 @@ fn it_does_not_end_before_it_is_sealed() {
 }
 
 #[test]
-fn each_callback_comes_once_also_through_retries() {
+fn each_callback_runs_once_despite_redrives() {
     let mut bed = running(2);
     bed.end(1, failed(false, 0));
     let first = bed.ended(1);
@@ -135,7 +135,7 @@ fn each_callback_comes_once_also_through_retries() {
 }
 
 #[test]
-fn its_own_jobs_add_to_it_while_they_hold_their_leases() {
+fn jobs_can_add_to_sealed_batch_while_holding_lease() {
     let mut bed = running(1);
     let stale = bed.row(1).lease.unwrap().id;
     let by = |id, lease| {
@@ -161,7 +161,7 @@ fn its_own_jobs_add_to_it_while_they_hold_their_leases() {
 }
 
 #[test]
-fn an_outer_one_waits_for_the_inner_one_and_its_callback() {
+fn outer_batch_waits_for_inner_batch_and_its_callback() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     bed.all(vec![
@@ -189,7 +189,7 @@ fn an_outer_one_waits_for_the_inner_one_and_its_callback() {
 }
 
 #[test]
-fn an_outer_one_does_not_succeed_without_its_inner_one() {
+fn outer_batch_cannot_succeed_if_inner_is_cancelled() {
     let mut bed = Harness::new();
     bed.all(vec![
         open(OUTER, None, &ALL),
@@ -201,7 +201,7 @@ fn an_outer_one_does_not_succeed_without_its_inner_one() {
 }
 
 #[test]
-fn a_cancel_takes_a_thousand_jobs_an_entry_and_no_others() {
+fn cancel_takes_1000_jobs_per_entry_and_spares_others() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     let opened = [
@@ -233,7 +233,7 @@ fn a_cancel_takes_a_thousand_jobs_an_entry_and_no_others() {
 }
 
 #[test]
-fn neither_quota_nor_suspension_keeps_a_callback_away() {
+fn callbacks_bypass_quota_and_suspension() {
     let mut bed = running(1);
     bed.jobs_max(1);
     bed.suspend("default");
@@ -246,7 +246,7 @@ fn neither_quota_nor_suspension_keeps_a_callback_away() {
 }
 
 #[test]
-fn it_belongs_to_its_tenant_and_goes_with_it() {
+fn batch_is_scoped_to_tenant_and_purged_with_it() {
     let mut bed = Harness::new();
     bed.set_tenant("shop", TenantSettings::default());
     let own = |spec| JobSpec {
@@ -281,7 +281,7 @@ fn it_belongs_to_its_tenant_and_goes_with_it() {
 }
 
 #[test]
-fn a_job_of_a_forgotten_one_is_revived_without_it() {
+fn redrive_runs_outside_batch_after_batch_is_removed() {
     let mut bed = running(1);
     bed.end(1, failed(false, 0));
     let dead = bed.ended(1);
@@ -296,7 +296,7 @@ fn a_job_of_a_forgotten_one_is_revived_without_it() {
 }
 
 #[test]
-fn a_job_of_a_forgotten_inner_one_is_revived_in_the_outer_one() {
+fn redrive_uses_outer_batch_after_inner_is_removed() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     let opened = [open(OUTER, None, &[Success]), open(INNER, Some(OUTER), &[])];
@@ -313,7 +313,7 @@ fn a_job_of_a_forgotten_inner_one_is_revived_in_the_outer_one() {
 }
 
 #[test]
-fn depth_and_number_are_bounded() {
+fn nesting_depth_and_batch_count_are_limited() {
     let mut bed = Harness::new();
     let is_refused = |reply: &Reply| matches!(reply, Reply::Refused(Refusal::OutOfRange { .. }));
     let nested = (0..=BATCH_DEPTH_MAX as u128).map(|id| open(JobId(id), id.checked_sub(1).map(JobId), &[]));
@@ -335,7 +335,7 @@ fn depth_and_number_are_bounded() {
 }
 
 #[test]
-fn its_end_is_estimated_by_its_recent_pace() {
+fn finish_time_is_estimated_from_recent_rate() {
     let mut bed = running(5);
     assert_eq!(row(&bed, OUTER).expected_end(bed.now + 1), None);
     for (id, took, left) in [(1, 300_000, 1_200_000), (2, 40_000, 120_000)] {
@@ -346,7 +346,7 @@ fn its_end_is_estimated_by_its_recent_pace() {
 }
 
 #[test]
-fn a_retry_revives_no_job_of_a_cancelled_batch_and_a_cancel_stops_those_within() {
+fn retry_skips_cancelled_batches_and_cancel_stops_inner_retries() {
     // Sets up a finished outer batch whose inner batch has two jobs, the first of which is dead.
     let begun = |cancelled: bool, retried: JobId| {
         let mut bed = Harness::new();
@@ -387,7 +387,7 @@ fn a_retry_revives_no_job_of_a_cancelled_batch_and_a_cancel_stops_those_within()
 }
 
 #[test]
-fn cancelling_a_batch_spares_a_job_that_an_outside_enqueue_was_merged_into() {
+fn cancel_spares_job_merged_with_outside_enqueue() {
     for policy in [OnConflict::ReturnExisting, OnConflict::Replace, OnConflict::Debounce] {
         let states = before_and_after(|bed| {
             bed.one(open(OUTER, None, &[]));
@@ -407,7 +407,7 @@ fn cancelling_a_batch_spares_a_job_that_an_outside_enqueue_was_merged_into() {
 }
 
 #[test]
-fn an_expired_job_of_a_batch_is_retained_as_long_as_a_dead_one() {
+fn expired_batch_job_is_retained_as_long_as_dead_job() {
     let days = before_and_after(|bed| {
         bed.one(HistoryCommand::Set(SetHistory::of_new_cluster()).into());
         let mut spec = of(OUTER, 1);

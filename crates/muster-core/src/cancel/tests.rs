@@ -42,7 +42,7 @@ fn followed(id: u128, by: u128) -> JobSpec {
 }
 
 #[test]
-fn a_handler_that_ignores_a_cancel_loses_its_lease_after_the_grace() {
+fn handler_that_ignores_cancel_loses_lease_after_grace_period() {
     let mut bed = Harness::new();
     bed.open(1, 3);
     (1..=4).for_each(|id| bed.enqueue(job(id)));
@@ -77,7 +77,7 @@ fn a_handler_that_ignores_a_cancel_loses_its_lease_after_the_grace() {
 }
 
 #[test]
-fn the_caller_learns_how_it_came_out() {
+fn cancel_outcome_reflects_how_attempt_ended() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     let mut out = |id, end: &dyn Fn(&mut Harness) -> ReportReply| {
@@ -103,7 +103,7 @@ fn the_caller_learns_how_it_came_out() {
 }
 
 #[test]
-fn a_kind_comes_before_its_queue_and_the_call_before_both() {
+fn grace_period_precedence_is_call_then_kind_then_queue() {
     let mut bed = Harness::new();
     bed.open(1, 99);
     let set = |bed: &mut Harness, level, name, grace| assert_eq!(bed.one(set_grace(level, name, grace)), Reply::Done);
@@ -135,7 +135,7 @@ fn a_kind_comes_before_its_queue_and_the_call_before_both() {
 }
 
 #[test]
-fn what_cannot_be_kept_is_refused() {
+fn out_of_range_cancel_commands_are_rejected() {
     let mut bed = Harness::new();
     let far = Some(ranges::SPAN_MAX + 1);
     for command in [
@@ -154,7 +154,7 @@ fn what_cannot_be_kept_is_refused() {
 }
 
 #[test]
-fn a_cancelled_job_brings_the_one_that_it_named_on_every_path_and_once() {
+fn on_cancel_job_is_enqueued_once_on_every_cancel_path() {
     let mut bed = Harness::new();
     bed.open(1, 3);
     let made = |bed: &Harness| {
@@ -190,7 +190,7 @@ fn a_cancelled_job_brings_the_one_that_it_named_on_every_path_and_once() {
 }
 
 #[test]
-fn it_comes_though_the_quota_is_full_and_counts_for_it_from_the_start() {
+fn on_cancel_job_is_charged_up_front_and_bypasses_quota() {
     let mut bed = Harness::new();
     let mut spec = followed(1, 2);
     if let Some(next) = spec.extras.as_mut().and_then(|extras| extras.on_cancel.as_mut()) {

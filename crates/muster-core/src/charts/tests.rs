@@ -55,7 +55,7 @@ fn each_event_is_counted_in_its_minute() {
 }
 
 #[test]
-fn a_tenant_sees_what_it_did_itself() {
+fn tenant_chart_contains_only_its_own_counts() {
     let mut bed = bed();
     bed.set_tenant("acme", TenantSettings::default());
     bed.enqueue(job(1));
@@ -73,7 +73,7 @@ fn a_tenant_sees_what_it_did_itself() {
 
 /// Before each entry, the harness restores a copy of the core, which must produce the same rows and hash.
 #[test]
-fn minutes_become_steps_of_ten_and_leave_after_a_day() {
+fn minutes_are_merged_and_expire_after_one_day() {
     let mut bed = bed();
     let rows = |bed: &Harness| bed.core.charts.rows.len();
     for id in 0..90 {
@@ -105,7 +105,7 @@ fn minutes_become_steps_of_ten_and_leave_after_a_day() {
 }
 
 #[test]
-fn a_step_keeps_the_tenants_that_did_the_most_and_says_so() {
+fn interval_keeps_most_active_tenants_and_flags_omissions() {
     let mut bed = bed();
     let name = |number: usize| Name::from(format!("t{number}").as_str());
     let tenants = (0..=KEPT_MAX).map(|number| Command::SetTenant {
@@ -141,7 +141,7 @@ fn a_step_keeps_the_tenants_that_did_the_most_and_says_so() {
 }
 
 #[test]
-fn nothing_is_counted_by_the_rules_of_the_first_release() {
+fn release_0_1_counts_nothing() {
     let mut bed = Harness::at_level(LEVEL_MIN);
     bed.enqueue(job(1));
     assert_eq!(bed.core.charts.stored().count(), 0);

@@ -167,7 +167,7 @@ mod tests {
     use crate::collections::refs::Position;
 
     #[test]
-    fn behaves_as_an_ordered_set() {
+    fn behaves_like_ordered_set() {
         let mut fifo = Fifo::default();
         let mut model = BTreeSet::new();
         let mut random = 1_u64;
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn takes_room_for_what_it_holds() {
+    fn capacity_is_proportional_to_length() {
         let pieces = |fifo: &Fifo| -> Vec<(usize, usize)> {
             let rest = fifo.rest.as_ref().unwrap();
             let all = rest.pieces.iter().chain([&rest.last]);
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn taking_out_from_the_back_leaves_the_front() {
+    fn removing_from_back_preserves_front() {
         let mut fifo = Fifo::default();
         let place = |i: u32| (5, i.into(), JobRef::from_raw(i));
         for i in 0..1000_u32 {

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_is_for_one_alone() {
+    fn mutation_does_not_affect_clones() {
         let first = Shared::from(vec![1]);
         let mut second = first.clone();
         second.push(2);

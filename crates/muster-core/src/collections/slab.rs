@@ -113,7 +113,7 @@ mod tests {
     use crate::collections::refs::JobRef;
 
     #[test]
-    fn numbers_are_reused_and_found() {
+    fn freed_numbers_are_reused() {
         let mut slab = Slab::default();
         let numbers: Vec<JobRef> = (0..3000).map(|i| slab.insert(i)).collect();
         assert_eq!(slab.len(), 3000);

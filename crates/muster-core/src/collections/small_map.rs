@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn behaves_as_a_map() {
+    fn behaves_like_btree_map() {
         let (mut few, mut model) = (SmallMap::default(), BTreeMap::new());
         let mut random = 1_u64;
         for step in 0..20_000_u64 {

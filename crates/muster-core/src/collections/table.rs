@@ -130,7 +130,7 @@ mod tests {
     use crate::protocol::ids::Name;
 
     #[test]
-    fn the_last_part_is_twice_as_large_as_the_first() {
+    fn last_shard_is_twice_as_large_as_first() {
         let mut sizes = [0_u32; PARTS];
         for u in 0..1_u64 << 16 {
             sizes[part_and_tag(u << 48).0] += 1;
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn behaves_as_a_map() {
+    fn behaves_like_hash_map() {
         let (mut table, mut model) = (Table::default(), HashMap::new());
         for step in 0..100_000_u64 {
             let name = Name::from((step.wrapping_mul(0x9e37_79b9) % 20_000).to_string().as_str());

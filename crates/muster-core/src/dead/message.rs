@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_differs_from_job_to_job_is_taken_out() {
+    fn variable_parts_are_replaced_by_placeholders() {
         for (message, common) in [
             ("order 4711 is unknown", "order # is unknown"),
             ("timeout after 30s (limit 2.5 s)", "timeout after #s (limit # s)"),
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_encrypted_messages_are_alike_under_each_key() {
+    fn equal_encrypted_messages_match_across_keys() {
         let [a, b, c] = [
             "1;AAAABBBBCCCCDDDDxyz",
             "2;AAAABBBBCCCCDDDDabcd",
@@ -195,7 +195,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_taken_and_gets_little_longer(message in "\\PC{0,80}", digits in "[0-9]{1,9}") {
+        fn arbitrary_text_is_normalised_with_bounded_growth(message in "\\PC{0,80}", digits in "[0-9]{1,9}") {
             let common = common_message(&message);
             prop_assert!(common.len() <= 4 * message.len());
             prop_assert_eq!(common_message(&format!("n {digits}!")), "n #!");

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_that_died_of_the_same_are_one_group() {
+    fn jobs_with_same_error_share_group() {
         let mut bed = Harness::new();
         bed.open(1, 9);
         let first = died(&mut bed, 1, "order 17 is unknown");
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_has_so_many_new_groups_a_day() {
+    fn groups_are_limited_per_tenant_and_day() {
         let mut bed = Harness::new();
         bed.open(1, 9);
         let tenant = crate::protocol::ids::TenantId(1);
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_history_hears_who_revives_whom() {
+    fn history_is_notified_of_redrive_once() {
         let mut bed = Harness::new();
         bed.open(1, 9);
         died(&mut bed, 1, "a");

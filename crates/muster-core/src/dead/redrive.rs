@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_on_where_it_stood_until_it_ends() {
+    fn redrive_advances_from_cursor_until_finished() {
         let mut bed = Harness::new();
         let rate = RateLimit {
             count: 10,
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_revived_once_it_is_stopped() {
+    fn stopped_redrive_rejects_further_jobs() {
         let mut bed = Harness::new();
         begun(&mut bed, None, 0);
         let stop = |tenant: &str| DeadCommand::StopRedrive {

@@ -68,7 +68,7 @@ fn marks(bed: &Harness) -> Vec<bool> {
 }
 
 #[test]
-fn a_replay_names_its_original_and_is_rejected_while_another_job_holds_its_key() {
+fn replay_records_original_and_is_rejected_while_key_is_held() {
     let mut bed = Harness::new();
     let original = waiting_replay(&mut bed, keyed(ORIGINAL, OnConflict::Replace));
     let spec = bed.row(REPLAY).spec;
@@ -89,7 +89,7 @@ fn a_replay_names_its_original_and_is_rejected_while_another_job_holds_its_key()
 }
 
 #[test]
-fn a_waiting_replay_yields_its_key_under_every_policy() {
+fn waiting_replay_yields_key_under_every_policy() {
     let before = [Err(REPLAY), Ok(REPLAY), Ok(REPLAY), Ok(REPLAY), Ok(LIVE)];
     for (policy, before) in OnConflict::ALL.into_iter().zip(before) {
         for until in [Until::Finished, Until::Started, Until::For(HOUR)] {
@@ -103,7 +103,7 @@ fn a_waiting_replay_yields_its_key_under_every_policy() {
 }
 
 #[test]
-fn a_yielding_replay_frees_its_quota_and_names_the_live_job() {
+fn yielding_replay_frees_quota_and_names_live_job() {
     let mut bed = Harness::new();
     waiting_replay(&mut bed, with_refund(keyed(ORIGINAL, OnConflict::Reject)));
     bed.jobs_max(1);
@@ -118,7 +118,7 @@ fn a_yielding_replay_frees_its_quota_and_names_the_live_job() {
 }
 
 #[test]
-fn live_work_follows_a_running_replay_and_later_calls_conflict_with_the_live_job() {
+fn live_job_queues_behind_running_replay_and_takes_later_conflicts() {
     let later = [Err(LIVE), Ok(LIVE), Ok(LIVE), Ok(LIVE), Ok(4)];
     for (policy, later) in OnConflict::ALL.into_iter().zip(later) {
         let mut bed = Harness::new();
@@ -137,7 +137,7 @@ fn live_work_follows_a_running_replay_and_later_calls_conflict_with_the_live_job
 }
 
 #[test]
-fn a_succeeded_replay_does_not_keep_a_timed_key() {
+fn succeeded_replay_does_not_keep_timed_key() {
     let timed = |id| unique(id, "doc", Until::For(HOUR), OnConflict::ReturnExisting);
     let answers = both_levels(|bed| {
         running_replay(bed, timed(ORIGINAL));
@@ -148,7 +148,7 @@ fn a_succeeded_replay_does_not_keep_a_timed_key() {
 }
 
 #[test]
-fn a_redrive_takes_the_key_from_a_replay() {
+fn redrive_takes_key_from_replay() {
     let mut bed = Harness::new();
     bed.enqueue(keyed(ORIGINAL, OnConflict::Reject));
     bed.cancel(ORIGINAL);
@@ -159,7 +159,7 @@ fn a_redrive_takes_the_key_from_a_replay() {
 }
 
 #[test]
-fn only_a_replay_that_started_is_compensated_and_the_compensation_is_marked() {
+fn only_started_replay_enqueues_marked_on_cancel_job() {
     let waiting = both_levels(|bed| {
         waiting_replay(bed, with_refund(job(ORIGINAL)));
         bed.cancel(REPLAY);
@@ -183,7 +183,7 @@ fn only_a_replay_that_started_is_compensated_and_the_compensation_is_marked() {
 }
 
 #[test]
-fn a_job_that_a_client_marked_is_live_work() {
+fn job_marked_by_client_is_not_replay() {
     let mut bed = Harness::new();
     let mut spec = with_refund(keyed(LIVE, OnConflict::Reject));
     spec.add_metadata([(REPLAY_KEY.into(), "copied".into())]);
@@ -194,7 +194,7 @@ fn a_job_that_a_client_marked_is_live_work() {
 }
 
 #[test]
-fn descendants_of_a_replay_are_marked() {
+fn descendants_of_replay_are_marked() {
     let marked = both_levels(|bed| {
         running_replay(bed, job(ORIGINAL));
         bed.end(REPLAY, with_children(vec![job(10)]));
@@ -206,7 +206,7 @@ fn descendants_of_a_replay_are_marked() {
 }
 
 #[test]
-fn a_child_of_a_replay_never_changes_a_waiting_live_job() {
+fn replay_child_never_changes_waiting_live_job() {
     for policy in [OnConflict::Replace, OnConflict::Debounce, OnConflict::Supersede] {
         let mut bed = Harness::new();
         running_replay(&mut bed, job(ORIGINAL));
@@ -221,7 +221,7 @@ fn a_child_of_a_replay_never_changes_a_waiting_live_job() {
 }
 
 #[test]
-fn a_child_of_a_replay_follows_a_running_live_job_until_live_work_takes_its_place() {
+fn replay_child_queues_behind_live_job_until_displaced() {
     for policy in [OnConflict::Replace, OnConflict::Debounce, OnConflict::Supersede] {
         let mut bed = Harness::new();
         running_replay(&mut bed, job(ORIGINAL));
@@ -235,7 +235,7 @@ fn a_child_of_a_replay_follows_a_running_live_job_until_live_work_takes_its_plac
 }
 
 #[test]
-fn a_replay_waits_again_for_an_event_that_the_original_never_received() {
+fn replay_waits_for_event_that_original_never_received() {
     let replayed_state = |run_on_timeout| {
         both_levels(|bed| {
             let mut spec = job(ORIGINAL);

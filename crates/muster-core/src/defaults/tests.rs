@@ -37,7 +37,7 @@ fn labels(labels: &[(&str, &str)]) -> Vec<(Name, Name)> {
 }
 
 #[test]
-fn long_jobs_get_their_times() {
+fn heartbeat_timeout_and_deadline_come_from_defaults() {
     let mut bed = Harness::new();
     let defaults = JobDefaults {
         heartbeat_timeout: Some(5_000),
@@ -62,7 +62,7 @@ fn long_jobs_get_their_times() {
 }
 
 #[test]
-fn the_job_comes_first_then_its_kind_then_its_queue() {
+fn job_overrides_kind_and_kind_overrides_queue() {
     let mut bed = Harness::new();
     let of_queue = JobDefaults {
         max_attempts: Some(7),
@@ -106,7 +106,7 @@ fn the_job_comes_first_then_its_kind_then_its_queue() {
 }
 
 #[test]
-fn a_repeat_is_known_after_the_defaults_have_changed() {
+fn duplicate_is_recognised_after_defaults_change() {
     let mut bed = Harness::new();
     let attempts = |count| JobDefaults {
         max_attempts: Some(count),
@@ -134,7 +134,7 @@ fn a_repeat_is_known_after_the_defaults_have_changed() {
 }
 
 #[test]
-fn a_unique_job_takes_the_policy_of_its_kind() {
+fn unique_job_inherits_policy_of_its_kind() {
     let mut bed = Harness::new();
     let defaults = JobDefaults {
         unique_until: Some(Until::Started),
@@ -163,7 +163,7 @@ fn a_unique_job_takes_the_policy_of_its_kind() {
 }
 
 #[test]
-fn a_revived_job_keeps_its_options_and_one_that_a_cancel_brings_gets_defaults() {
+fn defaults_apply_to_on_cancel_job_but_not_redrive() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(silent(1));
@@ -196,7 +196,7 @@ fn a_revived_job_keeps_its_options_and_one_that_a_cancel_brings_gets_defaults() 
 }
 
 #[test]
-fn a_change_leaves_the_others_and_what_is_empty_is_gone() {
+fn update_preserves_other_defaults_and_removes_empty_rows() {
     let mut bed = Harness::new();
     let (queue, none) = (LimitLevel::Queue, JobDefaults::default());
     let attempts = JobDefaults {
@@ -228,7 +228,7 @@ fn a_change_leaves_the_others_and_what_is_empty_is_gone() {
 }
 
 #[test]
-fn what_no_job_may_have_is_refused() {
+fn invalid_defaults_are_rejected() {
     let mut bed = Harness::new();
     let (queue, none) = (LimitLevel::Queue, JobDefaults::default);
     let faults = [

@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_age() {
+    fn aging_orders_jobs_across_priorities() {
         let job = JobRef::from_raw;
         let mut lane = Lane::new(TenantRef::FIRST, QueueRef::FIRST, RouteRef::FIRST, JobLimits::default());
         lane.insert(Priority::Bulk, (0, 1, job(1)));

@@ -241,7 +241,7 @@ mod tests {
 
     /// The costs are chosen to cancel out the tenant numbers in the hash.
     #[test]
-    fn lanes_with_equal_hashes_are_told_apart() {
+    fn lanes_with_colliding_hashes_stay_distinct() {
         let mut bed = Harness::new();
         for name in ["a", "b"] {
             bed.set_tenant(name, TenantSettings::default());

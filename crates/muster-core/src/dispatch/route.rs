@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_class_takes_what_it_names() {
+    fn class_matches_by_queue_kind_version_labels_and_slots() {
         let check = |class: &WorkerClass, queue: &str, kind: &str, version, labels: &[(&str, &str)], expected| {
             let labels = labels
                 .iter()
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn routes_without_jobs_are_kept_while_there_are_few() {
+    fn unused_routes_are_retained_below_limit() {
         let mut routes = Routes::default();
         let intern = |routes: &mut Routes, version| {
             let (number, new) = routes.intern(&JobSpec {

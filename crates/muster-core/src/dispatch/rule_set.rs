@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_specific_rule_applies() {
+    fn most_specific_rule_applies() {
         let patterns = ["*", "a*", "ab*", "ab", "abc", "b*", "é*", "éa"];
         let mut rules = Vec::new();
         for (i, tenants) in patterns.iter().enumerate() {

@@ -51,7 +51,7 @@ fn got(bed: &Harness, job: u128) -> Option<Name> {
 }
 
 #[test]
-fn the_rules_that_fit_make_their_jobs_once() {
+fn matching_rules_create_jobs_exactly_once() {
     let mut bed = Harness::new();
     bed.all(vec![
         set("all", &[], job(0)),
@@ -95,7 +95,7 @@ fn the_rules_that_fit_make_their_jobs_once() {
 }
 
 #[test]
-fn a_refused_event_does_nothing_and_may_come_again() {
+fn rejected_event_has_no_effect_and_can_be_retried() {
     let mut bed = Harness::new();
     bed.all(vec![set("one", &[], job(0)), set("two", &[], job(0))]);
     bed.enqueue(waiting(1, |_| {}));
@@ -111,7 +111,7 @@ fn a_refused_event_does_nothing_and_may_come_again() {
 }
 
 #[test]
-fn an_id_that_the_core_has_forgotten_must_be_searched_for() {
+fn event_id_evicted_from_memory_requires_history_search() {
     let mut bed = Harness::new();
     let mut event = paid(&bed, "a", "");
     event.call.history_searched = 0;
@@ -127,7 +127,7 @@ fn an_id_that_the_core_has_forgotten_must_be_searched_for() {
 }
 
 #[test]
-fn jobs_of_rules_get_defaults_and_may_be_debounced() {
+fn rule_jobs_get_defaults_and_can_be_debounced() {
     let mut bed = Harness::new();
     let defaults = SetDefaults {
         tenant: "default".into(),
@@ -158,7 +158,7 @@ fn jobs_of_rules_get_defaults_and_may_be_debounced() {
 }
 
 #[test]
-fn a_job_waits_for_its_name_and_key() {
+fn job_waits_for_matching_name_and_key() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     let mut spec = waiting(1, |_| {});
@@ -183,7 +183,7 @@ fn a_job_waits_for_its_name_and_key() {
 }
 
 #[test]
-fn an_event_that_came_just_before_the_job_counts() {
+fn retained_event_is_delivered_to_later_job() {
     let mut bed = Harness::new();
     publish(&mut bed, "a", "order-7");
     publish(&mut bed, "b", "order-7");
@@ -199,7 +199,7 @@ fn an_event_that_came_just_before_the_job_counts() {
 }
 
 #[test]
-fn at_its_timeout_a_job_expires_or_runs() {
+fn job_expires_or_runs_when_wait_times_out() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(waiting(1, |wait| wait.timeout = 500));
@@ -215,7 +215,7 @@ fn at_its_timeout_a_job_expires_or_runs() {
 }
 
 #[test]
-fn a_job_waits_for_its_parent_its_delay_and_its_event_in_any_order() {
+fn parent_delay_and_event_can_complete_in_any_order() {
     let id = JobId(1 << 100);
     let (parent, child) = (id.member(0).0, id.member(1).0);
     for comes_at in 0..3 {
@@ -258,7 +258,7 @@ fn a_job_waits_for_its_parent_its_delay_and_its_event_in_any_order() {
 }
 
 #[test]
-fn what_one_event_brings_about_is_bounded() {
+fn event_fan_out_is_limited() {
     let mut bed = Harness::new();
     let is_refused = |reply: &Reply| matches!(reply, Reply::Refused(Refusal::OutOfRange { .. }));
     let rules = (0..=RULES_OF_EVENT_MAX).map(|number| set(&number.to_string(), &[], job(0)));
@@ -274,7 +274,7 @@ fn what_one_event_brings_about_is_bounded() {
 }
 
 #[test]
-fn events_and_rules_belong_to_their_tenant_and_go_with_it() {
+fn events_and_rules_are_isolated_and_purged_per_tenant() {
     let mut bed = Harness::new();
     bed.set_tenant("shop", TenantSettings::default());
     bed.one(set(
@@ -304,7 +304,7 @@ fn events_and_rules_belong_to_their_tenant_and_go_with_it() {
 }
 
 #[test]
-fn a_job_that_meets_the_holder_of_its_key_needs_no_room_in_the_quota() {
+fn rule_job_that_conflicts_on_unique_key_needs_no_quota() {
     for on_conflict in &OnConflict::ALL[1..] {
         let mut bed = Harness::new();
         bed.one(set("once", &[], unique(0, "k", Until::Finished, *on_conflict)));
@@ -318,7 +318,7 @@ fn a_job_that_meets_the_holder_of_its_key_needs_no_room_in_the_quota() {
 }
 
 #[test]
-fn an_event_id_cannot_be_reused_with_another_key() {
+fn event_id_cannot_be_reused_with_another_key() {
     let replies = before_and_after(|bed| {
         publish(bed, "e", "order-7");
         assert_eq!(publish(bed, "e", "order-7"), Reply::Published(None));
@@ -329,7 +329,7 @@ fn an_event_id_cannot_be_reused_with_another_key() {
 }
 
 #[test]
-fn an_event_published_before_the_upgrade_is_still_recognised() {
+fn event_published_before_upgrade_is_still_deduplicated() {
     let mut bed = Harness::at_level(SECOND_RELEASE);
     publish(&mut bed, "e", "order-7");
     bed.one(Command::SetLevel { level: LEVEL_MAX });
@@ -337,7 +337,7 @@ fn an_event_published_before_the_upgrade_is_still_recognised() {
 }
 
 #[test]
-fn a_rule_can_debounce_by_the_key_of_the_event() {
+fn rule_can_debounce_by_event_key() {
     let jobs = before_and_after(|bed| {
         bed.one(set(
             "r",

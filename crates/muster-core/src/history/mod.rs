@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_specific_rule_counts() {
+    fn most_specific_rule_applies() {
         let dead = Some(JobState::Dead);
         let rules = [
             rule("", None, 1),
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_leaves_by_the_rules_in_force_at_its_end() {
+    fn expiry_uses_rules_active_when_job_finishes() {
         let mut bed = Harness::new();
         bed.open(1, 9);
         let ended = |bed: &mut Harness, id| {
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_spares_the_dead_for_whom_others_wait() {
+    fn purge_skips_dead_jobs_that_hold_ordering_keys() {
         let mut bed = Harness::new();
         bed.open(1, 9);
         let strict = |id| {
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_are_deleted_by_their_ids() {
+    fn jobs_are_deleted_by_id() {
         let mut bed = Harness::new();
         let delete = |jobs| {
             let tenant = "default".into();
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_that_cannot_be_followed_are_refused() {
+    fn invalid_retention_rules_are_rejected() {
         let mut bed = Harness::new();
         for rules in [
             vec![rule("", Some(JobState::Running), 1)],
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_restored_stays_until_an_operator_says_how_long() {
+    fn restore_suspends_expiry_until_retention_is_set() {
         let mut bed = Harness::new();
         bed.one(set(vec![rule("", None, 60_000)]));
         let restored_at = bed.now;

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_made_once_used_and_revoked() {
+    fn key_is_created_used_and_revoked_idempotently() {
         let mut bed = Harness::new();
         let key = create(7, &[Some(1)], Role::Producer);
         assert!(!refused(&mut bed, key.clone()) && !refused(&mut bed, key));
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_makes_no_sense_is_refused() {
+    fn invalid_key_is_rejected() {
         let mut bed = Harness::new();
         let wrong: [(&[Option<u64>], Role); 5] = [
             (&[], Role::Viewer),
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_has_so_many_keys_and_expired_ones_make_room() {
+    fn tenant_key_limit_evicts_expired_keys() {
         let mut bed = Harness::new();
         let replies = bed.all((0..1_000).map(|id| create(id, &[Some(1)], Role::Worker)).collect());
         assert!(replies.iter().all(|reply| *reply == Reply::Done));

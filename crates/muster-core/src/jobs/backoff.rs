@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_rule_gives_its_wait() {
+    fn each_strategy_computes_expected_delay() {
         let linear = Backoff::Linear { base: 10, cap: 35 };
         let exact = Backoff::Exponential {
             base: 10,
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_repeats_its_last_delay() {
+    fn list_repeats_last_delay() {
         let list = Backoff::List {
             delays: [30, 0, 20].into(),
         };
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn jitter_stays_in_its_span_and_uses_it() {
+    fn jitter_covers_range_without_exceeding_it() {
         let check = |cap, within_cap, span: std::ops::RangeInclusive<Millis>| {
             let backoff = Backoff::Exponential {
                 base: 1000,

@@ -111,14 +111,14 @@ mod tests {
     }
 
     #[test]
-    fn a_repeat_is_recognised_wherever_the_payload_lies() {
+    fn inline_and_stored_payloads_have_same_fingerprint() {
         let (here, away) = (job(1), put_away(job(1), 0));
         assert_eq!(away.fingerprint(), here.fingerprint());
         assert_eq!((away.bytes_away(), here.bytes_away()), (5, 0));
     }
 
     #[test]
-    fn a_payload_that_may_be_removed_already_brings_no_job() {
+    fn enqueue_is_rejected_if_blob_may_have_been_removed() {
         let mut bed = Harness::new();
         let stored_at = bed.now;
         bed.enqueue(put_away(job(1), stored_at));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_payload_takes_the_place_of_one_that_lies_elsewhere() {
+    fn inline_payload_can_replace_stored_payload() {
         let mut bed = Harness::new();
         let stored_at = bed.now;
         let call = |id| unique(id, "k", Until::Finished, OnConflict::Replace);

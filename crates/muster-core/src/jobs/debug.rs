@@ -146,7 +146,7 @@ mod tests {
     use crate::testing::*;
 
     #[test]
-    fn a_kind_is_in_debug_mode_for_a_limited_time_and_its_jobs_are_retained_longer() {
+    fn kind_debug_mode_expires_and_extends_job_retention() {
         let mut bed = Harness::new();
         let rule = Keep {
             queue: "".into(),
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn only_its_own_tenant_can_debug_a_job() {
+    fn only_owning_tenant_can_debug_job() {
         let mut bed = Harness::new();
         bed.enqueue(job(1));
         let debug = |tenant: &str| {

@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_is_remembered_for_a_minute_unless_there_are_too_many() {
+    fn job_is_retained_for_one_minute_unless_ring_is_full() {
         let mut ring = Ring::default();
         ring.push(1, 1_000, ended(0));
         assert!(!ring.overdue(1_000 + KEPT_FOR) && ring.overdue(1_001 + KEPT_FOR));
@@ -196,7 +196,7 @@ mod tests {
 
     /// An entry evicts a few thousand jobs plus twice the number that finished in it, so memory stays bounded.
     #[test]
-    fn the_more_jobs_end_the_more_are_forgotten() {
+    fn eviction_rate_grows_with_finish_rate() {
         let mut bed = Harness::new();
         let come_and_go = |ids: std::ops::Range<u128>| {
             let commands = ids.flat_map(|id| {

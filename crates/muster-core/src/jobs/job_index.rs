@@ -76,7 +76,7 @@ mod tests {
     use crate::collections::refs::Position;
 
     #[test]
-    fn ids_whose_hashes_begin_alike_are_told_apart() {
+    fn ids_with_colliding_hashes_are_distinguished() {
         let mut known = JobIndex::default();
         let ids: Vec<JobId> = (0..100_000_u128).map(|i| JobId(i << 80 | i)).collect();
         for (id, number) in ids.iter().zip((0..).map(KnownRef::from_raw)) {

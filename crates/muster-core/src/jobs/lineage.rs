@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_life_has_an_id_of_its_own() {
+    fn successive_redrives_have_distinct_ids() {
         let first = |number: u128| JobId(0x0190_0000_0000_7000_8000_0000_0000_0000 + number);
         let lives =
             (0..100).flat_map(|number| std::iter::successors(Some(first(number)), |id| Some(id.revived())).take(100));
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn the_revival_of_a_follower_is_not_the_follower_of_a_revival() {
+    fn redrive_and_on_cancel_ids_do_not_collide() {
         let follower = |parent| {
             let mut next = crate::testing::job(0);
             next.follow_cancel_of(parent);

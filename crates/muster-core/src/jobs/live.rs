@@ -232,7 +232,7 @@ mod tests {
     use crate::testing::{Harness, job};
 
     #[test]
-    fn what_never_comes_is_never_due() {
+    fn unreachable_expiry_sets_no_timer() {
         let mut bed = Harness::new();
         let mut spec = job(1);
         spec.options.expires_in = u64::MAX;

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_that_moved_counts_no_more_until_it_is_gone() {
+    fn paged_payload_is_not_counted_as_memory() {
         let mut bed = Harness::new();
         bed.enqueue(with_payload(1));
         let spec = Arc::clone(&bed.core.jobs[JobRef::FIRST].spec);
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restored_state_is_told_where_payloads_lie() {
+    fn note_paged_updates_accounting_after_restore() {
         let mut bed = Harness::new();
         bed.enqueue(with_payload(1));
         bed.enqueue(with_payload(2));
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_moves_only_while_its_job_is_as_it_was() {
+    fn paging_fails_if_job_changed_or_is_running() {
         let mut bed = Harness::new();
         bed.enqueue(with_payload(1));
         let spec = Arc::clone(&bed.core.jobs[JobRef::FIRST].spec);

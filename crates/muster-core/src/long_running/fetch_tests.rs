@@ -21,7 +21,7 @@ fn fetchable(bed: &Harness, slots: u32) -> Option<u64> {
 }
 
 #[test]
-fn a_fetch_is_one_entry_and_a_duplicate_gets_the_same_jobs() {
+fn fetch_takes_one_entry_and_is_idempotent() {
     let mut bed = Harness::new();
     (1..=5).for_each(|id| bed.enqueue(job(id)));
     assert_eq!(fetchable(&bed, 2), None);
@@ -37,7 +37,7 @@ fn a_fetch_is_one_entry_and_a_duplicate_gets_the_same_jobs() {
 }
 
 #[test]
-fn a_poller_outlasts_its_calls_by_a_minute() {
+fn poller_expires_one_minute_after_last_fetch() {
     let mut bed = Harness::new();
     assert!(fetch(&mut bed, 1, 1).is_empty());
     assert_eq!(fetchable(&bed, 1), Some(0));
@@ -54,7 +54,7 @@ fn a_poller_outlasts_its_calls_by_a_minute() {
 }
 
 #[test]
-fn an_abandoned_fetch_returns_its_jobs_even_if_it_arrives_later() {
+fn abandoned_fetch_returns_jobs_even_if_fetch_arrives_late() {
     let mut bed = Harness::new();
     bed.enqueue(job(1));
     assert_eq!(fetch(&mut bed, 1, 1), [1]);
@@ -68,7 +68,7 @@ fn an_abandoned_fetch_returns_its_jobs_even_if_it_arrives_later() {
 }
 
 #[test]
-fn a_fetch_respects_limits_and_the_size_of_a_response() {
+fn fetch_respects_limits_and_response_size() {
     let mut bed = Harness::new();
     for id in 1..=4 {
         let mut spec = job(id);

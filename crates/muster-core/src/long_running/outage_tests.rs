@@ -2,7 +2,7 @@ use crate::testing::*;
 use crate::*;
 
 #[test]
-fn an_outage_restarts_heartbeat_timeouts_and_postpones_attempt_timeouts() {
+fn outage_extends_heartbeat_and_attempt_timeouts() {
     let mut bed = Harness::new();
     let (mut beating, mut timed) = (job(1), job(2));
     beating.extras.get_or_insert_default().heartbeat_timeout = 20_000;
@@ -21,7 +21,7 @@ fn an_outage_restarts_heartbeat_timeouts_and_postpones_attempt_timeouts() {
 }
 
 #[test]
-fn a_lease_that_a_failed_node_never_received_is_not_a_crash() {
+fn lease_never_received_by_failed_node_is_not_crash() {
     let mut bed = Harness::new();
     bed.enqueue(job(1));
     bed.open(1, 1);
@@ -37,7 +37,7 @@ fn a_lease_that_a_failed_node_never_received_is_not_a_crash() {
 }
 
 #[test]
-fn a_lease_that_was_never_sent_to_a_lost_worker_is_not_a_crash() {
+fn lease_never_sent_to_lost_worker_is_not_crash() {
     let mut bed = Harness::new();
     bed.open(1, 2);
     bed.enqueue(job(1));
@@ -48,13 +48,13 @@ fn a_lease_that_was_never_sent_to_a_lost_worker_is_not_a_crash() {
 }
 
 #[test]
-fn lease_commands_need_the_third_level() {
+fn lease_commands_require_third_release_level() {
     let reply = Harness::at_level(SECOND_RELEASE).one(LeaseCommand::ExtendAfterOutage.into());
     assert!(matches!(reply, Reply::Refused(_)));
 }
 
 #[test]
-fn a_cancellation_grace_that_ends_during_an_outage_still_accepts_the_report() {
+fn report_is_accepted_if_cancel_grace_expired_during_outage() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));

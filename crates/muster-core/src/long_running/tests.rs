@@ -42,7 +42,7 @@ fn ends(row: &JobRow) -> Vec<AttemptEnd> {
 }
 
 #[test]
-fn a_job_that_gives_no_sign_of_life_runs_elsewhere_and_each_one_gives_it_time() {
+fn heartbeat_extends_lease_and_missed_heartbeat_reassigns_job() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(long(1, 30, 0));
@@ -69,7 +69,7 @@ fn a_job_that_gives_no_sign_of_life_runs_elsewhere_and_each_one_gives_it_time() 
 }
 
 #[test]
-fn signs_of_life_do_not_outlast_the_attempt() {
+fn heartbeats_do_not_extend_attempt_timeout() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     let mut spec = long(1, 40, 0);
@@ -88,7 +88,7 @@ fn signs_of_life_do_not_outlast_the_attempt() {
 }
 
 #[test]
-fn leases_outlive_the_session_that_took_them() {
+fn leases_outlive_detached_session() {
     let mut bed = Harness::new();
     bed.open(1, 3);
     (1..=3).for_each(|id| bed.enqueue(job(id)));
@@ -138,7 +138,7 @@ fn leases_outlive_the_session_that_took_them() {
 }
 
 #[test]
-fn without_a_time_of_its_own_a_lease_holds_until_the_attempt_times_out() {
+fn detached_lease_without_lease_for_lasts_until_attempt_timeout() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
@@ -162,7 +162,7 @@ fn without_a_time_of_its_own_a_lease_holds_until_the_attempt_times_out() {
 }
 
 #[test]
-fn a_cluster_that_begins_anew_takes_all_leases_back() {
+fn new_cluster_revokes_detached_leases() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(long(1, 30, 60));
@@ -175,7 +175,7 @@ fn a_cluster_that_begins_anew_takes_all_leases_back() {
 }
 
 #[test]
-fn past_its_deadline_a_job_ends_wherever_it_stands() {
+fn deadline_expires_job_in_any_state() {
     let mut bed = Harness::new();
     for id in 1..=4 {
         let mut spec = long(id, 0, 60);
@@ -215,7 +215,7 @@ fn past_its_deadline_a_job_ends_wherever_it_stands() {
 }
 
 #[test]
-fn who_stops_for_the_deadline_has_expired_and_who_stops_for_a_caller_was_cancelled() {
+fn stopped_job_is_expired_by_deadline_or_cancelled_by_caller() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(long(1, 0, 60));
@@ -249,7 +249,7 @@ fn who_stops_for_the_deadline_has_expired_and_who_stops_for_a_caller_was_cancell
 }
 
 #[test]
-fn an_attempt_that_takes_ten_times_as_long_as_its_like_may_be_stuck() {
+fn attempt_is_stuck_after_ten_times_mean_run_time() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(job(1));
@@ -274,7 +274,7 @@ fn an_attempt_that_takes_ten_times_as_long_as_its_like_may_be_stuck() {
 }
 
 #[test]
-fn times_out_of_range_are_refused() {
+fn out_of_range_heartbeat_timeout_and_deadline_are_rejected() {
     let mut bed = Harness::new();
     for (spec, field) in [
         (long(1, 3_000_000, 0), "heartbeat_timeout"),
@@ -289,7 +289,7 @@ fn times_out_of_range_are_refused() {
 }
 
 #[test]
-fn a_unique_job_that_no_worker_received_still_expires() {
+fn undelivered_unique_job_still_expires() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     let mut spec = job(1);

@@ -17,7 +17,7 @@ fn later(id: u128, start: Start) -> JobSpec {
 }
 
 #[test]
-fn a_job_starts_before_its_time_whatever_it_waits_for() {
+fn run_now_ends_delay_scheduled_time_and_backoff() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
@@ -45,7 +45,7 @@ fn a_job_starts_before_its_time_whatever_it_waits_for() {
 }
 
 #[test]
-fn pauses_order_limits_and_expiry_hold() {
+fn run_now_respects_pauses_ordering_limits_and_expiry() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Queue, "q", None, 1);
     bed.open(1, 9);
@@ -86,7 +86,7 @@ fn pauses_order_limits_and_expiry_hold() {
 }
 
 #[test]
-fn what_is_not_the_tenants_or_too_much_is_refused() {
+fn run_now_ignores_other_tenants_and_rejects_invalid_requests() {
     let mut bed = Harness::new();
     bed.enqueue(later(1, Start::After(60_000)));
     bed.set_tenant("other", TenantSettings::default());
@@ -105,7 +105,7 @@ fn what_is_not_the_tenants_or_too_much_is_refused() {
 }
 
 #[test]
-fn a_drained_worker_ends_what_it_has_and_gets_nothing_more() {
+fn drained_worker_finishes_its_jobs_and_receives_no_more() {
     let mut bed = Harness::new();
     bed.open(1, 5);
     bed.enqueue(job(1));

@@ -76,7 +76,7 @@ fn a_stored_event_counts_for_every_job_that_receives_it() {
 }
 
 #[test]
-fn entries_below_the_third_level_have_no_budget() {
+fn entries_below_third_release_level_have_no_budget() {
     let mut bed = limited(SECOND_RELEASE);
     publish(&mut bed);
     assert!(!is_memory_full(&enqueue_many(&mut bed, waiting(200), false)));
@@ -223,7 +223,7 @@ fn errors_are_truncated_when_memory_is_exhausted() {
 }
 
 #[test]
-fn a_tenant_at_its_share_can_replace_a_job_with_one_child_but_not_two() {
+fn tenant_at_memory_share_can_add_one_child_only() {
     let mut bed = limited(LEVEL_MAX);
     let jobs = (1..=200).map(|id| large(job(id), PAYLOAD)).collect();
     bed.one(Command::EnqueueMany {

@@ -32,7 +32,7 @@ fn done(bed: &Harness, job: u128) -> Option<u64> {
 }
 
 #[test]
-fn the_next_attempt_receives_the_checkpoint_and_begins_its_progress_anew() {
+fn next_attempt_receives_checkpoint_and_resets_progress() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
@@ -71,7 +71,7 @@ fn the_next_attempt_receives_the_checkpoint_and_begins_its_progress_anew() {
 }
 
 #[test]
-fn the_checkpoint_of_a_later_attempt_counts_whatever_the_clocks_of_nodes_show() {
+fn later_attempt_replaces_checkpoint_despite_clock_skew() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(job(1));
@@ -87,7 +87,7 @@ fn the_checkpoint_of_a_later_attempt_counts_whatever_the_clocks_of_nodes_show() 
 }
 
 #[test]
-fn progress_never_goes_back_and_what_comes_late_changes_nothing() {
+fn decreasing_progress_and_stale_notes_are_ignored() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
@@ -115,7 +115,7 @@ fn progress_never_goes_back_and_what_comes_late_changes_nothing() {
 }
 
 #[test]
-fn the_end_is_expected_by_progress_or_else_by_the_kind() {
+fn expected_end_uses_progress_or_mean_run_time() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
@@ -163,7 +163,7 @@ fn log(bed: &mut Harness, said_at: u64, lines: Option<Box<NewLines>>) {
 }
 
 #[test]
-fn lines_are_kept_once_with_their_attempt_and_go_with_the_job() {
+fn log_lines_are_deduplicated_and_move_to_history() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
@@ -189,7 +189,7 @@ fn lines_are_kept_once_with_their_attempt_and_go_with_the_job() {
 }
 
 #[test]
-fn the_oldest_lines_leave_first_and_are_counted() {
+fn oldest_lines_are_dropped_first_and_counted() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
@@ -224,7 +224,7 @@ fn the_oldest_lines_leave_first_and_are_counted() {
 }
 
 #[test]
-fn notes_that_are_merged_say_all_lines() {
+fn merged_notes_contain_all_lines() {
     let mut note = Note::heartbeat(JobId(1), LeaseId { index: 1, position: 0 });
     let more = |counted, before, texts: &[&str]| Note {
         lines: lines(counted, before, texts),

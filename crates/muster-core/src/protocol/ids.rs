@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_short_and_plain() {
+    fn is_name_checks_length_and_characters() {
         for good in ["mail.send-v2_x", "_system", &"a".repeat(128)] {
             assert!(is_name(good), "{good:?}");
         }
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fence_keeps_the_order_and_comes_back() {
+    fn fence_preserves_order_and_round_trips() {
         let leases = [(0, 0), (0, 1), (1, 0), (1, 5), (2, 0xff_ffff), (3, 0)]
             .map(|(index, position)| LeaseId { index, position });
         for pair in leases.windows(2) {

@@ -81,7 +81,7 @@ mod tests {
     use crate::storage::row::Changes;
 
     #[test]
-    fn the_oldest_are_forgotten_and_the_floor_tells() {
+    fn evicting_oldest_requests_raises_floor() {
         let mut requests = Requests::default();
         let row = |number: u64| RequestRow {
             index: number / 2,

@@ -106,7 +106,7 @@ mod tests {
     use crate::testing::Harness;
 
     #[test]
-    fn the_first_token_key_is_kept() {
+    fn first_token_key_is_not_replaced() {
         let mut bed = Harness::new();
         for byte in [1, 2] {
             bed.one(SettingsCommand::InitTokenKey(SigningKey([byte; 32])).into());

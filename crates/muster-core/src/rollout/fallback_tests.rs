@@ -336,7 +336,7 @@ fn the_upgrade_continues_waits_and_enables_the_option() {
 }
 
 #[test]
-fn departures_of_stable_workers_are_limited_and_do_not_displace_those_of_the_canary() {
+fn stable_departures_are_limited_and_never_displace_canary_departures() {
     let mut bed = started(9, with_grace(100));
     close(&mut bed, CANARY);
     bed.enqueue(job(1));

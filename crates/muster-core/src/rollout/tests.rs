@@ -207,7 +207,7 @@ fn jobs_wait_only_for_disconnected_workers_that_would_accept_them() {
 }
 
 #[test]
-fn a_retired_build_runs_stable_jobs_only_while_the_promoted_one_has_no_workers() {
+fn retired_build_runs_only_while_promoted_build_has_no_workers() {
     let mut bed = started(99, settings("v2", 0));
     change(&mut bed, RolloutAction::Promote);
     connect(&mut bed, 3, "v3", 99);
@@ -240,7 +240,7 @@ fn an_active_rollout_overrides_a_finished_one_but_keeps_its_exclusion() {
 }
 
 #[test]
-fn a_promotion_does_not_strand_other_jobs_that_wait_for_the_same_limit() {
+fn promotion_does_not_strand_jobs_parked_at_same_limit() {
     let mut bed = Harness::new();
     connect(&mut bed, STABLE, "v1", 9);
     connect(&mut bed, CANARY, "v2", 0);

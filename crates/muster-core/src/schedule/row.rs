@@ -286,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn instants_are_written_as_people_do() {
+    fn times_are_formatted_as_rfc_3339() {
         for (instant, text) in [
             (0, "1970-01-01T00:00:00Z"),
             (951_782_399_000, "2000-02-28T23:59:59Z"),
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn the_job_of_a_tick_follows_from_schedule_and_instant() {
+    fn job_id_is_derived_from_schedule_and_tick_time() {
         let at = 1_798_761_599_000;
         let id = scheduled_job(7, at, 0);
         assert_eq!(id, scheduled_job(7, at, 0));

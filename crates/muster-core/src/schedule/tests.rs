@@ -99,7 +99,7 @@ fn live(bed: &Harness) -> Vec<JobId> {
 }
 
 #[test]
-fn a_tick_makes_one_job_whoever_leads() {
+fn tick_creates_one_job_across_leader_changes() {
     let mut bed = bed(Overlap::Skip);
     let id = view(&bed).row.id;
     bed.now = bed.core.next_schedule().expect("there is a next one");
@@ -118,7 +118,7 @@ fn a_tick_makes_one_job_whoever_leads() {
 }
 
 #[test]
-fn instants_that_have_not_come_or_go_back_are_not_taken() {
+fn future_and_out_of_order_ticks_are_ignored() {
     let mut bed = bed(Overlap::Allow);
     let next = bed.core.next_schedule().expect("there is a next one");
     for run in [vec![next], vec![next - 10_000, next - 11_000], vec![next - 20_000]] {
@@ -129,7 +129,7 @@ fn instants_that_have_not_come_or_go_back_are_not_taken() {
 }
 
 #[test]
-fn what_becomes_of_a_tick_while_another_runs_is_the_schedules_choice() {
+fn overlap_policy_decides_whether_tick_runs_waits_or_is_skipped() {
     let ends = |bed: &mut Harness, job: JobId| {
         bed.end(job.0, succeeded());
     };
@@ -162,7 +162,7 @@ fn what_becomes_of_a_tick_while_another_runs_is_the_schedules_choice() {
 }
 
 #[test]
-fn a_tick_may_cancel_the_run_before_it() {
+fn cancel_running_cancels_previous_run() {
     let mut bed = bed(Overlap::CancelRunning);
     let id = view(&bed).row.id;
     let times: Vec<_> = (0..3).map(|_| tick(&mut bed)).collect();
@@ -174,7 +174,7 @@ fn a_tick_may_cancel_the_run_before_it() {
 }
 
 #[test]
-fn a_paused_schedule_rests_and_says_so() {
+fn paused_schedule_skips_ticks_and_records_them() {
     let mut bed = bed(Overlap::BufferAll);
     let times = [tick(&mut bed), tick(&mut bed)];
     bed.one(pause(true));
@@ -201,7 +201,7 @@ fn a_paused_schedule_rests_and_says_so() {
 }
 
 #[test]
-fn somebody_may_run_it_now_and_for_the_past() {
+fn schedule_can_be_triggered_and_backfilled() {
     let mut bed = bed(Overlap::Skip);
     tick(&mut bed);
     let (tenant, name) = (Name::from("default"), Name::from("s"));
@@ -247,7 +247,7 @@ fn somebody_may_run_it_now_and_for_the_past() {
 }
 
 #[test]
-fn a_run_waits_for_room_in_the_quota() {
+fn run_waits_until_quota_admits_it() {
     let mut bed = bed(Overlap::Skip);
     let jobs_max = |jobs_max| Command::ChangeTenant {
         name: "default".into(),
@@ -269,7 +269,7 @@ fn a_run_waits_for_room_in_the_quota() {
 }
 
 #[test]
-fn other_times_count_from_now_on_and_lose_no_tick_that_is_due() {
+fn new_timing_applies_from_now_and_keeps_due_tick() {
     let mut bed = bed(Overlap::Skip);
     let next = bed.core.next_schedule().expect("there is a next one");
     let mut other = spec(Overlap::Skip);
@@ -286,7 +286,7 @@ fn other_times_count_from_now_on_and_lose_no_tick_that_is_due() {
 }
 
 #[test]
-fn newer_zones_and_other_days_bring_other_instants() {
+fn newer_zone_rules_and_calendar_changes_recompute_ticks() {
     let mut bed = bed(Overlap::Skip);
     let calendar = |days: &[Day]| ScheduleCommand::SetCalendar {
         tenant: "default".into(),
@@ -329,7 +329,7 @@ fn newer_zones_and_other_days_bring_other_instants() {
 }
 
 #[test]
-fn what_makes_no_schedule_is_refused() {
+fn invalid_schedules_are_rejected() {
     let mut bed = bed(Overlap::Skip);
     let good = spec(Overlap::Skip);
     assert_eq!(
@@ -379,7 +379,7 @@ fn what_makes_no_schedule_is_refused() {
 }
 
 #[test]
-fn a_deleted_schedule_leaves_its_jobs_and_comes_back_as_another() {
+fn deleted_schedule_keeps_jobs_and_is_recreated_with_new_id() {
     let mut bed = bed(Overlap::Skip);
     tick(&mut bed);
     let (first, jobs) = (view(&bed).row.id, live(&bed));
@@ -399,7 +399,7 @@ fn a_deleted_schedule_leaves_its_jobs_and_comes_back_as_another() {
 
 /// Each tick is delayed by less than a second, and the delays vary.
 #[test]
-fn jitter_follows_from_schedule_and_instant() {
+fn jitter_is_derived_from_schedule_and_tick_time() {
     let mut bed = Harness::new();
     let mut spread = spec(Overlap::Allow);
     spread.jitter = 1_000;
@@ -417,7 +417,7 @@ fn jitter_follows_from_schedule_and_instant() {
 }
 
 #[test]
-fn a_tick_that_meets_the_holder_of_its_unique_key_holds_up_no_later_one() {
+fn unique_key_conflict_does_not_block_later_ticks() {
     let only = |id| unique(id, "report", crate::Until::Finished, crate::OnConflict::ReturnExisting);
     let mut bed = bed(Overlap::Skip);
     bed.one(set(
@@ -437,7 +437,7 @@ fn a_tick_that_meets_the_holder_of_its_unique_key_holds_up_no_later_one() {
 }
 
 #[test]
-fn runs_of_different_schedules_for_one_instant_have_different_ids() {
+fn simultaneous_runs_of_different_schedules_have_distinct_ids() {
     // Schedule ids and nonces both come from log indexes, so they differ in the same few bits.
     let numbers = || (1..100_u64).map(|index| index << 20);
     let runs: Vec<_> = numbers()
@@ -447,7 +447,7 @@ fn runs_of_different_schedules_for_one_instant_have_different_ids() {
 }
 
 #[test]
-fn a_tick_whose_id_a_caller_took_holds_up_no_later_one() {
+fn job_id_taken_by_caller_does_not_block_later_ticks() {
     let mut bed = bed(Overlap::Skip);
     let taken = scheduled_job(view(&bed).row.id, 1_010_000, 0);
     bed.one(Command::Enqueue(Box::new(JobSpec { id: taken, ..job(0) })));
@@ -458,7 +458,7 @@ fn a_tick_whose_id_a_caller_took_holds_up_no_later_one() {
 }
 
 #[test]
-fn so_many_ticks_wait_for_room_and_no_more() {
+fn number_of_ticks_waiting_for_quota_is_limited() {
     let mut bed = bed(Overlap::Allow);
     bed.enqueue(job(5));
     bed.jobs_max(1);
@@ -479,7 +479,7 @@ fn so_many_ticks_wait_for_room_and_no_more() {
 }
 
 #[test]
-fn a_tick_of_a_suspended_tenant_cancels_nothing() {
+fn tick_of_suspended_tenant_cancels_nothing() {
     let mut bed = bed(Overlap::CancelRunning);
     let first = tick(&mut bed);
     let running = scheduled_job(view(&bed).row.id, first, 0);
@@ -490,7 +490,7 @@ fn a_tick_of_a_suspended_tenant_cancels_nothing() {
 }
 
 #[test]
-fn a_clock_that_is_set_back_by_hours_is_followed_and_one_by_less_repeats_no_tick() {
+fn only_large_clock_setback_rewinds_schedule() {
     let set_back = |bed: &mut Harness, by: Millis| {
         let offset = -by.cast_signed();
         bed.one(Command::Cluster(crate::ClusterCommand::SetClock { offset }.into()));
@@ -514,7 +514,7 @@ fn a_clock_that_is_set_back_by_hours_is_followed_and_one_by_less_repeats_no_tick
 }
 
 #[test]
-fn runs_go_on_whose_forerunner_a_waiting_run_of_another_schedule_superseded() {
+fn schedules_that_supersede_each_other_keep_running() {
     let mut bed = Harness::new();
     let superseding = ScheduleSpec {
         job: unique(0, "k", crate::Until::Finished, crate::OnConflict::Supersede),

@@ -57,7 +57,7 @@ fn every_event_of_a_job_is_counted_once() {
 }
 
 #[test]
-fn a_closed_minute_stays_readable_until_the_checkpoint_after_its_own() {
+fn closed_minute_stays_in_memory_until_following_checkpoint() {
     let mut bed = Harness::new();
     bed.enqueue(job(1));
     bed.now += MINUTE;

@@ -32,7 +32,7 @@ fn given(bed: &Harness) -> Vec<String> {
 }
 
 #[test]
-fn a_job_with_another_payload_begins_anew() {
+fn replacing_payload_clears_steps_and_checkpoint() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(unique(1, "k", Until::Finished, OnConflict::Replace));
@@ -52,7 +52,7 @@ fn a_job_with_another_payload_begins_anew() {
 }
 
 #[test]
-fn the_next_attempt_gets_the_steps_and_a_stale_one_adds_none() {
+fn next_attempt_receives_steps_and_stale_lease_adds_none() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(job(1));
@@ -97,7 +97,7 @@ fn the_next_attempt_gets_the_steps_and_a_stale_one_adds_none() {
 }
 
 #[test]
-fn steps_have_bounds() {
+fn step_names_sizes_and_count_are_limited() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(job(1));

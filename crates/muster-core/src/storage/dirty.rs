@@ -420,7 +420,7 @@ mod tests {
 
     /// The harness verifies that the surviving rows are still written.
     #[test]
-    fn marks_of_what_came_and_went_take_no_room() {
+    fn marks_of_removed_entries_are_compacted() {
         let mut bed = Harness::new();
         let pause = |kind: u32, paused| Command::PauseKind {
             tenant: "default".into(),
@@ -452,7 +452,7 @@ mod tests {
 
     /// The changes consist of two live jobs, three jobs that finished in two entries, and four tenants.
     #[test]
-    fn what_there_may_be_much_of_is_taken_in_parts() {
+    fn take_some_splits_jobs_and_tenants_into_chunks() {
         let mut bed = Harness::new();
         bed.core.take_changes();
         for tenant in ["a", "b", "c"] {
@@ -483,7 +483,7 @@ mod tests {
 
     /// Pauses and resumes many kinds once, and then two of them repeatedly.
     #[test]
-    fn nor_do_marks_of_what_often_changed() {
+    fn repeated_changes_do_not_accumulate_marks() {
         let mut bed = Harness::new();
         for tenant in ["a", "b", "c", "d", "e"] {
             bed.set_tenant(tenant, TenantSettings::default());
@@ -505,7 +505,7 @@ mod tests {
     /// This holds even if the row was marked several times, or if a job was evicted and enqueued again with the same
     /// id.
     #[test]
-    fn what_changed_is_written_once() {
+    fn changed_row_is_written_once() {
         let mut bed = Harness::new();
         bed.enqueue(job(1));
         bed.one(Command::Cancel {
@@ -521,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_deleted_once() {
+    fn row_is_deleted_once() {
         let mut marks = DirtyKeys::default();
         let mut change = |there: &[bool]| {
             for there in there {

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn only_rows_that_were_written_are_deleted() {
+    fn only_written_rows_are_deleted() {
         let mut rows = Rows::default();
         rows.insert(node(1));
         rows.insert(node(2));
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restored_row_is_written_again_when_it_changes() {
+    fn restored_row_is_rewritten_when_changed() {
         let mut rows = Rows::default();
         rows.restore(node(1)).unwrap();
         assert!(rows.restore(node(1)).is_err());

@@ -189,7 +189,7 @@ fn a_confirmation_needs_the_current_lease_and_the_owner() {
 }
 
 #[test]
-fn reported_crashes_lead_to_an_own_process_and_name_the_cause() {
+fn repeated_process_crashes_require_own_process_and_report_cause() {
     let mut bed = Harness::new();
     let mut spec = job(1);
     spec.options.max_attempts = 1;

@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_a_suspended_tenant_is_accepted_or_started() {
+    fn suspended_tenant_cannot_enqueue_or_start_jobs() {
         let mut bed = Harness::new();
         bed.set_tenant("shop", TenantSettings::default());
         bed.open(1, 1);
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn running_jobs_are_asked_to_stop() {
+    fn stop_jobs_requests_cancellation_of_running_jobs() {
         let mut bed = Harness::new();
         bed.set_tenant("shop", TenantSettings::default());
         bed.open(1, 5);
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_leaves_nothing_and_its_name_begins_anew() {
+    fn purge_removes_all_data_and_frees_name() {
         let mut bed = Harness::new();
         full(&mut bed);
         bed.enqueue(job(100));
@@ -527,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_go_so_many_at_a_time() {
+    fn tenant_is_emptied_in_chunks() {
         let mut bed = Harness::new();
         bed.set_tenant("shop", TenantSettings::default());
         bed.all((1..=2_500).map(|id| enqueue("shop", id)).collect());
@@ -539,7 +539,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clusters_own_tenants_stay() {
+    fn built_in_tenants_cannot_be_purged() {
         let mut bed = Harness::new();
         bed.enqueue(job(1));
         suspend(&mut bed, "default");
@@ -558,7 +558,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_that_named_a_purged_tenant_gets_no_jobs_of_the_next_one() {
+    fn worker_of_purged_tenant_does_not_serve_its_successor() {
         let mut bed = Harness::new();
         bed.set_tenant("shop", TenantSettings::default());
         let mut worker = hello(1, 0);

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn no_window_has_more_than_burst_and_rate() {
+    fn no_window_exceeds_burst_plus_rate() {
         for (count, period, burst, costs) in [
             (1, 1, 1, &[1][..]),
             (3, 1000, 1, &[1]),
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_full_rate_is_reached() {
+    fn full_rate_is_reached() {
         let limit = RateLimit {
             count: 7,
             period: 1000,
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_costs_more_than_the_burst_never_starts() {
+    fn cost_above_burst_is_never_admitted() {
         let limit = RateLimit {
             count: 1,
             period: 10,
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_level_is_what_can_be_taken() {
+    fn level_equals_available_tokens() {
         let limit = RateLimit {
             count: 2,
             period: 1000,
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_limit_keeps_what_was_used() {
+    fn changing_limit_preserves_consumed_tokens() {
         let old = RateLimit {
             count: 1,
             period: 1000,

@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn run_times_are_kept_of_so_many_kinds() {
+    fn run_times_are_tracked_for_limited_number_of_kinds() {
         let mut kinds = Kinds::default();
         let name = |kind: usize| Name::from(kind.to_string().as_str());
         let numbers: Vec<KindRef> = (0..=KINDS_MAX + 1).map(|kind| kinds.hold(&name(kind))).collect();

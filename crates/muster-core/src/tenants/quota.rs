@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_is_added_and_what_does_not_changes_nothing() {
+    fn usage_changes_only_when_job_is_admitted() {
         let quota = Quota {
             jobs_max: 2,
             bytes_max: 100,
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_never_fit_is_not_to_be_tried_again() {
+    fn call_larger_than_quota_is_not_retryable() {
         let quota = Quota {
             jobs_max: 2,
             bytes_max: 100,
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_says_when_the_next_one_fits() {
+    fn rate_rejection_reports_retry_delay() {
         let quota = Quota {
             enqueue_rate: Some(RateLimit {
                 count: 10,
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn no_quota_bounds_nothing() {
+    fn default_quota_admits_everything() {
         let quota = Quota::default();
         assert!(quota.is_unbounded());
         let mut now = used(u64::MAX - 1, u64::MAX);

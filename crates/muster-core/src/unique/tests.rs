@@ -37,7 +37,7 @@ fn payload(bed: &Harness, job: u128) -> Bytes {
 
 /// Every unsuccessful outcome releases the key in the same entry. The harness checks for keys without a holder.
 #[test]
-fn a_key_is_free_however_its_job_ends() {
+fn key_is_released_in_every_final_state() {
     let ends: [fn(&mut Harness); 7] = [
         |bed| assert_eq!(bed.one(cancel(1)), Reply::Cancelled(JobState::Cancelled)),
         |bed| {
@@ -94,7 +94,7 @@ fn a_key_is_free_however_its_job_ends() {
 }
 
 #[test]
-fn a_key_is_of_a_kind_in_a_tenant() {
+fn key_is_scoped_to_tenant_and_kind() {
     let mut bed = Harness::new();
     bed.set_tenant("acme", TenantSettings::default());
     let first = unique(1, "k", Until::Finished, OnConflict::Reject);
@@ -113,7 +113,7 @@ fn a_key_is_of_a_kind_in_a_tenant() {
 }
 
 #[test]
-fn a_start_frees_a_key_that_is_taken_until_then() {
+fn start_releases_key_held_until_started() {
     let mut bed = Harness::new();
     let (until, policy) = (Until::Started, OnConflict::Reject);
     assert_eq!(call(&mut bed, 1, until, policy), Ok((1, false)));
@@ -125,7 +125,7 @@ fn a_start_frees_a_key_that_is_taken_until_then() {
 }
 
 #[test]
-fn a_waiting_job_takes_the_payload_and_a_repeat_changes_nothing() {
+fn merge_replaces_waiting_payload_and_is_idempotent() {
     let mut bed = Harness::new();
     let later = |id, policy, delay| JobSpec {
         start: Start::After(delay),
@@ -162,7 +162,7 @@ fn a_waiting_job_takes_the_payload_and_a_repeat_changes_nothing() {
 
 /// The job is the only available one in its lane, and debouncing postpones it.
 #[test]
-fn a_debounced_job_waits_again() {
+fn debouncing_makes_available_job_scheduled_again() {
     let mut bed = Harness::new();
     bed.enqueue(unique(1, "k", Until::Started, OnConflict::Debounce));
     assert_eq!(bed.state(1), Some(JobState::Available));
@@ -175,7 +175,7 @@ fn a_debounced_job_waits_again() {
 }
 
 #[test]
-fn one_job_waits_for_a_running_holder_and_later_calls_change_it() {
+fn later_enqueues_merge_into_job_behind_running_holder() {
     for policy in [OnConflict::Replace, OnConflict::Debounce] {
         let mut bed = Harness::new();
         bed.open(1, 9);
@@ -211,7 +211,7 @@ fn one_job_waits_for_a_running_holder_and_later_calls_change_it() {
 }
 
 #[test]
-fn a_superseded_job_is_cancelled_and_the_new_one_starts_after_it() {
+fn supersede_cancels_holder_before_new_job_starts() {
     let mut bed = Harness::new();
     let supersede = |bed: &mut Harness, id| call(bed, id, Until::Finished, OnConflict::Supersede);
     assert_eq!(supersede(&mut bed, 1), Ok((1, false)));
@@ -240,7 +240,7 @@ fn a_superseded_job_is_cancelled_and_the_new_one_starts_after_it() {
 }
 
 #[test]
-fn who_supersedes_a_running_job_waits_for_its_end_and_not_for_its_time() {
+fn superseding_job_waits_for_holder_not_key_expiry() {
     for time in [1_000, 3_600_000] {
         let mut bed = Harness::new();
         bed.open(1, 9);
@@ -259,7 +259,7 @@ fn who_supersedes_a_running_job_waits_for_its_end_and_not_for_its_time() {
 }
 
 #[test]
-fn a_key_taken_for_a_time_is_free_to_the_millisecond() {
+fn timed_key_expires_at_exact_millisecond() {
     let mut bed = Harness::new();
     let (until, reject) = (Until::For(60_000), OnConflict::Reject);
     bed.open(1, 9);
@@ -282,7 +282,7 @@ fn a_key_taken_for_a_time_is_free_to_the_millisecond() {
 }
 
 #[test]
-fn a_dead_job_is_not_revived_over_a_later_one() {
+fn redrive_does_not_supersede_later_job() {
     let mut bed = Harness::new();
     let spec = |id| unique(id, "k", Until::Finished, OnConflict::Supersede);
     bed.open(1, 1);
@@ -307,7 +307,7 @@ fn a_dead_job_is_not_revived_over_a_later_one() {
 }
 
 #[test]
-fn all_or_nothing_counts_keys_that_earlier_items_take() {
+fn all_or_nothing_detects_conflicts_between_items() {
     let mut bed = Harness::new();
     let spec = |id, policy| unique(id, "k", Until::Finished, policy);
     let many = |jobs| Command::EnqueueMany {
@@ -335,7 +335,7 @@ fn all_or_nothing_counts_keys_that_earlier_items_take() {
 
 /// The tenant's quota is one job, which a replacing or superseding job can reuse.
 #[test]
-fn a_job_that_takes_anothers_place_takes_it_in_the_quota() {
+fn replacing_or_superseding_needs_no_extra_quota() {
     let mut bed = Harness::new();
     let quota = Quota {
         jobs_max: 1,

@@ -81,7 +81,7 @@ fn dead() -> AttemptOutcome {
 }
 
 #[test]
-fn a_job_starts_in_the_entry_in_which_the_last_parent_ends_and_gets_the_results() {
+fn job_starts_with_parent_results_when_last_parent_finishes() {
     use Need::Succeeded;
     let mut bed = Harness::new();
     bed.open(1, 9);
@@ -110,7 +110,7 @@ fn a_job_starts_in_the_entry_in_which_the_last_parent_ends_and_gets_the_results(
 }
 
 #[test]
-fn a_failure_runs_its_branch_and_cancels_the_others() {
+fn failure_runs_failure_branch_and_cancels_others() {
     use Need::{Ended, Failed, Succeeded};
     let mut bed = Harness::new();
     bed.open(1, 9);
@@ -164,7 +164,7 @@ fn a_failure_runs_its_branch_and_cancels_the_others() {
 }
 
 #[test]
-fn a_long_chain_is_cancelled_in_one_entry() {
+fn long_chain_is_cancelled_in_one_entry() {
     let mut bed = Harness::new();
     let chain = (0..ranges::WORKFLOW_JOBS_MAX as u32).map(|position| match position {
         0 => member(0, &[]),
@@ -180,7 +180,7 @@ fn a_long_chain_is_cancelled_in_one_entry() {
 }
 
 #[test]
-fn times_of_a_job_begin_with_the_end_of_its_parents() {
+fn delay_and_expiry_start_when_parents_finish() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     let mut jobs = graph(&[&[], &[(0, Need::Succeeded)], &[(0, Need::Succeeded)]]);
@@ -201,7 +201,7 @@ fn times_of_a_job_begin_with_the_end_of_its_parents() {
 }
 
 #[test]
-fn jobs_of_one_ordering_key_do_not_wait_for_each_other_in_a_circle() {
+fn steps_sharing_ordering_key_do_not_deadlock() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     let mut jobs = graph(&[&[], &[(0, Need::Succeeded)], &[]]);
@@ -217,7 +217,7 @@ fn jobs_of_one_ordering_key_do_not_wait_for_each_other_in_a_circle() {
 }
 
 #[test]
-fn a_repeat_changes_nothing_and_another_graph_is_refused() {
+fn duplicate_run_is_idempotent_and_different_graph_is_rejected() {
     let mut bed = Harness::new();
     let jobs = graph(&[&[], &[(0, Need::Succeeded)]]);
     assert_eq!(
@@ -233,7 +233,7 @@ fn a_repeat_changes_nothing_and_another_graph_is_refused() {
 }
 
 #[test]
-fn what_is_no_graph_is_refused() {
+fn invalid_graphs_are_rejected() {
     use Need::Succeeded;
     let mut bed = Harness::new();
     let mut refused = |jobs: Vec<JobSpec>| match bed.one(run(jobs)) {
@@ -264,7 +264,7 @@ fn what_is_no_graph_is_refused() {
 }
 
 #[test]
-fn all_jobs_fit_into_the_quota_or_none_is_accepted() {
+fn workflow_over_quota_is_rejected_atomically() {
     let mut bed = Harness::new();
     let quota = Quota {
         jobs_max: 2,
@@ -283,7 +283,7 @@ fn all_jobs_fit_into_the_quota_or_none_is_accepted() {
 }
 
 #[test]
-fn a_cancel_ends_what_waits_and_tells_what_runs() {
+fn cancel_finishes_waiting_jobs_and_notifies_running_ones() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     bed.one(run(graph(&[&[], &[], &[(0, Need::Ended)]])));
@@ -301,7 +301,7 @@ fn a_cancel_ends_what_waits_and_tells_what_runs() {
 }
 
 #[test]
-fn a_retry_runs_what_failed_and_what_was_behind_it() {
+fn retry_reruns_failed_steps_and_their_dependants() {
     use Need::Succeeded;
     let mut bed = Harness::new();
     bed.open(1, 9);
@@ -360,7 +360,7 @@ fn a_retry_runs_what_failed_and_what_was_behind_it() {
 }
 
 #[test]
-fn a_job_gets_so_much_of_the_results_and_the_rest_by_id() {
+fn parent_results_beyond_size_limit_are_omitted() {
     let mut bed = Harness::new();
     bed.open(1, 99);
     let mut jobs: Vec<JobSpec> = (0..18).map(|position| member(position, &[])).collect();
@@ -381,7 +381,7 @@ fn a_job_gets_so_much_of_the_results_and_the_rest_by_id() {
 }
 
 #[test]
-fn a_purged_tenant_has_no_workflows() {
+fn purge_removes_workflows_of_tenant() {
     let mut bed = Harness::new();
     bed.set_tenant("shop", TenantSettings::default());
     let mut jobs = graph(&[&[], &[(0, Need::Ended)]]);
@@ -412,7 +412,7 @@ fn a_purged_tenant_has_no_workflows() {
 
 /// In random graphs with random outcomes, a job runs exactly if all its dependencies are satisfied.
 #[test]
-fn random_graphs_come_to_what_their_edges_say() {
+fn random_graphs_run_exactly_jobs_with_satisfied_dependencies() {
     let mut random = 0x9e37_79b9_7f4a_7c15_u64;
     let mut next = |below: u64| {
         random ^= random << 13;
@@ -465,7 +465,7 @@ fn random_graphs_come_to_what_their_edges_say() {
 }
 
 #[test]
-fn a_restored_cluster_decides_about_the_children_of_what_it_ends() {
+fn new_cluster_resolves_dependants_of_jobs_it_finishes() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     bed.one(run(graph(&[&[], &[(0, Need::Ended)]])));
@@ -478,14 +478,14 @@ fn a_restored_cluster_decides_about_the_children_of_what_it_ends() {
 }
 
 #[test]
-fn a_list_may_go_on_from_any_id() {
+fn listing_can_resume_from_any_id() {
     let mut bed = Harness::new();
     bed.one(run(graph(&[&[]])));
     assert_eq!(bed.core.workflows(TenantId(1), Some(JobId(0))).count(), 0);
 }
 
 #[test]
-fn a_retried_job_that_waits_for_parents_does_not_stand_before_them_in_its_order() {
+fn retried_child_does_not_precede_parent_in_ordering_key() {
     let ordered = |id: fn(JobId) -> JobId| {
         let strict = |job: JobSpec| JobSpec {
             id: id(job.id),
@@ -527,7 +527,7 @@ fn a_retried_job_that_waits_for_parents_does_not_stand_before_them_in_its_order(
 }
 
 #[test]
-fn errors_of_parents_count_like_their_results() {
+fn parent_errors_count_towards_result_size_limit() {
     const PARENTS: u32 = 300;
     let mut bed = Harness::new();
     bed.open(1, 999);
@@ -556,13 +556,13 @@ fn errors_of_parents_count_like_their_results() {
 }
 
 #[test]
-fn workflows_whose_ids_are_counted_up_share_no_job() {
+fn workflows_with_consecutive_ids_have_distinct_job_ids() {
     let ids = (0..100).flat_map(|number| (0..100).map(move |position| JobId(FLOW.0 + number).member(position)));
     assert_eq!(ids.collect::<std::collections::BTreeSet<_>>().len(), 10_000);
 }
 
 #[test]
-fn any_failed_runs_after_a_failure_anywhere_and_finally_always() {
+fn any_failed_runs_after_any_failure_and_finally_always_runs() {
     use Need::{AnyFailed, Finally, Succeeded};
     let steps = || {
         let all = |need, count| (0..count).map(|position| (position, need)).collect::<Vec<_>>();
@@ -587,7 +587,7 @@ fn any_failed_runs_after_a_failure_anywhere_and_finally_always() {
 }
 
 #[test]
-fn a_failure_step_runs_although_its_dependency_holds_their_strict_key() {
+fn failure_step_bypasses_ordering_key_held_by_dead_parent() {
     let started = before_and_after(|bed| {
         bed.open(1, 9);
         bed.one(run(graph(&[&[], &[(0, Need::Failed)]])
@@ -602,7 +602,7 @@ fn a_failure_step_runs_although_its_dependency_holds_their_strict_key() {
 }
 
 #[test]
-fn a_retry_replaces_steps_that_are_blocked_behind_a_dead_step_and_keeps_their_order() {
+fn retry_replaces_steps_blocked_behind_dead_step_in_order() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     let mut steps: Vec<_> = graph(&[&[], &[], &[(1, Need::Succeeded)]])

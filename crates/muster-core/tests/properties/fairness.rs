@@ -171,7 +171,7 @@ fn two_saturating_tenants_share_by_weight_within_one_job() {
 }
 
 #[test]
-fn many_slots_share_by_weight_as_well() {
+fn tenants_share_many_slots_by_weight() {
     let mut bench = Bench::new(&[("three", 300), ("one", 100)]);
     bench.enqueue("one", 4_000);
     bench.enqueue("three", 4_000);
@@ -185,7 +185,7 @@ fn many_slots_share_by_weight_as_well() {
 }
 
 #[test]
-fn an_idle_tenant_hoards_no_credit() {
+fn idle_tenant_accumulates_no_credit() {
     let mut bench = Bench::new(&[("busy", 100), ("idle", 100)]);
     bench.enqueue("busy", 2_000);
     bench.credit(1);
@@ -206,7 +206,7 @@ fn an_idle_tenant_hoards_no_credit() {
 }
 
 #[test]
-fn long_jobs_are_charged_what_they_cost() {
+fn long_jobs_are_charged_for_their_run_time() {
     // One tenant's jobs run four times as long as the other's, so with equal weights it starts a quarter as many.
     let mut bench = Bench::new(&[("long", 100), ("short", 100)]);
     bench.enqueue("long", 1_000);

@@ -60,7 +60,7 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn the_core_does_what_its_documentation_says(
+    fn core_matches_model_on_random_histories(
         script in script::script(),
         cut in 0..70usize,
         level in prop_oneof![1 => Just(LEVEL_MIN), 3 => Just(LEVEL_MAX)],

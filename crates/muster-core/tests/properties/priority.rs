@@ -118,7 +118,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: crate::cases(200), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn nothing_starts_before_a_job_that_came_long_enough_before_it(arrivals in arrivals(), aging in 1..6_000_u64) {
+    fn overtaking_is_bounded_by_aging(arrivals in arrivals(), aging in 1..6_000_u64) {
         let order = starts(&arrivals, aging);
         let at = times(&arrivals);
         prop_assert_eq!(order.len(), arrivals.len(), "everything starts");
@@ -137,7 +137,7 @@ proptest! {
     }
 
     #[test]
-    fn strict_and_first_come_orders_keep_their_word(arrivals in arrivals()) {
+    fn strict_and_fifo_orders_are_respected(arrivals in arrivals()) {
         let strict = starts(&arrivals, AGING_STRICT);
         let fifo = starts(&arrivals, 0);
         for order in [&strict, &fifo] {

@@ -307,7 +307,7 @@ proptest! {
     #![proptest_config(Config { cases: crate::cases(300), ..crate::config() })]
 
     #[test]
-    fn each_tick_is_decided_once_whoever_leads(acts in vec(act(), 1..80)) {
+    fn each_tick_is_decided_once_across_leader_changes(acts in vec(act(), 1..80)) {
         let mut run = Run::new();
         for (at, act) in acts.iter().enumerate() {
             if let Err(fault) = run.act(act) {

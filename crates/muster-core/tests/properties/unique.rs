@@ -385,7 +385,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: crate::cases(400), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_unique_key_has_one_holder_and_no_key_is_left_behind(
+    fn unique_key_has_one_holder_and_never_leaks(
         acts in prop::collection::vec((act(), 0..2_500_u64), 1..80)
     ) {
         let mut run = Run::new();

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_public_internet_is_public() {
+    fn special_purpose_addresses_are_not_public() {
         let check = |public: bool, addresses: &[&str]| {
             for address in addresses {
                 let parsed: IpAddr = address.parse().unwrap();
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_that_are_addresses_are_checked_in_every_notation() {
+    fn ip_literals_are_checked_in_every_notation() {
         let private = [
             "http://127.0.0.1/",
             "http://2130706433/",

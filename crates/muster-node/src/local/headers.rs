@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metadata_arrives_whatever_is_in_it() {
+    fn arbitrary_metadata_survives_header_encoding() {
         let given = [
             ("order_id", "17"),
             ("sales area", "Zürich \"8001\"\n"),
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn parents_never_outgrow_their_header() {
+    fn parents_header_never_exceeds_its_limit() {
         let end = |bytes: usize| ParentEnd {
             name: "fetch".into(),
             job: muster_core::JobId(7),

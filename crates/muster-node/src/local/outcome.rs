@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_and_their_meaning() {
+    fn status_codes_map_to_outcomes() {
         check(200, None, "succeeded 8");
         check(204, None, "succeeded 8");
         check(302, None, "http_302 retryable false after 0");
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_429_that_names_no_time_to_come_is_a_failure_that_backs_off() {
+    fn status_429_without_future_retry_after_fails_with_backoff() {
         for useless in ["0", "Wed, 21 Oct 2020 07:28:30 GMT", NOW, "soon", "-1", ""] {
             check(429, Some(useless), "http_429 retryable true after 0");
         }
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_date_counts_by_the_clock_of_the_endpoint() {
+    fn retry_after_date_is_relative_to_endpoint_clock() {
         let headers = [
             (DATE, "Wed, 21 Oct 2026 07:00:00 GMT"),
             (RETRY_AFTER, "Wed, 21 Oct 2026 07:00:05 GMT"),
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_429_closes_the_limit_key_of_the_job() {
+    fn status_429_throttles_limit_key_of_job() {
         let check = |named: Option<&str>, keys: &[&str], expected: Option<&str>| {
             let named_key = named.map(|named| (HeaderName::from_static(LIMIT_KEY), named));
             let headers: Vec<_> = named_key.into_iter().chain([(RETRY_AFTER, "7")]).collect();

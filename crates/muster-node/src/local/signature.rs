@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_openssl_computes_it() {
+    fn signature_matches_openssl() {
         // printf '1700000000.{"a":1}' | openssl dgst -sha256 -hmac topsecret
         assert_eq!(
             signature("topsecret", 1_700_000_000, br#"{"a":1}"#),
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn as_libraries_of_standard_webhooks_compute_it() {
+    fn webhook_signature_matches_standard_webhooks_libraries() {
         let key = webhook_key("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
         let body = br#"{"test": 2432232314}"#;
         assert_eq!(
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_of_any_form_is_a_key() {
+    fn key_is_derived_from_encoded_or_plain_secret() {
         assert_eq!(webhook_key("whsec_AAEC"), [0, 1, 2]);
         assert_eq!(webhook_key("whsec_AAECAw=="), [0, 1, 2, 3]);
         assert_eq!(webhook_key("whsec_AAECAw"), [0, 1, 2, 3], "without padding");

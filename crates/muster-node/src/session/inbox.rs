@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_merge_while_two_flights_are_under_way() {
+    fn frames_merge_while_two_batches_are_in_flight() {
         let mut inbox = Inbox::default();
         inbox.take(frame(0..2, 5));
         let first = flight(&mut inbox);
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_bounded_and_keeps_the_order() {
+    fn batches_are_bounded_and_preserve_order() {
         let mut inbox = Inbox::default();
         inbox.take(frame(0..5, 0));
         let mut sizes = Vec::new();
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn bye_waits_for_all_reports_and_ends_the_hearing() {
+    fn bye_waits_for_reports_and_rejects_later_frames() {
         let mut inbox = Inbox::default();
         inbox.take(SessionInput {
             bye: true,
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_crash_everything_under_way_goes_out_again() {
+    fn recovery_resends_everything_in_flight() {
         let mut inbox = Inbox::default();
         inbox.take(SessionInput {
             quiet: true,

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pause_explains_only_departures_during_it_or_soon_after_it() {
+    fn outage_explains_only_departures_during_or_soon_after_it() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut log = Log::new(at(10));

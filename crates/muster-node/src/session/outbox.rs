@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn outputs_are_cut_and_a_stop_never_overtakes_its_job() {
+    fn outputs_are_split_and_stop_never_overtakes_its_job() {
         let mut outbox = Outbox::new(usize::MAX);
         let jobs = (0..5).map(|index| assignment(index, 400 << 10)).collect();
         outbox.deliver(jobs, vec![stop(4)], Instant::now());
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_is_told_once_to_leave() {
+    fn leave_request_is_sent_once() {
         let mut outbox = Outbox::new(usize::MAX);
         outbox.ask_leave();
         assert!(outbox.take().is_some_and(|output| output.leave));
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_hears_once_that_it_is_drained() {
+    fn drain_notice_is_sent_once() {
         let mut outbox = Outbox::new(usize::MAX);
         assert!(outbox.take().is_none());
         outbox.tell_drained();
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn one_job_larger_than_an_output_still_goes() {
+    fn job_larger_than_output_limit_is_sent_alone() {
         let mut outbox = Outbox::new(usize::MAX);
         outbox.deliver(vec![assignment(1, 8 << 20)], Vec::new(), Instant::now());
         assert_eq!(outbox.take().map(|output| output.jobs.len()), Some(1));
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn an_output_keeps_to_what_the_worker_takes() {
+    fn outputs_respect_worker_message_limit() {
         const TAKES: usize = 64 << 10;
         let mut outbox = Outbox::new(TAKES);
         let now = Instant::now();
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn one_payload_at_a_time_is_fetched_and_a_stop_waits_for_its_job() {
+    fn payloads_download_one_at_a_time_and_stops_wait() {
         let away = |index: u64| {
             let mut job = assignment(index, 0);
             let blob = muster_core::Blob {
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_is_handed_out_once_and_unknown_ones_are_not_stopped() {
+    fn lease_is_delivered_once_and_unknown_leases_are_not_stopped() {
         let mut outbox = Outbox::new(usize::MAX);
         let now = Instant::now();
         outbox.deliver(vec![assignment(1, 0)], Vec::new(), now);

@@ -70,7 +70,7 @@ async fn cluster() -> Vec<Member> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_clock_jumps_starts_ends_and_repeats_no_job() {
+async fn leader_clock_jump_does_not_start_expire_or_rerun_jobs() {
     let members = cluster().await;
     eventually("a leader", || members.iter().any(Member::leads)).await;
     let led = members.iter().position(Member::leads).unwrap();

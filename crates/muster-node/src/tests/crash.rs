@@ -40,7 +40,7 @@ async fn crash(node: &Node, part: Part, panic: impl Message) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_scheduler_comes_back_and_timers_still_fire() {
+async fn scheduler_restarts_and_timers_still_fire() {
     let (node, stand) = start().await;
     let mut session = open(&node, 10_000, 1).await;
     let mut later = spec(1, "work");
@@ -52,7 +52,7 @@ async fn the_scheduler_comes_back_and_timers_still_fire() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_checkpointer_comes_back_and_writes() {
+async fn checkpointer_restarts_and_writes() {
     let (node, stand) = start().await;
     crash(&node, Part::Checkpointer, CheckpointerMsg::Panic).await;
     let before = stand.checkpoints.load(Ordering::SeqCst);
@@ -62,7 +62,7 @@ async fn the_checkpointer_comes_back_and_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_checkpoint_that_fails_ends_the_node() {
+async fn failed_checkpoint_stops_the_node() {
     let (node, stand) = start().await;
     stand.checkpoint_fails.store(true, Ordering::SeqCst);
     stand.enqueue(spec(1, "work"));
@@ -71,7 +71,7 @@ async fn a_checkpoint_that_fails_ends_the_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_survives_its_actor() {
+async fn session_survives_actor_crash() {
     let (node, stand) = start().await;
     let mut session = open(&node, 10_000, 2).await;
     stand.enqueue(spec(1, "work"));
@@ -98,7 +98,7 @@ async fn a_session_survives_its_actor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_whose_actor_crashes_again_and_again_is_closed_without_a_loss() {
+async fn repeated_actor_crashes_close_session_without_counting_attempts() {
     let (node, stand) = start().await;
     let mut session = open(&node, 10_000, 1).await;
     let id = stand.enqueue(spec(1, "work"));
@@ -120,7 +120,7 @@ async fn a_session_whose_actor_crashes_again_and_again_is_closed_without_a_loss(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sessions_survive_their_supervisor() {
+async fn sessions_survive_supervisor_crash() {
     let (node, stand) = start().await;
     let mut session = open(&node, 10_000, 1).await;
     stand.enqueue(spec(1, "work"));
@@ -143,14 +143,14 @@ async fn sessions_survive_their_supervisor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_supervisor_of_local_workers_comes_back() {
+async fn local_worker_supervisor_restarts() {
     let (node, _stand) = start().await;
     crash(&node, Part::LocalWorkers, LocalWorkersMsg::Panic).await;
     node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_actor_that_crashes_again_and_again_ends_the_node() {
+async fn repeated_actor_crashes_stop_the_node() {
     let (node, _stand) = start().await;
     for _ in 0..3 {
         crash(&node, Part::Checkpointer, CheckpointerMsg::Panic).await;

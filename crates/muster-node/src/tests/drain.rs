@@ -21,7 +21,7 @@ fn hello() -> SessionHello {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_is_asked_to_leave_and_its_job_goes_on() {
+async fn worker_is_asked_to_leave_and_its_job_continues() {
     let (node, stand) = start_with(options(), HandlerRegistry::default()).await;
     let mut session = open(&node, 10_000, 2).await;
     let job = stand.enqueue(spec(1, "work"));
@@ -51,7 +51,7 @@ async fn a_worker_is_asked_to_leave_and_its_job_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_stays_is_closed_and_its_attempt_is_not_counted() {
+async fn worker_that_stays_is_closed_without_counting_attempt() {
     let options = NodeOptions {
         session_drain: Duration::from_millis(200),
         ..options()
@@ -69,7 +69,7 @@ async fn a_worker_that_stays_is_closed_and_its_attempt_is_not_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_inside_the_node_rests_until_the_drain_is_over() {
+async fn local_worker_pauses_while_node_is_drained() {
     let worker = EmbeddedWorker::new("embedded")
         .concurrency(1)
         .handle("work", |_| async { Ok(Bytes::new()) });

@@ -158,7 +158,7 @@ pub(super) fn error_message(row: &JobRow) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_is_signed_and_its_answer_is_the_result() {
+async fn request_is_signed_and_response_is_the_result() {
     let server = Server::start(|_, _| Some(answer("200 OK", "", "fine"))).await;
     let (node, stand) = start(worker(format!("http://{}/jobs", server.address))).await;
     let mut job = spec(1, "call");
@@ -217,7 +217,7 @@ async fn a_call_is_signed_and_its_answer_is_the_result() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trouble_of_the_endpoint_is_tried_again() {
+async fn server_errors_are_retried() {
     let server = Server::start(|number, _| {
         Some(match number {
             1 => answer("500 Internal Server Error", "", "oops"),
@@ -231,7 +231,7 @@ async fn trouble_of_the_endpoint_is_tried_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_request_is_not_tried_again() {
+async fn rejected_request_is_not_retried() {
     let server = Server::start(|_, _| Some(answer("422 Unprocessable Entity", "", "no such thing"))).await;
     let row = call(worker(format!("http://{}/", server.address)), 5).await;
     assert_eq!(
@@ -242,7 +242,7 @@ async fn a_refused_request_is_not_tried_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn throttling_snoozes_and_is_not_counted() {
+async fn throttling_snoozes_without_counting_attempt() {
     let server = Server::start(|number, _| {
         Some(match number {
             1 => answer("429 Too Many Requests", "retry-after: 1\r\n", ""),
@@ -257,7 +257,7 @@ async fn throttling_snoozes_and_is_not_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn throttling_without_a_time_to_come_ends_by_the_attempts() {
+async fn throttling_without_future_retry_after_counts_as_attempt() {
     let server = Server::start(|_, _| Some(answer("429 Too Many Requests", "retry-after: 0\r\n", "busy"))).await;
     let row = call(worker(format!("http://{}/", server.address)), 1).await;
     assert_eq!((row.state, row.attempts), (JobState::Dead, 1));
@@ -265,7 +265,7 @@ async fn throttling_without_a_time_to_come_ends_by_the_attempts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_kept_connection_that_was_just_closed_costs_no_attempt() {
+async fn closed_idle_connection_costs_no_attempt() {
     let server = Server::start(|_, _| Some(format!("HTTP/1.1 204 No Content\r\n{HANG_UP}\r\n\r\n"))).await;
     let (node, stand) = start(worker(format!("http://{}/", server.address))).await;
     for id in 1..=5 {
@@ -277,7 +277,7 @@ async fn a_kept_connection_that_was_just_closed_costs_no_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_endpoint_that_hangs_up_on_a_new_connection_fails_the_attempt() {
+async fn hang_up_on_new_connection_fails_attempt() {
     let server = Server::start(|_, _| Some(String::new())).await;
     let row = call(worker(format!("http://{}/", server.address)), 2).await;
     assert_eq!(
@@ -288,7 +288,7 @@ async fn an_endpoint_that_hangs_up_on_a_new_connection_fails_the_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn redirects_are_refused_unless_allowed() {
+async fn redirects_are_rejected_unless_allowed() {
     let redirect = |number: usize, address| {
         Some(match number {
             1 => answer(
@@ -317,7 +317,7 @@ async fn redirects_are_refused_unless_allowed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn private_addresses_are_refused_also_behind_a_name() {
+async fn private_addresses_are_rejected_as_literals_and_names() {
     let server = Server::start(|_, _| Some(answer("200 OK", "", ""))).await;
     let literal = HttpWorkerOptions {
         allow_private: false,
@@ -338,7 +338,7 @@ async fn private_addresses_are_refused_also_behind_a_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_endpoint_that_does_not_answer_or_is_not_there_fails_the_attempt() {
+async fn unresponsive_or_unreachable_endpoint_fails_attempt() {
     let server = Server::start(|_, _| None).await;
     let impatient = HttpWorkerOptions {
         timeout: Duration::from_millis(200),
@@ -363,14 +363,14 @@ async fn an_endpoint_that_does_not_answer_or_is_not_there_fails_the_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_that_is_too_large_is_a_success_without_a_result() {
+async fn oversized_response_succeeds_without_result() {
     let server = Server::start(|_, _| Some(answer("200 OK", "", &"x".repeat(100_000)))).await;
     let row = call(worker(format!("http://{}/", server.address)), 1).await;
     assert_eq!((row.state, row.result.len()), (JobState::Succeeded, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cancel_ends_the_call() {
+async fn cancellation_aborts_request() {
     let server = Server::start(|_, _| None).await;
     let (node, stand) = start(worker(format!("http://{}/", server.address))).await;
     let watch = node.watch_job(JobId(1));
@@ -385,7 +385,7 @@ async fn a_cancel_ends_the_call() {
 }
 
 #[test]
-fn options_are_read_and_checked() {
+fn options_are_parsed_and_validated() {
     let text = r#"
         sessions_max = 5
         local_drain = "2s"
@@ -423,7 +423,7 @@ fn options_are_read_and_checked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_tells_what_the_parents_of_its_job_returned() {
+async fn request_includes_parent_results() {
     let server = Server::start(|_, _| Some(answer("200 OK", "", "fine"))).await;
     let (node, stand) = start(worker(format!("http://{}/jobs", server.address))).await;
     let id = JobId(1 << 100);

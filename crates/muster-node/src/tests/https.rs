@@ -47,7 +47,7 @@ async fn endpoint() -> (u16, OwnedTask) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_authority_of_ones_own_is_trusted_when_it_is_named() {
+async fn private_ca_is_trusted_only_when_configured() {
     let (port, _task) = endpoint().await;
     let stranger = worker(format!("https://localhost:{port}/"));
     let row = call(stranger.clone(), 1).await;
@@ -62,7 +62,7 @@ async fn an_authority_of_ones_own_is_trusted_when_it_is_named() {
 }
 
 #[test]
-fn a_file_without_certificates_is_refused_by_name() {
+fn invalid_ca_file_is_rejected_with_its_name() {
     let check = |file: &str, expected: &str| {
         let options = HttpWorkerOptions {
             ca: Some(fixture(file)),

@@ -24,7 +24,7 @@ pub(super) async fn succeed(session: &SessionHandle, job: &muster_core::Assignme
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_goes_through_a_session_and_its_watcher_hears_of_it() {
+async fn job_runs_through_session_and_notifies_watcher() {
     let (node, stand) = start().await;
     let mut session = open(&node, 10_000, 1).await;
     let id = spec(1, "work").id;
@@ -50,7 +50,7 @@ async fn a_job_goes_through_a_session_and_its_watcher_hears_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_too_large_for_its_worker_fails_with_the_reason_and_takes_nothing_along() {
+async fn oversized_job_fails_without_affecting_other_jobs() {
     let (node, stand) = start().await;
     let hello = crate::SessionHello {
         name: "small".into(),
@@ -95,7 +95,7 @@ async fn a_job_too_large_for_its_worker_fails_with_the_reason_and_takes_nothing_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_report_without_its_job_counts_for_its_lease() {
+async fn report_without_job_id_is_matched_by_lease() {
     let (node, stand) = start().await;
     let mut session = open(&node, 10_000, 1).await;
     let id = stand.enqueue(spec(1, "work"));
@@ -119,7 +119,7 @@ async fn a_report_without_its_job_counts_for_its_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn credits_bound_what_is_handed_out() {
+async fn credits_limit_delivered_jobs() {
     let (node, stand) = start().await;
     let mut session = open(&node, 10_000, 3).await;
     for id in 1..=10 {
@@ -143,7 +143,7 @@ async fn credits_bound_what_is_handed_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quiet_session_gets_no_more_and_a_bye_hands_back_the_rest() {
+async fn quiet_stops_delivery_and_bye_releases_running_jobs() {
     let (node, stand) = start().await;
     let mut session = open(&node, 10_000, 2).await;
     stand.enqueue(spec(1, "work"));
@@ -174,7 +174,7 @@ async fn a_quiet_session_gets_no_more_and_a_bye_hands_back_the_rest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reports_that_come_with_the_bye_count() {
+async fn reports_sent_with_bye_are_committed() {
     let (node, stand) = start().await;
     let mut session = open(&node, 10_000, 1).await;
     stand.enqueue(spec(1, "work"));
@@ -198,7 +198,7 @@ async fn reports_that_come_with_the_bye_count() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cancel_reaches_the_worker() {
+async fn cancellation_reaches_worker() {
     let (node, stand) = start().await;
     let mut session = open(&node, 10_000, 1).await;
     let id = stand.enqueue(spec(1, "work"));
@@ -213,7 +213,7 @@ async fn a_cancel_reaches_the_worker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_delayed_job_starts_when_its_time_has_come() {
+async fn delayed_job_starts_when_due() {
     let (node, stand) = start().await;
     let mut session = open(&node, 10_000, 1).await;
     let due = crate::clock::wall_clock() + 300;
@@ -226,7 +226,7 @@ async fn a_delayed_job_starts_when_its_time_has_come() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopping_node_closes_its_sessions() {
+async fn stopping_node_closes_its_sessions() {
     let (node, stand) = start().await;
     let mut session = open(&node, 10_000, 1).await;
     stand.enqueue(spec(1, "work"));

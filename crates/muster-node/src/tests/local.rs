@@ -56,7 +56,7 @@ fn registry() -> HandlerRegistry {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn handlers_end_jobs_in_all_ways() {
+async fn handler_results_errors_and_panics_map_to_outcomes() {
     let (node, stand) = start_with(options(), registry()).await;
     let mut echo = spec(1, "echo");
     echo.payload.data = Bytes::from_static(b"hello");
@@ -79,7 +79,7 @@ async fn handlers_end_jobs_in_all_ways() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cancel_reaches_the_handler() {
+async fn cancellation_reaches_handler() {
     let (node, stand) = start_with(options(), registry()).await;
     let watch = node.watch_job(JobId(1));
     let id = stand.enqueue(spec(1, "wait"));
@@ -96,7 +96,7 @@ async fn a_cancel_reaches_the_handler() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_timed_out_attempt_frees_its_slot() {
+async fn timed_out_attempt_frees_its_slot() {
     let (node, stand) = start_with(options(), registry()).await;
     for id in 1..=2 {
         let mut hang = spec(id, "hang");
@@ -110,7 +110,7 @@ async fn a_timed_out_attempt_frees_its_slot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopping_node_hands_back_what_it_runs() {
+async fn stopping_node_releases_running_local_jobs() {
     let mut options = options();
     options.local_drain = Duration::from_millis(50);
     let (node, stand) = start_with(options, registry()).await;
@@ -134,7 +134,7 @@ async fn worker(node: &Node) -> Option<ActorCell> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crashed_local_worker_comes_back_and_its_jobs_run_again() {
+async fn crashed_local_worker_restarts_and_reruns_its_jobs() {
     let calls = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&calls);
     let hang_once = EmbeddedWorker::new("once").handle("once", move |_| {
@@ -159,7 +159,7 @@ async fn a_crashed_local_worker_comes_back_and_its_jobs_run_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_node_gives_signs_of_life_for_what_it_runs_itself() {
+async fn node_sends_heartbeats_for_local_handlers() {
     let (node, stand) = start_with(options(), registry()).await;
     let mut hang = spec(1, "hang");
     hang.extras.get_or_insert_default().heartbeat_timeout = 5_000;

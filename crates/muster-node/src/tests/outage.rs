@@ -13,7 +13,7 @@ use crate::testing::{eventually, open, output, spec, start};
 use crate::{SessionEnd, SessionInput, StopReason};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_does_not_notice_a_change_of_leader() {
+async fn leader_change_is_transparent_to_worker() {
     let (node, stand) = start().await;
     let mut session = open(&node, 10_000, 4).await;
     for id in 1..=4 {
@@ -48,7 +48,7 @@ async fn a_worker_does_not_notice_a_change_of_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_answer_does_no_harm() {
+async fn retry_after_lost_reply_is_idempotent() {
     let (node, stand) = start().await;
     let mut session = open(&node, 10_000, 1).await;
     stand.enqueue(spec(1, "work"));
@@ -63,7 +63,7 @@ async fn a_lost_answer_does_no_harm() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_late_report_is_told_so() {
+async fn late_report_gets_lease_lost() {
     let (node, stand) = start().await;
     let mut session = open(&node, 10_000, 1).await;
     let mut short = spec(1, "work");
@@ -80,7 +80,7 @@ async fn a_late_report_is_told_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_snapshot_sessions_are_reconciled() {
+async fn sessions_are_reconciled_after_snapshot() {
     let (node, stand) = start().await;
     let mut gone = open(&node, 10_000, 0).await;
     let mut kept = open(&node, 10_000, 2).await;
@@ -117,7 +117,7 @@ async fn after_a_snapshot_sessions_are_reconciled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reports_are_let_in_as_far_as_there_is_room() {
+async fn reports_above_session_limit_apply_backpressure() {
     let mut options = crate::testing::options();
     options.session_reports_max = 10;
     let (node, stand) = crate::testing::start_with(options, crate::HandlerRegistry::default()).await;
@@ -156,7 +156,7 @@ async fn reports_are_let_in_as_far_as_there_is_room() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cancel_that_comes_within_a_snapshot_reaches_the_worker() {
+async fn cancellation_in_snapshot_reaches_worker() {
     let (node, stand) = start().await;
     let mut session = open(&node, 60_000, 1).await;
     let job = stand.enqueue(spec(1, "work"));
@@ -173,7 +173,7 @@ async fn a_cancel_that_comes_within_a_snapshot_reaches_the_worker() {
 
 /// The proposer drops a command whose deadline has passed, so a tick cannot outlast an outage.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tick_expires_sooner_than_any_lease() {
+async fn tick_expires_sooner_than_any_lease() {
     let (node, stand) = start().await;
     stand.enqueue(JobSpec {
         start: Start::After(50),
@@ -186,7 +186,7 @@ async fn a_tick_expires_sooner_than_any_lease() {
 
 /// The test has one thread, so blocking it pauses the whole node.
 #[tokio::test]
-async fn a_paused_node_counts_no_crashes() {
+async fn paused_node_counts_no_crashes() {
     let (node, stand) = start().await;
     let (mut waiting, mut leaving) = (open(&node, 2_000, 1).await, open(&node, 2_000, 1).await);
     stand.enqueue(spec(1, "work"));

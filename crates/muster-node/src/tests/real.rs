@@ -13,7 +13,7 @@ use crate::testing::{PATIENCE, open, options, output, spec};
 use crate::{HandlerRegistry, Node, NodeHub, SessionEnd};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_goes_through_log_and_disk() {
+async fn job_runs_on_real_raft_and_reaches_history() {
     let folder = tempfile::tempdir().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let member = MemberConfig {

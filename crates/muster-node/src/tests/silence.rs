@@ -10,7 +10,7 @@ use crate::testing::{PATIENCE, class, eventually, open, output, spec, start};
 use crate::{SessionEnd, SessionInput};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broken_stream_loses_the_session_at_once() {
+async fn broken_stream_loses_session_immediately() {
     let (node, stand) = start().await;
     let mut session = open(&node, 600_000, 1).await;
     let id = stand.enqueue(spec(1, "work"));
@@ -27,7 +27,7 @@ async fn a_broken_stream_loses_the_session_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_worker_loses_its_jobs_after_its_ttl() {
+async fn silent_worker_loses_its_jobs_after_ttl() {
     let (node, stand) = start().await;
     let mut silent = open(&node, 1_000, 1).await;
     let started = Instant::now();
@@ -48,7 +48,7 @@ async fn a_silent_worker_loses_its_jobs_after_its_ttl() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn signs_of_life_keep_a_session() {
+async fn heartbeats_keep_session_open() {
     let (node, stand) = start().await;
     let session = open(&node, 1_000, 1).await;
     let until = Instant::now() + Duration::from_millis(2_500);
@@ -65,7 +65,7 @@ async fn signs_of_life_keep_a_session() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_leader_gives_up_sessions_of_a_silent_node() {
+async fn leader_expires_sessions_of_silent_node() {
     let (node, stand) = start().await;
     let elsewhere = SessionId(77);
     stand.apply(Command::OpenSession(Box::new(SessionSpec {
@@ -85,7 +85,7 @@ async fn the_leader_gives_up_sessions_of_a_silent_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_cannot_vouch_has_its_sessions_closed_by_the_leader() {
+async fn leader_expires_sessions_when_renewals_fail() {
     let (node, stand) = start().await;
     stand.mute.store(true, Ordering::SeqCst);
     let mut session = open(&node, 1_000, 0).await;
@@ -109,7 +109,7 @@ async fn a_node_that_cannot_vouch_has_its_sessions_closed_by_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sessions_left_over_from_the_last_run_are_given_up_at_start() {
+async fn orphaned_sessions_are_ended_at_startup() {
     let hub = crate::NodeHub::new();
     let stand = crate::testing::FakeConsensus::new(hub.clone());
     stand.apply(Command::OpenSession(Box::new(SessionSpec {

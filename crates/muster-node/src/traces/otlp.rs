@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_well_formed_traceparent_is_accepted() {
+    fn only_well_formed_traceparent_is_accepted() {
         let (trace, span) = (format!("{:032x}", 0xab), format!("{:016x}", 0xcd));
         let context = TraceContext {
             trace: 0xab,

@@ -17,7 +17,7 @@ fn loaded(text: &str) -> Result<Vec<DecryptKey>> {
 }
 
 #[test]
-fn what_age_wrote_is_read() {
+fn decrypts_file_written_by_age() {
     let keys = loaded(&format!("# created: today\n\n{SECRET}\n")).unwrap();
     assert_eq!(keys[0].encrypt_key().to_string(), PUBLIC);
     let sealed = STANDARD.decode(SEALED).unwrap();
@@ -26,7 +26,7 @@ fn what_age_wrote_is_read() {
 }
 
 #[test]
-fn every_changed_byte_and_every_cut_is_noticed() {
+fn every_bit_flip_and_truncation_is_detected() {
     let dir = tempfile::tempdir().unwrap();
     let key = DecryptKey::create(&dir.path().join("key")).unwrap();
     let keys = [DecryptKey::random().unwrap(), key];
@@ -42,7 +42,7 @@ fn every_changed_byte_and_every_cut_is_noticed() {
 }
 
 #[test]
-fn long_content_passes_in_any_pieces() {
+fn long_content_round_trips_in_any_chunking() {
     const PIECE: usize = 64 << 10;
     let key = DecryptKey::random().unwrap();
     let keys = [key];
@@ -69,7 +69,7 @@ fn long_content_passes_in_any_pieces() {
 }
 
 #[test]
-fn keys_come_back_and_mistyped_ones_do_not() {
+fn keys_round_trip_and_mistyped_keys_are_rejected() {
     let key: EncryptKey = PUBLIC.parse().unwrap();
     assert_eq!(key.to_string(), PUBLIC);
     for at in 0..PUBLIC.len() {

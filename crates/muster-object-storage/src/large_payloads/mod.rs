@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_job_has_a_payload_of_its_own_until_it_is_removed() {
+    async fn each_job_has_its_own_payload_until_removed() {
         let dir = tempfile::tempdir().unwrap();
         let url = Some(dir.path().display().to_string());
         let payloads = Payloads::open(&PayloadOptions { url, ca: None }).unwrap().unwrap();
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn other_content_is_not_passed_on() {
+    async fn payload_with_wrong_hash_is_rejected() {
         let payloads = Payloads::in_memory();
         let blob = blob(1, b"large");
         payloads.put(&blob, Bytes::from_static(b"other")).await.unwrap();
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_cannot_be_is_named() {
+    fn invalid_url_is_reported() {
         let check = |url: &str| {
             PayloadOptions {
                 url: Some(url.to_owned()),
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_payload_is_lost_only_if_the_store_is_the_one_it_was_written_to() {
+    async fn loss_is_confirmed_only_by_original_store() {
         let (right, wrong) = (Payloads::in_memory(), Payloads::in_memory());
         let (old, copy) = (blob(1, b"large"), blob(2, b"large"));
         right.put(&old, Bytes::from_static(b"large")).await.unwrap();
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_a_marker_an_older_payload_confirms_the_store() {
+    async fn older_payload_confirms_store_without_marker() {
         let payloads = Payloads::in_memory();
         let (repository, path) = payloads.place(&blob(1, b"large"));
         repository.put(&path, Bytes::from_static(b"large")).await.unwrap();

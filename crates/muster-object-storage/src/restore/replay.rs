@@ -240,7 +240,7 @@ mod tests {
     use crate::segment::ArchiveEnd;
 
     #[test]
-    fn stretches_of_two_histories_do_not_follow_each_other() {
+    fn segments_of_different_histories_do_not_chain() {
         let entries = |term: u64| -> Vec<LogEntry> {
             let entry = |index| LogEntry {
                 position: LogPosition { term, node: 1, index },

@@ -7,7 +7,7 @@ use crate::harness::{Harness, Node, eventually, options};
 const MIB: u64 = 1 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_waits_for_its_archive_but_not_for_ever() {
+async fn unarchived_log_is_retained_up_to_hold_limit() {
     let bed = Harness::start(options(), |raft| {
         raft.log_keep_bytes = MIB;
         raft.log_hold_bytes = 12 * MIB;
@@ -57,7 +57,7 @@ async fn the_log_waits_for_its_archive_but_not_for_ever() {
 
 /// Simulates an unmounted disk: later segments are written to an empty folder.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_gap_is_told_also_if_the_archive_comes_back_empty() {
+async fn gap_is_reported_when_archive_returns_empty() {
     let bed = Harness::start(options(), |raft| {
         raft.log_keep_bytes = MIB;
         raft.log_hold_bytes = 2 * MIB;
@@ -79,7 +79,7 @@ async fn a_gap_is_told_also_if_the_archive_comes_back_empty() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_history_of_the_same_cluster_is_not_mixed_in() {
+async fn divergent_history_of_same_cluster_is_not_archived() {
     let bed = Harness::start(options(), |_| ()).await;
     bed.node.enqueue(0..10).await;
     bed.archived().await;

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use crate::harness::{Harness, eventually, options};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_backup_sends_only_what_changed() {
+async fn second_backup_uploads_only_changed_files() {
     let bed = Harness::start(options(), |_| ()).await;
     bed.node.fill(0, 4).await;
     let first = bed.create().await;
@@ -37,7 +37,7 @@ async fn a_second_backup_sends_only_what_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_that_is_stopped_is_not_there() {
+async fn cancelled_backup_leaves_no_manifest_or_marker() {
     let bed = Harness::start(options(), |_| ()).await;
     bed.node.fill(0, 8).await;
     let slow = muster_object_storage::BackupOptions {
@@ -77,7 +77,7 @@ async fn a_backup_that_is_stopped_is_not_there() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn backups_come_by_schedule_and_old_ones_go() {
+async fn scheduled_backups_are_created_and_old_ones_pruned() {
     let often = muster_object_storage::BackupOptions {
         interval: Duration::from_secs(1),
         keep: 2,
@@ -98,7 +98,7 @@ async fn backups_come_by_schedule_and_old_ones_go() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_location_in_memory_will_do_and_nobody_need_sign() {
+async fn unsigned_backup_works_in_memory_location() {
     let bed = Harness::start(options(), |_| ()).await;
     let repository = Location::in_memory().repository(bed.node.raft.status().cluster);
     bed.node.enqueue(0..10).await;

@@ -5,7 +5,7 @@ use muster_object_storage::{BackupOptions, DecryptKey, Error, restore, silent, v
 use crate::harness::{Harness, options};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_the_private_key_reads_jobs_and_log() {
+async fn only_private_key_can_read_backup_and_archive() {
     let dir = tempfile::tempdir().unwrap();
     let [key, other] = ["key", "other"].map(|name| DecryptKey::create(&dir.path().join(name)).unwrap());
     let options = BackupOptions {

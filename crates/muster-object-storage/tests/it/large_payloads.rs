@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::harness::{Node, job};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn payloads_stay_until_their_jobs_are_forgotten() {
+async fn payloads_are_retained_while_their_jobs_are_known() {
     let dir = tempfile::TempDir::new().unwrap();
     let node = Node::start(&dir.path().join("node"), |_| ()).await;
     let url = Some(dir.path().display().to_string());

@@ -37,7 +37,7 @@ fn flipped(mut bytes: Vec<u8>, at: usize) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whatever_is_wrong_is_refused() {
+async fn invalid_objects_and_requests_are_rejected() {
     let bed = Harness::start(options(), |_| ()).await;
     bed.node.enqueue(0..200).await;
     bed.create().await;

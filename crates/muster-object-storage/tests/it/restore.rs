@@ -12,7 +12,7 @@ fn instant(point: Point) -> At {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_point_after_a_backup_is_restored_exactly() {
+async fn every_point_after_backup_is_restored_exactly() {
     let bed = Harness::start(options(), |_| ()).await;
     let node = &bed.node;
     node.enqueue(0..500).await;
@@ -84,7 +84,7 @@ async fn every_point_after_a_backup_is_restored_exactly() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_instant_is_one_of_the_clock_that_people_see() {
+async fn restore_time_is_interpreted_as_time_of_day() {
     const HOUR: u64 = 3_600_000;
     let bed = Harness::start(options(), |_| ()).await;
     // The replicated time is first two hours ahead of the time of day, and then one hour.
@@ -124,7 +124,7 @@ async fn an_instant_is_one_of_the_clock_that_people_see() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restored_cluster_lives_on_and_gives_out_no_token_twice() {
+async fn restored_cluster_runs_and_never_reuses_fencing_tokens() {
     let bed = Harness::start(options(), |_| ()).await;
     bed.node.enqueue(0..20).await;
     bed.node.work(1, 5).await;
@@ -173,7 +173,7 @@ async fn a_restored_cluster_lives_on_and_gives_out_no_token_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn machines_that_are_told_the_same_make_the_same_cluster() {
+async fn separate_restores_with_same_parameters_form_one_cluster() {
     let bed = Harness::start(options(), |_| ()).await;
     bed.node.enqueue(0..50).await;
     bed.node.work(1, 10).await;

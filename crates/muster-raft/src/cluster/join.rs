@@ -209,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_comes_back_and_hides_its_secret() {
+    fn token_round_trips_and_debug_output_hides_secret() {
         let token = JoinToken::mint(0xabc, 4);
         let text = token.to_string();
         assert_eq!(text.parse(), Ok(token.clone()));
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_token_is_refused_without_showing_it() {
+    fn malformed_token_is_rejected_without_revealing_secret() {
         let text = JoinToken::mint(0xabc, 4).to_string();
         for (bad, wrong) in [
             (String::new(), "four or five parts"),

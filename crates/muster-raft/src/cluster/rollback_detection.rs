@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn the_highest_vote_is_remembered_and_the_longest_log_under_it() {
+    fn highest_vote_and_its_longest_log_are_remembered() {
         let witnesses = SeenPositions::default();
         let seen = |term, log: Option<u64>| SeenPosition {
             vote: Vote {
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_goes_back_is_an_older_copy() {
+    fn rollback_is_detected_only_if_vote_or_log_regresses() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(StoreOptions::new(dir.path())).unwrap();
         let own = leader(5, 2);

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_successor_goes_on_and_the_superseded_does_not() {
+    fn successor_continues_and_superseded_node_stops() {
         let ours = Ours {
             node: 2,
             cluster: 7,

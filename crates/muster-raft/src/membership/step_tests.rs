@@ -78,7 +78,7 @@ const REPLACE: MembershipChange = MembershipChange::Replace { old: 3, new: 4 };
 const DONE: MembershipAction = MembershipAction::End(ChangeOutcome::Done);
 
 #[test]
-fn nothing_to_do_is_nothing_done() {
+fn idle_without_change_and_waits_for_uncommitted_membership() {
     assert_eq!(next(&view()), MembershipAction::Idle);
     let mut uncommitted = view();
     uncommitted.committed = false;
@@ -86,7 +86,7 @@ fn nothing_to_do_is_nothing_done() {
 }
 
 #[test]
-fn a_new_node_comes_in_step_by_step() {
+fn new_node_is_added_as_learner_then_promoted() {
     let mut view = with(ADD);
     let enters = ChangeMembers::AddNodes([(4, address(4))].into());
     assert_eq!(next(&view), change(enters, true));
@@ -106,7 +106,7 @@ fn a_new_node_comes_in_step_by_step() {
 }
 
 #[test]
-fn a_learner_is_done_when_it_has_caught_up() {
+fn adding_learner_completes_when_it_has_caught_up() {
     let mut view = with(MembershipChange::Add { node: 4, voter: false });
     learner(&mut view, 500);
     waits_for(&view, "catch up");
@@ -115,7 +115,7 @@ fn a_learner_is_done_when_it_has_caught_up() {
 }
 
 #[test]
-fn a_new_node_can_be_given_up_until_it_votes() {
+fn adding_node_can_be_aborted_until_it_votes() {
     let mut view = with(ADD);
     abort(&mut view);
     assert_eq!(next(&view), gone());
@@ -133,7 +133,7 @@ fn a_new_node_can_be_given_up_until_it_votes() {
 }
 
 #[test]
-fn a_member_leaves_after_its_sessions() {
+fn member_is_removed_after_its_sessions_close() {
     let mut view = with(MembershipChange::Remove { node: 3 });
     view.sessions = 2;
     waits_for(&view, "2 worker sessions");
@@ -158,14 +158,14 @@ fn a_member_leaves_after_its_sessions() {
 }
 
 #[test]
-fn a_learner_leaves_at_once() {
+fn learner_is_removed_immediately() {
     let mut view = with(MembershipChange::Remove { node: 4 });
     learner(&mut view, 500);
     assert_eq!(next(&view), change(ChangeMembers::RemoveNodes(ids(&[4])), false));
 }
 
 #[test]
-fn a_leader_that_leaves_hands_over_first() {
+fn departing_leader_transfers_leadership_first() {
     let mut view = with(MembershipChange::Remove { node: 1 });
     view.matched.insert(2, 990);
     assert_eq!(next(&view), MembershipAction::HandOver(3), "to the one that has most");
@@ -184,7 +184,7 @@ fn a_leader_that_leaves_hands_over_first() {
 }
 
 #[test]
-fn a_replacement_is_one_change() {
+fn replacement_swaps_voters_in_one_change() {
     let mut view = with(REPLACE);
     assert!(matches!(next(&view), MembershipAction::Change { .. }));
     learner(&mut view, 500);
@@ -209,7 +209,7 @@ fn a_replacement_is_one_change() {
 }
 
 #[test]
-fn a_replaced_leader_hands_over_and_a_dead_one_need_not() {
+fn replacement_transfers_leadership_and_does_not_wait_for_dead_node() {
     let mut view = with(MembershipChange::Replace { old: 1, new: 4 });
     learner(&mut view, 0);
     view.drained = ids(&[1]);
@@ -232,7 +232,7 @@ fn a_replaced_leader_hands_over_and_a_dead_one_need_not() {
 }
 
 #[test]
-fn roles_and_addresses_change_in_place() {
+fn existing_member_can_be_promoted_or_change_address() {
     let mut view = with(MembershipChange::Promote { node: 4 });
     assert!(
         matches!(next(&view), MembershipAction::End(ChangeOutcome::Undone { .. })),
@@ -261,7 +261,7 @@ fn roles_and_addresses_change_in_place() {
 }
 
 #[test]
-fn a_drained_leader_leaves_the_lead_to_another() {
+fn drained_leader_transfers_leadership() {
     let mut view = view();
     view.drained = ids(&[1]);
     assert!(matches!(next(&view), MembershipAction::HandOver(_)));

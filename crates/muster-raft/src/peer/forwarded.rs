@@ -150,7 +150,7 @@ mod tests {
     use crate::proposer::testing::enqueue;
 
     #[test]
-    fn a_flood_pays_for_itself_among_others() {
+    fn group_cost_is_bytes_of_largest_tenant() {
         let mut commands: Vec<_> = (0..10).map(|_| enqueue("greedy", 50_000)).collect();
         commands.extend((0..20).map(|quiet| enqueue(&format!("quiet-{quiet}"), 100)));
         commands.push(Command::Tick);

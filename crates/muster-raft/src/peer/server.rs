@@ -621,7 +621,7 @@ mod tests {
     }
 
     #[test]
-    fn only_messages_for_this_node_of_this_cluster_pass() {
+    fn only_messages_for_this_node_and_cluster_are_admitted() {
         let cluster = 0xabc_0000_0000_0000_0000_0001;
         assert_eq!(check_header(1, cluster, Some(header(cluster, GROUP, 1))).ok(), Some(2));
         let refused = [

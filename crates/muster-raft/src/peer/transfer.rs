@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_broken_transfer_goes_on_where_it_stopped() {
+    async fn interrupted_transfer_resumes_at_received_offset() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(StoreOptions::new(dir.path().join("data"))).unwrap();
         let snapshot = pinned(&store);

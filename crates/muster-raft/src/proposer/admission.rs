@@ -116,7 +116,7 @@ mod tests {
     const OTHER: Line = Line::Jobs(Shareholder(2));
 
     #[test]
-    fn new_jobs_leave_room_for_what_ends_them() {
+    fn new_jobs_leave_capacity_for_other_commands() {
         let admission = Arc::new(Admission::new(16, 1_600));
         let jobs: Vec<_> = (0..16)
             .map_while(|tenant| admission.admit(1, 100, Line::Jobs(Shareholder(tenant))).ok())
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn tenants_and_nodes_have_lines_of_their_own() {
+    fn each_tenant_and_node_has_its_own_line() {
         let admission = Admission::new(1, 1);
         let of = |tenant: &str| admission.line_of(&[enqueue(tenant, 0)]);
         assert_eq!(of("acme"), of("acme"));
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_holds_most_leaves_room_for_the_others() {
+    fn largest_line_leaves_capacity_for_others() {
         // One line gets four fifths of the 7,000 bytes or 700 commands that new jobs may use.
         for (commands_max, bytes, expected, what) in [(8_000, 10, 560, Waits::Bytes), (800, 1, 560, Waits::Commands)] {
             let admission = Arc::new(Admission::new(commands_max, 8_000));
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_bounded_by_count_and_bytes_and_comes_back() {
+    fn capacity_is_limited_by_count_and_bytes_and_released_on_drop() {
         let admission = Arc::new(Admission::new(3, 100));
         let first = admission.admit(2, 50, ONE);
         assert!(first.is_ok());

@@ -311,7 +311,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_caller_concludes_only_what_is_certain() {
+    fn status_is_certain_only_if_commands_had_no_effect() {
         let fate = ProposalStatus::default();
         assert!(fate.certain());
         assert!(fate.hand_over());
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_withdrawn_call_is_not_handed_over() {
+    fn withdrawn_call_is_not_handed_over() {
         let fate = ProposalStatus::default();
         assert!(fate.withdraw());
         assert!(!fate.hand_over());

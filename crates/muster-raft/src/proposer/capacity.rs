@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn new_jobs_are_taken_as_long_as_there_is_memory() {
+    async fn new_jobs_are_accepted_while_memory_remains() {
         let capacity = Capacity {
             memory: Memory::new(LIMIT_MIN),
             ..Capacity::default()
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_leader_is_late_and_one_that_is_cut_off_is_not() {
+    fn slow_leader_is_late_but_partitioned_leader_is_not() {
         let millis = Duration::from_millis;
         let max = millis(1_000);
         assert!(!late(millis(900), Some(millis(10)), max));
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refused_caller_hears_why() {
+    async fn rejected_caller_receives_reason() {
         for (full, expected) in [
             (MEMORY, "use 76 of the 77 bytes"),
             (Full::Disk, "disks"),
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_may_be_in_the_log_goes_again_unless_disks_are_full() {
+    async fn uncertain_call_is_retried_unless_disks_are_full() {
         for (full, goes_again) in [(Full::Disk, false), (MEMORY, true), (WAITING, true), (LATE, true)] {
             let (doubtful, _answer) = call(true, 1);
             assert!(doubtful.fate.hand_over());

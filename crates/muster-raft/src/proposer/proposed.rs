@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_is_found_by_its_own_bytes_and_once() {
+    fn batch_is_matched_by_buffer_address_and_taken_once() {
         let proposed = Proposed::default();
         let (first, second) = (Bytes::from(vec![1, 2]), Bytes::from(vec![1, 2]));
         let batch = |stamped_at| CommandBatch {

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_deadline_tells_untouched_commands_from_those_handed_over() {
+    async fn timeout_is_not_done_before_hand_over_and_unknown_after() {
         let (submitter, mut calls) = submitter(|_| ());
         let soon = || Instant::now() + Duration::from_millis(20);
         let untouched = submitter.submit(vec![Command::Tick], soon()).await;
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn too_much_is_refused_whole() {
+    async fn overload_rejects_all_parts_of_call() {
         let (submitter, mut calls) = submitter(|options| {
             options.entry_commands_max = 2;
             options.waiting_commands_max = 3;
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_has_nothing_in_common_is_refused_and_answered_apart() {
+    async fn independent_commands_succeed_or_fail_separately() {
         let (submitter, mut calls) = submitter(|options| options.waiting_commands_max = 3);
         let commands = vec![Command::Tick; 5];
         let (results, ()) = tokio::join!(
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn large_calls_travel_in_parts_and_come_back_as_one() {
+    async fn large_call_is_split_and_replies_are_combined() {
         let (submitter, mut calls) = submitter(|options| options.entry_commands_max = 2);
         let (replies, sizes) = tokio::join!(
             submitter.submit(vec![Command::Tick; 5], Instant::now() + Duration::from_secs(5)),

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_brings_little_does_not_wait_behind_who_brings_much() {
+    async fn light_caller_does_not_wait_behind_heavy_caller() {
         let mut waiting = Waiting::default();
         for _ in 0..100 {
             waiting.push(call(GREEDY, 1_000));
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lines_that_always_have_calls_are_served_as_many_bytes() {
+    async fn backlogged_lines_are_served_equal_bytes() {
         let mut waiting = Waiting::default();
         let mut bytes = [0_usize; 3];
         let lines = [(Line::Others, 900), (GREEDY, 500), (QUIET, 70)];
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_was_idle_has_saved_nothing_up() {
+    async fn idle_line_earns_no_credit() {
         for busy in [GREEDY, Line::Others] {
             for arrives_first in [GREEDY, Line::Others] {
                 let mut waiting = Waiting::default();
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_was_idle_owes_nothing_either() {
+    async fn past_service_is_forgotten_when_queue_empties() {
         let mut waiting = Waiting::default();
         for line in [GREEDY, Line::Others] {
             waiting.push(call(line, 1_000_000));
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lines_pay_for_what_was_done_alone() {
+    async fn lines_are_charged_only_for_proposed_calls() {
         let mut waiting = Waiting::default();
         for _ in 0..100 {
             waiting.push(call(GREEDY, 1_000));
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_group_costs_its_line_what_one_tenant_brings() {
+    async fn forwarded_group_is_charged_its_cost_not_its_size() {
         let mut waiting = Waiting::default();
         for _ in 0..40 {
             waiting.push(call(GREEDY, 1_000));
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn idle_lines_are_forgotten_when_their_debt_is() {
+    async fn idle_line_is_removed_once_virtual_time_passes_its_tag() {
         let mut waiting = Waiting::default();
         waiting.push(call(QUIET, 1_000));
         for _ in 0..10 {
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_comes_back_and_what_stays_keep_their_places() {
+    async fn put_back_and_removal_preserve_order() {
         let mut waiting = Waiting::default();
         for bytes in 1..=5 {
             waiting.push(call(GREEDY, bytes));

@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_majority_with_room_is_enough() {
+    fn cluster_space_level_follows_majority() {
         use SpaceLevel::{Enough, Low, Out};
         let three = [BTreeSet::from([1, 2, 3])];
         for (rooms, expected) in [
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lead_stays_while_disks_fill_up_together() {
+    fn leadership_is_not_transferred_while_disks_fill_together() {
         let start = Instant::now();
         let at = |millis| start + Duration::from_millis(millis);
         let mut patience = HandoverTimer::default();
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn new_jobs_are_refused_first() {
+    fn new_jobs_are_rejected_before_other_commands() {
         let disk_alarm = DiskAlarm::default();
         let enqueue = || vec![Command::Tick, crate::proposer::testing::enqueue("default", 0)];
         for (room, jobs, others) in [

@@ -157,14 +157,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_smallest_node_decides() {
+    fn smallest_nonzero_limit_applies() {
         assert_eq!(least([300, 100, 200]), 100);
         assert_eq!(least([0, 500]), 500, "a node without a bound does not count");
         assert_eq!(least([0]), 0);
     }
 
     #[test]
-    fn what_is_left_is_known() {
+    fn free_memory_is_limit_minus_usage() {
         let memory = Memory::new(LIMIT_MIN);
         memory.set_used(LIMIT_MIN - 5);
         assert_eq!(memory.now().free(), 5);
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kernel_tells_what_is_resident() {
+    fn resident_memory_can_be_read() {
         assert!(resident().is_some_and(|bytes| bytes > 0));
     }
 }

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_taken_off_is_forgotten() {
+    fn holder_is_removed_when_usage_returns_to_zero() {
         let shares = Shares::<2>::default();
         let [greedy, quiet] = ["greedy", "quiet"].map(|name| shares.holder(name));
         assert_eq!(shares.add(greedy, [2, 20]), [0, 0]);
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn who_holds_much_may_have_four_times_what_is_free() {
+    fn holder_may_use_four_times_free_capacity() {
         assert_eq!(beyond_share(70, 10, 20), None);
         assert_eq!(beyond_share(70, 11, 20), Some(80));
         assert_eq!(beyond_share(0, 90, 20), None, "it comes alone");

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn who_differs_from_a_majority_is_wrong() {
+    fn node_that_differs_from_majority_has_diverged() {
         let three = [BTreeSet::from([1, 2, 3])];
         let check = |own: &[(u64, u64)], second: &[(u64, u64)], third: &[(u64, u64)]| {
             let others = BTreeMap::from([(2, hashes(second)), (3, hashes(third))]);
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_book_keeps_the_newest() {
+    fn only_newest_hashes_are_retained() {
         let book = StateHashes::new(4);
         for index in 0..=1_000 {
             book.applied(index, Some(index * 3));

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_age_counts_from_the_newest_question_whose_answer_is_applied() {
+    fn age_counts_from_newest_applied_confirmation() {
         let confirmations = Confirmations::default();
         let start = Instant::now();
         let after = |ms| start + Duration::from_millis(ms);

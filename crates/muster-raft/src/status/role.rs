@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn term_and_leader_are_of_one_role() {
+    fn role_reports_matching_term_and_leader() {
         let follower = |leader| Role::Follower { term: 7, leader };
         let told = |role: Role| (role.term(), role.leader(2));
         assert_eq!(told(Role::Leader { term: 6 }), (6, Some(2)));

@@ -165,6 +165,6 @@ impl StoreBuilder<TypeConfig, FromFirst, Machine, Guard> for Builder {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_store_passes_the_suite_of_openraft() {
+async fn store_passes_openraft_storage_suite() {
     Suite::test_all(Builder).await.unwrap();
 }

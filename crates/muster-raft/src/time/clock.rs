@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_jumps_does_not_move_time() {
+    fn clock_jump_on_one_node_does_not_move_replicated_time() {
         let mut bed = Harness::new(3);
         bed.hear(&[2, 3]);
         assert_eq!(bed.stamp(), YEAR);
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn without_word_of_the_others_time_goes_on_from_the_last_entry() {
+    fn without_peer_clocks_time_continues_from_last_entry() {
         let mut bed = Harness::new(3);
         bed.saw(YEAR);
         (bed.ahead, bed.passed) = (YEAR, 700);
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_stop_of_the_cluster_time_follows_most_clocks_once_they_are_known() {
+    fn after_outage_time_follows_majority_once_clocks_are_known() {
         let mut bed = Harness::new(3);
         bed.saw(YEAR - HOUR);
         assert!(!bed.ask(State::is_settled));
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_does_not_wait_for_ever_for_the_other_clocks() {
+    fn leader_wait_for_peer_clocks_times_out() {
         let mut bed = Harness::new(3);
         bed.saw(YEAR - HOUR);
         assert!(!bed.ask(State::is_settled));
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clock_of_an_only_voter_counts_if_it_stays_ahead() {
+    fn sole_voter_follows_clock_that_stays_ahead() {
         let mut bed = Harness::new(1);
         bed.saw(YEAR - HOUR);
         assert!(bed.ask(State::is_settled));
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn time_that_is_ahead_by_a_little_goes_at_half_speed_until_clocks_have_caught_up() {
+    fn time_slightly_ahead_runs_at_half_speed_until_clocks_catch_up() {
         let mut bed = Harness::new(1);
         bed.saw(YEAR + MINUTE);
         for (passed, expected) in [(0, 0), (2_000, 1_000), (4_000, 2_000), (124_000, 64_000)] {
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn time_that_is_ahead_by_much_keeps_its_speed_and_never_goes_back() {
+    fn time_far_ahead_keeps_its_speed_and_never_decreases() {
         let mut bed = Harness::new(1);
         bed.saw(3 * YEAR);
         bed.passed = 2_000;

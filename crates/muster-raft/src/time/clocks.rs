@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn most_voters_have_reached_the_time() {
+    fn majority_time_is_latest_time_reached_by_most_voters() {
         let check = |voters: &[&[NodeId]], others: &[(NodeId, Timestamp)], expected: Option<Timestamp>| {
             let (mut clocks, now) = (Clocks::default(), Instant::now());
             let voters: Vec<BTreeSet<NodeId>> = voters.iter().map(|set| set.iter().copied().collect()).collect();
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_agree_if_most_show_the_same() {
+    fn clocks_agree_if_majority_is_within_tolerance() {
         let check = |others: &[(NodeId, Timestamp)], expected: bool| {
             let (mut clocks, now) = (Clocks::default(), Instant::now());
             clocks.set_voters(&[BTreeSet::from([1, 2, 3])]);
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_goes_on_until_it_was_read_too_long_ago() {
+    fn reading_is_extrapolated_until_it_expires() {
         let mut clocks = Clocks::default();
         let begun = Instant::now();
         clocks.note(2, 1_000, begun);

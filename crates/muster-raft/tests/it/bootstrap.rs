@@ -9,7 +9,7 @@ use muster_raft::{Error, RaftOptions};
 use muster_store::{Identity, Store, StoreOptions};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_node_is_a_cluster() {
+async fn single_node_cluster_survives_restart() {
     let mut cluster = Cluster::started(1).await;
     enqueue(cluster.raft(1), 1).await.unwrap();
     let id = cluster.raft(1).status().cluster;
@@ -22,7 +22,7 @@ async fn one_node_is_a_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_cluster_waits_for_all_members() {
+async fn new_cluster_waits_for_all_members() {
     let mut cluster = Cluster::new(3);
     let (options, listener, dir) = (cluster.options(1), cluster.listener(1), cluster.data_dir(1));
     let alone = tokio::time::timeout(Duration::from_secs(1), start(options, listener, dir.clone())).await;
@@ -39,7 +39,7 @@ async fn a_new_cluster_waits_for_all_members() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_interrupted_bootstrap_goes_on_with_the_id_it_left() {
+async fn interrupted_bootstrap_resumes_with_saved_cluster_id() {
     let mut cluster = Cluster::new(3);
     let left = 0xabcd_u128;
     let store = Store::open(StoreOptions::new(cluster.data_dir(2))).unwrap();
@@ -54,7 +54,7 @@ async fn an_interrupted_bootstrap_goes_on_with_the_id_it_left() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wiped_node_is_refused() {
+async fn wiped_node_is_rejected() {
     let mut cluster = Cluster::started(3).await;
     enqueue(cluster.raft(1), 1).await.unwrap();
     for wiped in [1, 3] {
@@ -74,7 +74,7 @@ async fn a_wiped_node_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn data_of_another_node_or_cluster_is_refused() {
+async fn data_of_another_node_or_cluster_is_rejected() {
     let mut cluster = Cluster::started(3).await;
     cluster.stop(3).await;
     std::fs::rename(cluster.data_dir(3), cluster.data_dir(103)).unwrap();
@@ -97,7 +97,7 @@ async fn data_of_another_node_or_cluster_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_not_a_member_is_refused() {
+async fn non_member_is_rejected() {
     let mut cluster = Cluster::started(1).await;
     cluster.leader().await;
     let mut members = cluster.members.clone();

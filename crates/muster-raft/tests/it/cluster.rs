@@ -15,7 +15,7 @@ use rand::{RngCore, SeedableRng};
 use tokio::time::Instant;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_node_takes_commands_and_applies_them() {
+async fn every_node_accepts_and_applies_commands() {
     let mut cluster = Cluster::started(3).await;
     cluster.leader().await;
     for id in 1..=3 {
@@ -59,7 +59,7 @@ async fn many_commands_share_entries_and_each_gets_its_reply() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_repeated_command_takes_effect_once() {
+async fn duplicate_command_takes_effect_once() {
     let mut cluster = Cluster::started(3).await;
     let node = cluster.raft(cluster.follower().await).clone();
     enqueue(&node, 5).await.unwrap();
@@ -72,7 +72,7 @@ async fn a_repeated_command_takes_effect_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_leader_is_replaced_and_nothing_acknowledged_is_lost() {
+async fn leader_failover_loses_no_acknowledged_write() {
     let mut cluster = Cluster::started(3).await;
     let leader = cluster.leader().await;
     let stop = Arc::new(AtomicBool::new(false));
@@ -125,7 +125,7 @@ async fn a_lost_leader_is_replaced_and_nothing_acknowledged_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_finds_checkpoint_and_log() {
+async fn restart_recovers_from_checkpoint_and_log() {
     let mut cluster = Cluster::started(3).await;
     let leader = cluster.leader().await;
     for id in 0..20 {
@@ -154,7 +154,7 @@ async fn a_restart_finds_checkpoint_and_log() {
 
 /// A leader that resumed its old term would serve reads before it knows the commit index.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_starts_again_leads_in_a_new_term() {
+async fn restarted_leader_is_elected_in_new_term() {
     let mut cluster = Cluster::started(1).await;
     let mut terms = Vec::new();
     for _ in 0..2 {
@@ -171,7 +171,7 @@ async fn a_leader_that_starts_again_leads_in_a_new_term() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_linearizable_read_on_any_node_sees_what_was_acknowledged_before() {
+async fn linearizable_read_on_any_node_sees_acknowledged_writes() {
     let mut cluster = Cluster::started(3).await;
     cluster.leader().await;
     for round in 0..30_u64 {
@@ -187,7 +187,7 @@ async fn a_linearizable_read_on_any_node_sees_what_was_acknowledged_before() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_majority_nothing_is_done_or_read() {
+async fn writes_and_reads_fail_without_majority() {
     let mut cluster = Cluster::started(3).await;
     cluster.leader().await;
     enqueue(cluster.raft(1), 1).await.unwrap();
@@ -206,7 +206,7 @@ async fn without_a_majority_nothing_is_done_or_read() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_hands_over_on_request() {
+async fn leader_transfers_leadership_on_request() {
     let mut cluster = Cluster::started(3).await;
     let (leader, next) = (cluster.leader().await, cluster.follower().await);
     enqueue(cluster.raft(leader), 1).await.unwrap();
@@ -227,7 +227,7 @@ async fn a_leader_hands_over_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_vouches_with_the_leader() {
+async fn session_renewals_reach_leader() {
     let mut cluster = Cluster::started(3).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     // Wait until the follower knows the leader. The leader may learn of its election first, and a follower without a
@@ -245,7 +245,7 @@ async fn a_node_vouches_with_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_missed_a_purged_part_of_the_log_gets_a_snapshot() {
+async fn node_that_missed_purged_entries_receives_snapshot() {
     let mut cluster = Cluster::started(3).await;
     let (leader, behind) = (cluster.leader().await, cluster.follower().await);
     cluster.stop(behind).await;
@@ -274,7 +274,7 @@ async fn a_node_that_missed_a_purged_part_of_the_log_gets_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_of_a_level_that_the_program_does_not_understand_is_not_installed() {
+async fn snapshot_with_unsupported_feature_level_is_not_installed() {
     let mut cluster = Cluster::new(3);
     cluster.change = |options| options.level_max = 1;
     cluster.start_all().await;
@@ -330,7 +330,7 @@ async fn a_snapshot_of_a_level_that_the_program_does_not_understand_is_not_insta
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_is_purged_by_itself_and_a_node_that_was_away_gets_a_snapshot() {
+async fn log_is_purged_automatically_and_offline_node_receives_snapshot() {
     let mut cluster = Cluster::new(3);
     cluster.change = |options| options.log_keep_bytes = 1 << 20;
     cluster.start_all().await;

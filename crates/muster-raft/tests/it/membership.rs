@@ -76,7 +76,7 @@ async fn add(cluster: &mut Cluster, id: NodeId) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_joins_with_its_token_and_votes() {
+async fn node_joins_with_token_and_becomes_voter() {
     let mut cluster = Cluster::started(3).await;
     for id in 1..=50 {
         enqueue(cluster.raft(1), id).await.unwrap();
@@ -112,7 +112,7 @@ async fn a_node_joins_with_its_token_and_votes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bad_token_is_refused_and_a_good_one_waits_its_turn() {
+async fn invalid_token_is_rejected_and_valid_token_waits_for_other_change() {
     let mut cluster = Cluster::started(1).await;
     let raft = cluster.raft(1).clone();
     let used = token(&raft, 1, 0).await;
@@ -192,7 +192,7 @@ async fn a_bad_token_is_refused_and_a_good_one_waits_its_turn() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_joins_after_the_log_was_purged_gets_everything() {
+async fn node_that_joins_after_purge_receives_full_state() {
     let mut cluster = Cluster::started(3).await;
     for id in 1..=200 {
         enqueue(cluster.raft(1), id).await.unwrap();
@@ -224,7 +224,7 @@ async fn a_node_that_joins_after_the_log_was_purged_gets_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_removed_notices_and_does_not_come_back() {
+async fn removed_node_stops_and_cannot_rejoin() {
     let mut cluster = Cluster::started(3).await;
     let gone = cluster.follower().await;
     let leader = cluster.leader().await;
@@ -248,7 +248,7 @@ async fn a_node_that_is_removed_notices_and_does_not_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_can_be_removed() {
+async fn leader_can_be_removed() {
     let mut cluster = Cluster::started(3).await;
     let leader = cluster.leader().await;
     enqueue(cluster.raft(leader), 1).await.unwrap();
@@ -275,7 +275,7 @@ async fn a_leader_can_be_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_node_is_replaced_on_its_own_machine() {
+async fn lost_node_is_replaced_at_same_address() {
     let mut cluster = Cluster::started(3).await;
     let lost = cluster.follower().await;
     enqueue(cluster.raft(lost), 1).await.unwrap();
@@ -300,7 +300,7 @@ async fn a_lost_node_is_replaced_on_its_own_machine() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_that_a_leader_leaves_half_way_is_completed() {
+async fn new_leader_completes_interrupted_change() {
     let mut cluster = Cluster::started(3).await;
     let leader = cluster.leader().await;
     let token = token(cluster.raft(leader), 4, 0).await.unwrap();
@@ -318,7 +318,7 @@ async fn a_change_that_a_leader_leaves_half_way_is_completed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_lead_goes_only_where_it_can() {
+async fn leadership_is_transferred_only_to_eligible_voter() {
     let mut cluster = Cluster::started(3).await;
     let leader = cluster.leader().await;
     let others: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
@@ -352,7 +352,7 @@ async fn the_lead_goes_only_where_it_can() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_drained_node_leads_only_when_nobody_else_can() {
+async fn drained_node_leads_only_as_last_resort() {
     let mut cluster = Cluster::started(3).await;
     let leader = cluster.leader().await;
     let drain = |node, drained| ClusterCommand::Drain {
@@ -391,7 +391,7 @@ async fn a_drained_node_leads_only_when_nobody_else_can() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_moved_must_say_so() {
+async fn moved_node_starts_only_after_address_change() {
     let mut cluster = Cluster::started(3).await;
     let moved = cluster.follower().await;
     cluster.stop(moved).await;
@@ -439,7 +439,7 @@ async fn a_node_that_moved_must_say_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_age_of_what_a_node_knows_is_told() {
+async fn freshness_reports_age_of_applied_state() {
     let mut cluster = Cluster::started(3).await;
     let follower = cluster.follower().await;
     enqueue(cluster.raft(follower), 1).await.unwrap();

@@ -25,7 +25,7 @@ fn large(id: u128) -> Command {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reports_beside_refused_jobs_get_through() {
+async fn reports_succeed_while_new_jobs_are_rejected() {
     let mut cluster = Cluster::new(3);
     // From level 4 on, `apply` limits each tenant's share, so a single tenant cannot reach the proposer's limit.
     cluster.change = |options| (options.jobs_memory, options.level_max) = (LIMIT, muster_core::SECOND_RELEASE);
@@ -83,7 +83,7 @@ async fn reports_beside_refused_jobs_get_through() {
 
 /// Another tenant enqueues a job while one tenant has 400 calls, about 25 MiB, waiting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_does_not_wait_behind_the_flood_of_another_tenant() {
+async fn job_does_not_wait_behind_flood_from_another_tenant() {
     const FLOOD: usize = 400;
     let mut cluster = Cluster::new(3);
     cluster.start_all().await;

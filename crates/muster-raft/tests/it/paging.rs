@@ -64,7 +64,7 @@ async fn stop(node: Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn payloads_of_a_long_queue_lie_in_files_also_after_a_restart() {
+async fn backlog_payloads_are_paged_out_even_after_restart() {
     let dir = tempfile::tempdir().unwrap();
     let first = node(dir.path()).await;
     for from in (1..=JOBS).step_by(1_000) {

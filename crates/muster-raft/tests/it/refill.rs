@@ -45,7 +45,7 @@ async fn complete(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_follower_and_a_damaged_leader_are_refilled() {
+async fn corrupt_follower_and_corrupt_leader_are_refilled() {
     let mut cluster = Cluster::started(3).await;
     let mut next = 1;
     for aims_at_leader in [false, true] {
@@ -90,7 +90,7 @@ async fn a_damaged_follower_and_a_damaged_leader_are_refilled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_node_whose_configuration_is_out_of_date_finds_the_members() {
+async fn corrupt_node_with_outdated_configuration_finds_members() {
     let mut cluster = Cluster::started(3).await;
     cluster.leader().await;
     let dir = cluster.data_dir(3);
@@ -128,7 +128,7 @@ async fn a_damaged_node_whose_configuration_is_out_of_date_finds_the_members() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refill_after_a_purge_goes_by_snapshot() {
+async fn refill_after_purge_uses_snapshot() {
     let mut cluster = Cluster::started(3).await;
     let leader = cluster.leader().await;
     for id in 1..=50 {
@@ -192,7 +192,7 @@ async fn ask(cluster: &Cluster, to: NodeId, id: u128) -> Vec<Status> {
 /// Only one intact node and the corrupt node had the entry. The corrupt node must not help to elect the third node,
 /// which lacks it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_lost_what_it_acknowledged_elects_nobody_without_it() {
+async fn corrupt_node_does_not_elect_leader_that_lacks_acknowledged_entry() {
     let mut cluster = Cluster::started(3).await;
     let behind = cluster.follower().await;
     cluster.stop(behind).await;
@@ -236,7 +236,7 @@ async fn a_node_that_lost_what_it_acknowledged_elects_nobody_without_it() {
 
 /// The only intact node cannot become the leader, so the corrupt nodes wait without discarding any data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_majority_waits_and_keeps_its_data() {
+async fn corrupt_majority_waits_and_keeps_its_data() {
     let mut cluster = Cluster::started(3).await;
     let leader = cluster.leader().await;
     enqueue(cluster.raft(leader), 1).await.unwrap();
@@ -263,7 +263,7 @@ async fn a_damaged_majority_waits_and_keeps_its_data() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_interrupted_refill_goes_on_and_a_lone_node_cannot_be_refilled() {
+async fn interrupted_refill_resumes_and_single_node_cannot_be_refilled() {
     let mut cluster = Cluster::started(3).await;
     let leader = cluster.leader().await;
     for id in 1..=30 {
@@ -303,7 +303,7 @@ fn copy(from: &Path, to: &Path) {
 
 /// The directory itself does not show that it is outdated, so only the peers can detect the rollback.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_older_copy_of_the_whole_directory_is_refused() {
+async fn older_copy_of_data_directory_is_rejected() {
     let mut cluster = Cluster::started(3).await;
     let leader = cluster.leader().await;
     enqueue(cluster.raft(leader), 1).await.unwrap();

@@ -83,7 +83,7 @@ fn large(id: u128, bytes: usize) -> JobSpec {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_job_gets_through_slow_links_and_the_cluster_goes_on() {
+async fn large_job_replicates_over_slow_links_without_election() {
     let mut cluster = started_over_links(SLOW).await;
     let leader = cluster.leader().await;
     let term = cluster.raft(leader).status().term;
@@ -105,7 +105,7 @@ async fn a_large_job_gets_through_slow_links_and_the_cluster_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_largest_call_changes_no_leader() {
+async fn largest_call_causes_no_election() {
     let mut cluster = started_over_links(USUAL).await;
     let leader = cluster.leader().await;
     let term = cluster.raft(leader).status().term;

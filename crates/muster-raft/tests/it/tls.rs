@@ -76,7 +76,7 @@ async fn token(cluster: &Cluster, node: u64) -> JoinToken {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_node_gets_its_certificate_with_its_token() {
+async fn new_node_obtains_certificate_with_join_token() {
     let (mut cluster, dir) = encrypted(2).await;
     enqueue(cluster.raft(1), 1).await.unwrap();
     let token = token(&cluster, 3).await;
@@ -119,7 +119,7 @@ async fn a_new_node_gets_its_certificate_with_its_token() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_gets_its_next_certificate() {
+async fn member_renews_its_certificate() {
     let (mut cluster, dir) = encrypted(2).await;
     let own = options(dir.path(), 2);
     let enrolment = Enrolment::begin().unwrap();
@@ -146,7 +146,7 @@ async fn hello(cluster: &Cluster, tls: Tls) -> Status {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_are_not_spoken_to() {
+async fn untrusted_callers_are_rejected() {
     let (mut cluster, dir) = encrypted(1).await;
     let plain = cluster
         .peer_client(1)
@@ -195,7 +195,7 @@ async fn connect(address: std::net::SocketAddr, tls: &Tls) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn certificates_change_and_no_connection_fails() {
+async fn certificate_reload_causes_no_connection_failure() {
     let dir = tempfile::tempdir().unwrap();
     let authority = authority(dir.path());
     issue(&authority, dir.path(), 1);
@@ -226,7 +226,7 @@ async fn certificates_change_and_no_connection_fails() {
 }
 
 #[tokio::test]
-async fn plain_text_is_answered_in_words() {
+async fn plaintext_request_receives_explanatory_error() {
     let dir = tempfile::tempdir().unwrap();
     issue(&authority(dir.path()), dir.path(), 1);
     let tls = load(dir.path(), 1);

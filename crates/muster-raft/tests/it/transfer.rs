@@ -9,7 +9,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_asks_for_an_offset_does_not_disturb_another_sender() {
+async fn offset_request_does_not_disturb_transfer_from_another_sender() {
     let mut cluster = Cluster::started(1).await;
     let id = cluster.raft(1).status().cluster;
     let mut client = cluster.peer_client(1).await;

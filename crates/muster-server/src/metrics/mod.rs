@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_scrape_needs_the_key_that_is_in_the_file_now() {
+    async fn scrape_requires_current_key_from_file() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("metrics.key");
         let (bare, shown) = ("Host: node", "Authorization: Bearer 0123456789abcdef");

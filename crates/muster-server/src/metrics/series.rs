@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fresh_node_shows_all_that_the_manual_names_at_0() {
+    fn fresh_node_exports_every_documented_metric_as_zero() {
         let recorder = NodeRecorder::new().unwrap();
         ::metrics::with_local_recorder(&recorder, begin_at_zero);
         let text = recorder.handle().render();
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn the_manual_names_all_that_is_counted() {
+    fn manual_lists_every_recorded_metric() {
         let mut names = BTreeSet::from(HISTOGRAMS.map(|(_, name)| name.to_owned()));
         let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         for entry in std::fs::read_dir(crates).expect("the crates") {

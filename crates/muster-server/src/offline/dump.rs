@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_is_a_line_for_people_and_an_object_for_scripts() {
+    fn formats_entry_as_line_and_as_json() {
         let batch = CommandBatch {
             stamped_at: 1_700_000_000_000,
             commands: vec![

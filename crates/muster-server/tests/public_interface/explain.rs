@@ -19,7 +19,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_is_explained_from_any_node() {
+async fn any_node_explains_job() {
     let cluster = Cluster::start().await;
     let spec = v1::JobSpec {
         required_labels: [("gpu".to_owned(), "a100".to_owned())].into(),

@@ -64,7 +64,7 @@ fn enqueue(kind: &str, tenant: &str) -> v1::EnqueueRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_opens_what_it_is_for_until_it_is_revoked() {
+async fn key_grants_its_rights_until_revoked() {
     let cluster = Cluster::start_with("[identity]\nrequired = true").await;
     let refused = cluster.enqueue(job("mail", "")).await.expect_err("no key");
     check(&refused, Code::Unauthenticated, "KEY_REQUIRED");
@@ -182,7 +182,7 @@ async fn a_key_opens_what_it_is_for_until_it_is_revoked() {
 
 /// Knowing another tenant's lease does not allow a worker to use it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_ends_no_jobs_of_others() {
+async fn worker_cannot_finish_another_tenants_job() {
     let cluster = Cluster::start().await;
     create_tenant(&cluster, "", "shop").await;
     let mut worker = cluster.worker(0, "mail", 1).await;
@@ -215,7 +215,7 @@ async fn a_worker_ends_no_jobs_of_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_viewer_sees_no_payloads_and_changes_of_schedules_are_recorded() {
+async fn viewer_sees_no_payloads_and_schedule_changes_are_audited() {
     use v1::audit_service_client::AuditServiceClient;
     use v1::schedule_service_client::ScheduleServiceClient;
 
@@ -292,7 +292,7 @@ async fn a_viewer_sees_no_payloads_and_changes_of_schedules_are_recorded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_tenant_of_an_old_name_gets_nothing_from_callers_of_the_old_one() {
+async fn recreated_tenant_is_isolated_from_callers_of_purged_tenant() {
     use v1::audit_service_client::AuditServiceClient;
 
     let cluster = Cluster::start().await;

@@ -28,7 +28,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_kind_is_paused_listed_and_resumed() {
+async fn kind_is_paused_listed_and_resumed() {
     let cluster = Cluster::start().await;
     cluster.pause_kind("call", "it breaks").await.expect("paused");
     let held = cluster.enqueue(job("call", "")).await.expect("accepted");
@@ -71,7 +71,7 @@ async fn a_kind_is_paused_listed_and_resumed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn priorities_are_changed_and_refused() {
+async fn set_priority_changes_jobs_and_rejects_invalid_requests() {
     let cluster = Cluster::start().await;
     let mut ids = Vec::new();
     for _ in 0..3 {
@@ -142,7 +142,7 @@ async fn priorities_are_changed_and_refused() {
 
 /// If the outcome of a call is unknown, clients retry it with the same request id.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_of_priorities_may_be_repeated_after_jobs_have_come_and_gone() {
+async fn set_priority_can_be_retried_after_matching_jobs_change() {
     let cluster = Cluster::start().await;
     let ended = cluster.enqueue(job("call", "")).await.expect("accepted").id;
     let lives = cluster.enqueue(job("call", "")).await.expect("accepted").id;
@@ -185,7 +185,7 @@ async fn a_change_of_priorities_may_be_repeated_after_jobs_have_come_and_gone() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_tenant_is_told_its_order() {
+async fn tenant_priority_order_is_set_and_validated() {
     let cluster = Cluster::start().await;
     let update = |priority_order: Option<PriorityOrder>, seconds: Option<i64>| {
         let mut tenants = cluster.tenants();

@@ -127,7 +127,7 @@ async fn rules_are_set_listed_explained_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bad_limits_are_refused_with_field_and_reason() {
+async fn invalid_limits_are_rejected_with_field_and_reason() {
     let cluster = Cluster::start().await;
     let rate = |count, period, burst| {
         Some(v1::RateLimit {
@@ -251,7 +251,7 @@ async fn bad_limits_are_refused_with_field_and_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_throttled_key_starts_nothing_until_it_opens() {
+async fn throttled_key_starts_no_jobs_until_opened() {
     let cluster = Cluster::start().await;
     let mut worker = cluster.worker(0, "call", 2).await;
     let first = cluster.enqueue(with_keys(&["api", "other"])).await.expect("accepted");
@@ -293,7 +293,7 @@ async fn a_throttled_key_starts_nothing_until_it_opens() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_strict_job_holds_its_key_until_it_is_redriven_or_released() {
+async fn dead_strict_job_blocks_key_until_redriven_or_released() {
     let cluster = Cluster::start().await;
     let mut worker = cluster.worker(0, "call", 3).await;
     let first = cluster

@@ -58,7 +58,7 @@ fn check(status: &Status, code: Code, reason: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_is_run_once_and_its_repeats_find_it() {
+async fn job_runs_once_and_duplicates_return_it() {
     let cluster = Cluster::start().await;
     let mut worker = cluster.worker(1, "mail", 4).await;
     let keyed = v1::JobSpec {
@@ -137,7 +137,7 @@ async fn a_job_is_run_once_and_its_repeats_find_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn frames_of_jobs_are_answered_under_their_sequence_and_listed_in_pages() {
+async fn stream_frames_are_acknowledged_and_jobs_listed_in_pages() {
     let cluster = Cluster::start().await;
     let frames = (1..=20u64).map(|sequence| {
         let mut jobs = vec![job("import", "x"); 50];
@@ -332,7 +332,7 @@ async fn jobs_are_cancelled_and_redriven() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bad_input_is_refused_with_field_and_limit() {
+async fn invalid_input_is_rejected_with_field_and_limit() {
     let cluster = Cluster::start().await;
     let status = cluster.enqueue(job("a b", "")).await.expect_err("bad kind");
     check(&status, Code::InvalidArgument, "NAME_INVALID");
@@ -402,7 +402,7 @@ async fn bad_input_is_refused_with_field_and_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_wrong_with_one_job_takes_no_other_of_its_worker_along() {
+async fn invalid_job_does_not_affect_workers_other_jobs() {
     let cluster = Cluster::start().await;
     let small = v1::WorkerHello {
         message_bytes_max: 64 << 10,
@@ -545,7 +545,7 @@ async fn tenants_and_queues_are_administered() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn health_reflection_and_status_answer_and_nodes_end_on_stop() {
+async fn serves_health_reflection_and_status_and_stops_promptly() {
     use tonic_health::pb::HealthCheckRequest;
     use tonic_health::pb::health_check_response::ServingStatus;
     use tonic_reflection::pb::v1::ServerReflectionRequest;

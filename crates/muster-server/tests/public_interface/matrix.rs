@@ -393,7 +393,7 @@ async fn try_all(channel: Channel, role: Role, key: Option<String>, key_for_all:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_role_may_do_what_it_may_and_sees_its_own_tenants_alone() {
+async fn every_role_has_declared_rights_and_sees_only_its_tenants() {
     let cluster = Cluster::start().await;
     let admin = create_key(&cluster, "", "admin", vec![grant("*", v1::Role::ClusterAdmin)])
         .await

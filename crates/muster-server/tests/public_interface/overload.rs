@@ -36,7 +36,7 @@ async fn memory(cluster: &Cluster) -> v1::JobsMemory {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_greedy_tenant_is_refused_and_not_its_neighbour() {
+async fn greedy_tenant_is_rejected_but_its_neighbour_is_not() {
     let cluster = Cluster::start_with(TABLES).await;
     let limit = memory(&cluster).await.limit_bytes;
     assert!(limit < 344 << 20 && limit > 16 << 20, "{limit}");

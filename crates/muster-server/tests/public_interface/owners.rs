@@ -15,7 +15,7 @@ fn of(tenant: &str) -> v1::JobSpec {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_job_goes_to_its_owner_and_stands_for_itself() {
+async fn each_job_is_accepted_or_rejected_for_its_own_tenant() {
     let cluster = Cluster::start().await;
     let quota = v1::Quota {
         jobs_max: 1,

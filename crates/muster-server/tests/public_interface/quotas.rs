@@ -55,7 +55,7 @@ fn as_acme<T>(message: T) -> Request<T> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_quota_refuses_with_numbers_until_there_is_room() {
+async fn quota_rejects_with_details_until_capacity_is_freed() {
     let cluster = Cluster::start().await;
     cluster
         .create(v1::Quota {
@@ -113,7 +113,7 @@ async fn a_quota_refuses_with_numbers_until_there_is_room() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn items_of_a_call_are_refused_one_by_one_or_all_together() {
+async fn quota_rejects_items_individually_or_atomically() {
     let cluster = Cluster::start().await;
     cluster
         .create(v1::Quota {
@@ -175,7 +175,7 @@ async fn items_of_a_call_are_refused_one_by_one_or_all_together() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wrong_quota_or_name_is_refused() {
+async fn invalid_quota_or_unknown_tenant_is_rejected() {
     let cluster = Cluster::start().await;
     cluster.create(v1::Quota::default()).await;
     let update = v1::UpdateTenantRequest {

@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_or_none_is_for_one_tenant() {
+    fn atomic_enqueue_is_limited_to_one_tenant() {
         let check = |owners: &[&str], expected: Option<&str>| {
             let job = |tenant: &&str| v1::JobSpec {
                 tenant: (*tenant).to_owned(),

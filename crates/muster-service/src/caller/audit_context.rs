@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_says_what_it_is_about_and_no_secrets() {
+    fn description_names_object_and_omits_secrets() {
         let pause = v1::PauseQueueRequest {
             queue: "mail".into(),
             note: "provider is down".into(),
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_are_cut_between_characters() {
+    fn long_text_is_truncated_at_char_boundary() {
         let text = cut("ä".repeat(TEXT_MAX));
         assert!(text.len() <= TEXT_MAX && text.ends_with("ä…"));
         assert_eq!(cut("short".into()), "short");

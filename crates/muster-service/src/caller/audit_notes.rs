@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_call_is_written_at_once_and_further_ones_together() {
+    fn first_call_is_written_immediately_and_later_calls_aggregated() {
         let (notes, begun) = (Notes::default(), Instant::now());
         let after = |seconds| begun + Duration::from_secs(seconds);
         notes.add_at(call(1, "a"), None, "", begun);
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn each_job_that_is_shown_is_named_with_the_address_of_its_reader() {
+    fn records_list_every_job_read_and_reader_address() {
         let (notes, begun) = (Notes::default(), Instant::now());
         let ids: Vec<String> = (0..500).map(|number| format!("{number:036}")).collect();
         for id in &ids {
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_becomes_a_few_records() {
+    fn flood_of_calls_produces_few_records() {
         let (notes, begun) = (Notes::default(), Instant::now());
         let mut written = 0;
         for second in 0..24 * 3_600 {

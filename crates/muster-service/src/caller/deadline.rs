@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_header_is_read_as_grpc_defines_it() {
+    fn timeout_header_is_parsed_per_grpc_spec() {
         let check = |text, expected: Option<Duration>| assert_eq!(parse(text), expected, "{text}");
         check("5S", Some(Duration::from_secs(5)));
         check("1500m", Some(Duration::from_millis(1_500)));
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn the_server_caps_what_the_client_allows() {
+    fn server_caps_client_timeout() {
         let longest = Duration::from_secs(30);
         assert_eq!(shortened(None, longest), longest);
         assert_eq!(shortened(Some(Duration::from_hours(1)), longest), longest);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_is_there_before_a_client_that_rounds_gives_up() {
+    fn deadline_allows_for_client_timeout_rounding() {
         let longest = Duration::from_mins(10);
         for millis in [100, 999, 1_001, 9_991, 10_000, 10_001, 12_340, 99_901, 100_001, 599_001] {
             let mut metadata = HeaderMap::new();

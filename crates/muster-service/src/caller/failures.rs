@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn who_fails_too_often_waits_until_that_is_forgotten() {
+    fn repeated_failures_are_delayed_until_window_expires() {
         let (failures, now) = (Failures::default(), Instant::now());
         for _ in 0..FREE {
             assert!(!failures.is_too_many(number(1), now));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_addresses_fills_no_memory() {
+    fn tracked_addresses_are_bounded() {
         let (failures, now) = (Failures::default(), Instant::now());
         for from in 0..ADDRESSES_MAX as u32 {
             assert!(!failures.is_too_many(number(from), now));
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_of_ipv6_are_one() {
+    fn ipv6_addresses_are_grouped_by_network() {
         let of = |text: &str| network(text.parse().unwrap());
         assert_eq!(of("2001:db8::1"), of("2001:db8::2:0:0:1"));
         assert_ne!(of("2001:db8::1"), of("2001:db8:0:1::1"));

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_comes_back_and_a_mistyped_one_does_not() {
+    fn key_round_trips_and_typos_are_rejected() {
         let key = Key::mint();
         let text = key.clone().reveal();
         assert_eq!(text.len(), 44);
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_come_back_and_none_is_too_large() {
+    fn base62_round_trips_and_rejects_overflow() {
         for value in [0, 61, 62, u64::MAX] {
             assert_eq!(number(&digits(value, ID)), Some(value));
         }

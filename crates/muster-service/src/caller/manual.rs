@@ -42,7 +42,7 @@ fn table() -> String {
 }
 
 #[test]
-fn the_manual_shows_who_may_call_what() {
+fn manual_role_table_is_up_to_date() {
     const BEGIN: &str = "MUSTER_WRITE_FIXTURES=1 -->\n";
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/security/authentication.md");
     let page = std::fs::read_to_string(&path).unwrap();

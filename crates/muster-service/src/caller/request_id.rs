@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_given_id_is_taken_and_a_missing_one_made() {
+    fn supplied_id_is_used_and_missing_id_is_generated() {
         let mut metadata = HeaderMap::new();
         let first = of_call(&metadata).unwrap();
         assert_ne!(first, of_call(&metadata).unwrap());

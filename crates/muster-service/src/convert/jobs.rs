@@ -327,7 +327,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_keep_their_numbers() {
+    fn job_states_have_same_numbers_in_core_and_proto() {
         for (core, proto) in [
             (JobState::Scheduled, v1::JobState::Scheduled),
             (JobState::Available, v1::JobState::Available),
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_succeeded_has_no_error_but_its_attempts_may() {
+    fn succeeded_job_reports_only_attempt_error() {
         let error = |class: &str| JobError {
             class: class.into(),
             message: "why".into(),

@@ -60,14 +60,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_shown_by_the_time_of_day() {
+    fn timestamps_are_shifted_by_clock_offset() {
         let of = |offset, at| TimeOfDay(offset).of(at).map(|shown| shown.seconds);
         assert_eq!([of(-5_000, 9_000), of(5_000, 9_000)], [Some(4), Some(14)]);
         assert_eq!([of(-5_000, 0), of(5_000, 0)], [None, None]);
     }
 
     #[test]
-    fn times_keep_their_milliseconds() {
+    fn conversions_preserve_milliseconds() {
         assert_eq!(timestamp(0), None);
         assert_eq!(
             timestamp(1_001),

@@ -144,7 +144,7 @@ mod tests {
     use crate::validate;
 
     #[test]
-    fn a_job_takes_no_more_in_a_message_than_its_session_counts() {
+    fn session_size_estimate_covers_encoded_job() {
         let name = |number: usize| format!("{number:0>128}");
         let full = v1::JobSpec {
             queue: name(1),

@@ -351,7 +351,7 @@ mod tests {
     use super::Reason;
 
     #[test]
-    fn every_reason_is_explained_with_its_status() {
+    fn every_reason_is_documented_with_its_status() {
         let page = include_str!("../../../../docs/reference/errors.md");
         for reason in Reason::ALL {
             let status = format!("{:?}", reason.code());

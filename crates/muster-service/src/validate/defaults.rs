@@ -87,7 +87,7 @@ mod tests {
     use crate::validate::{Context, job_spec};
 
     #[test]
-    fn only_what_is_given_is_a_default() {
+    fn only_given_fields_become_defaults() {
         assert_eq!(defaults(v1::JobDefaults::default()), Ok(JobDefaults::default()));
         let given = v1::JobDefaults {
             max_attempts: 5,
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_job_may_have_is_refused() {
+    fn defaults_outside_job_limits_are_rejected() {
         let check = |change: fn(&mut v1::JobDefaults), field: &str| {
             let mut given = v1::JobDefaults::default();
             change(&mut given);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_leaves_open_what_it_does_not_name() {
+    fn unset_job_options_are_left_to_defaults() {
         let open = |change: fn(&mut v1::JobSpec)| {
             let mut job = v1::JobSpec {
                 kind: "k".to_owned(),

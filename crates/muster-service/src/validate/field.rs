@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wrong_name_is_refused() {
+    fn invalid_name_is_rejected() {
         let check = |value: &str, good: bool| assert_eq!(name("job.kind", value).is_ok(), good, "{value:?}");
         check("mail.send-v2_x", true);
         check("a b", false);
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_a_host_and_a_port() {
+    fn addresses_require_host_and_port() {
         let check = |value: &str, good: Option<&str>| {
             let found = optional_address("peer_address", value).ok();
             assert_eq!(found.as_deref(), good, "{value:?}");
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn spans_keep_to_their_range() {
+    fn durations_are_range_checked() {
         let check = |seconds, nanos, expected: Option<Millis>| {
             let value = prost_types::Duration { seconds, nanos };
             assert_eq!(
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn instants_keep_to_the_range_of_protobuf() {
+    fn timestamps_are_limited_to_protobuf_range() {
         let check = |seconds, nanos, expected: Option<Timestamp>| {
             let value = prost_types::Timestamp { seconds, nanos };
             assert_eq!(instant("run_at", &value).ok(), expected, "{seconds} s {nanos} ns");
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_cut_between_characters() {
+    fn text_is_truncated_at_char_boundary() {
         assert_eq!(cut("abc", 3), "abc");
         assert_eq!(cut("abcd", 3), "abc");
         assert_eq!(cut("aé", 2), "a");

@@ -55,7 +55,7 @@ fn only_the_kind_is_required() {
 }
 
 #[test]
-fn a_payload_may_come_as_json() {
+fn payload_may_be_given_as_json() {
     use prost_types::value::Kind;
     let value = |kind| prost_types::Value { kind: Some(kind) };
     let numbers = [12.0, 0.5, f64::MAX, f64::NAN].map(|number| value(Kind::NumberValue(number)));
@@ -86,7 +86,7 @@ fn a_payload_may_come_as_json() {
 }
 
 #[test]
-fn a_larger_payload_is_taken_where_there_is_a_place_for_it() {
+fn large_payload_is_accepted_only_with_object_store() {
     let check = |large, change: fn(&mut v1::JobSpec)| {
         let mut context = Context { large, ..context() };
         let mut job = v1::JobSpec {
@@ -124,7 +124,7 @@ fn a_larger_payload_is_taken_where_there_is_a_place_for_it() {
 }
 
 #[test]
-fn each_limit_holds() {
+fn values_beyond_each_limit_are_rejected() {
     const DAYS_31: i64 = 31 * 86_400;
     refused(|job| job.id = "7".into(), "id", Reason::IdInvalid);
     refused(|job| job.queue = "a b".into(), "queue", Reason::NameInvalid);
@@ -215,7 +215,7 @@ fn each_limit_holds() {
 }
 
 #[test]
-fn each_limit_is_reached() {
+fn values_at_each_limit_are_accepted() {
     assert!(check(|job| job.kind = "k".repeat(128)).is_ok());
     assert!(check(|job| job.payload = data(1 << 20)).is_ok());
     assert!(check(|job| job.idempotency_key = "k".repeat(256)).is_ok());
@@ -225,7 +225,7 @@ fn each_limit_is_reached() {
 }
 
 #[test]
-fn times_to_start_exclude_each_other() {
+fn run_at_and_delay_are_mutually_exclusive() {
     let run_at = Some(prost_types::Timestamp {
         seconds: 2_000,
         nanos: 0,
@@ -264,7 +264,7 @@ fn backoffs_have_defaults() {
 }
 
 #[test]
-fn a_backoff_never_shrinks() {
+fn backoff_cap_is_never_below_base() {
     let linear = |base, cap| {
         let linear = v1::LinearBackoff { base, cap };
         check(|job| job.backoff = policy(v1::backoff::Policy::Linear(linear))).map(|job| job.options.backoff.clone())
@@ -278,7 +278,7 @@ fn a_backoff_never_shrinks() {
 }
 
 #[test]
-fn names_of_a_call_are_shared() {
+fn jobs_of_one_call_share_name_allocations() {
     let mut context = context();
     let mut job = || {
         job_spec(
@@ -296,14 +296,14 @@ fn names_of_a_call_are_shared() {
 }
 
 #[test]
-fn states_of_a_filter_are_known_ones() {
+fn filter_states_must_be_known() {
     assert_eq!(states(&[7, 1]), Ok(vec![JobState::Dead, JobState::Scheduled]));
     assert_eq!(states(&[0]).expect_err("unspecified").reason, Reason::EnumInvalid);
     assert_eq!(states(&[1; 17]).expect_err("too many").reason, Reason::TooMany);
 }
 
 #[test]
-fn a_deadline_leaves_time_to_start() {
+fn deadline_must_exceed_delay() {
     let job = check(|job| (job.heartbeat_timeout, job.deadline) = (span(30), span(60))).expect("valid");
     assert_eq!((job.heartbeat_timeout(), job.deadline()), (30_000, 60_000));
     assert_eq!(check(|_| {}).expect("valid").extras, None);
@@ -353,7 +353,7 @@ fn lagging_node_clock_does_not_reject_max_wait_with_run_at() {
 }
 
 #[test]
-fn a_list_backoff_has_1_to_100_delays_of_at_most_31_days() {
+fn list_backoff_has_1_to_100_delays_of_at_most_31_days() {
     let list = |seconds: &[i64]| {
         let delays = seconds
             .iter()

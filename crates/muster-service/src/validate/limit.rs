@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_said_has_its_default() {
+    fn omitted_fields_get_defaults() {
         let rule = rule_of(|limit| {
             limit.rate = Some(v1::RateLimit {
                 count: 50,
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_keep_to_their_bounds() {
+    fn invalid_rules_are_rejected() {
         refused(|limit| limit.level = 0, "limit.level", Reason::EnumInvalid);
         refused(|limit| limit.level = 6, "limit.level", Reason::EnumInvalid);
         refused(|limit| limit.names.clear(), "limit.names", Reason::FieldRequired);
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_limiters_belong_to_their_levels() {
+    fn limiter_names_are_validated_per_level() {
         let check = |level, name: &str, good: bool| {
             assert_eq!(limiter_name(level, "name", name).is_ok(), good, "{level:?} {name:?}");
         };

@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn of_too_many_lines_the_latest_count_and_long_ones_are_cut() {
+    fn oldest_lines_are_dropped_and_long_lines_truncated() {
         let lines = (0..100_000).map(|number| line(number.to_string())).collect();
         let new = new_lines(v1::JobLog { before: Some(5), lines }).unwrap().unwrap();
         assert!(new.counted && new.log.end() == 100_005 && new.log.lines.len() < 1_000);
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn an_impossible_time_is_refused() {
+    fn invalid_timestamp_is_rejected() {
         let line = v1::LogLine {
             at: Some(prost_types::Timestamp { seconds: 0, nanos: -1 }),
             text: "x".into(),

@@ -143,12 +143,12 @@ mod tests {
     }
 
     #[test]
-    fn a_new_tenant_has_the_defaults() {
+    fn new_tenant_has_default_settings() {
         assert_eq!(tenant(|_| {}).expect("valid").1, TenantSettings::default());
     }
 
     #[test]
-    fn settings_keep_to_their_limits() {
+    fn out_of_range_settings_are_rejected() {
         refused(|tenant| tenant.name.clear(), "tenant.name", Reason::NameInvalid);
         refused(
             |tenant| tenant.name = "_own".into(),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn priorities_have_an_order() {
+    fn priority_order_determines_aging() {
         use v1::PriorityOrder::{Aging, Fifo, Strict};
         let seconds = |seconds| Some(prost_types::Duration { seconds, nanos: 0 });
         let aging = |order: i32, aging| {
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_changes_what_is_given() {
+    fn update_changes_only_given_fields() {
         let before = TenantSettings {
             payload_bytes_max: 4_096,
             ..TenantSettings::default()

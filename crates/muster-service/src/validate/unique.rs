@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_given_is_the_default_and_what_makes_no_sense_is_refused() {
+    fn omitted_options_get_defaults_and_invalid_ones_are_rejected() {
         let keyed = |change: fn(&mut v1::Unique)| {
             let mut given = v1::Unique {
                 key: "k".to_owned(),

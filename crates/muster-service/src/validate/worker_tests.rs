@@ -28,7 +28,7 @@ fn seconds(seconds: i64) -> Option<prost_types::Duration> {
 }
 
 #[test]
-fn a_hello_has_defaults() {
+fn hello_has_defaults() {
     let hello = check(|_| {}).expect("valid");
     assert_eq!(hello.ttl, 10_000);
     assert_eq!(hello.class.tenants, [Name::from("acme")]);
@@ -40,7 +40,7 @@ fn a_hello_has_defaults() {
 }
 
 #[test]
-fn a_hello_may_take_every_kind() {
+fn hello_may_accept_every_kind() {
     let every = |hello: &mut v1::WorkerHello, max_version| {
         hello.kinds = vec![v1::WorkerKind {
             kind: "*".into(),
@@ -58,7 +58,7 @@ fn a_hello_may_take_every_kind() {
 }
 
 #[test]
-fn a_hello_keeps_to_its_limits() {
+fn invalid_hello_is_rejected() {
     let kind = |name: &str, min_version, max_version| v1::WorkerKind {
         kind: name.into(),
         min_version,
@@ -114,7 +114,7 @@ fn a_hello_keeps_to_its_limits() {
 }
 
 #[test]
-fn patterns_and_all_are_understood() {
+fn hello_accepts_patterns_and_wildcards() {
     let hello = check(|hello| {
         hello.tenants = vec!["b".into(), "*".into()];
         hello.queues = vec!["mail.*".into(), "a".into(), "a".into()];
@@ -125,7 +125,7 @@ fn patterns_and_all_are_understood() {
 }
 
 #[test]
-fn a_worker_says_how_large_its_messages_may_be() {
+fn worker_sets_its_message_size_limit() {
     let takes = |bytes| check(|hello| hello.message_bytes_max = bytes).map(|hello| hello.message_bytes_max);
     assert_eq!(takes(0), Ok(4 << 20));
     assert_eq!(takes(64 << 10), Ok(64 << 10));
@@ -150,7 +150,7 @@ fn reported(outcome: Option<v1::attempt_report::Outcome>) -> AttemptOutcome {
 }
 
 #[test]
-fn what_is_wrong_with_a_report_is_how_its_attempt_ended() {
+fn invalid_report_fails_its_attempt() {
     use v1::attempt_report::Outcome;
     let check = |outcome, expected: Option<(&str, bool)>| {
         let found = reported(outcome);
@@ -186,7 +186,7 @@ fn what_is_wrong_with_a_report_is_how_its_attempt_ended() {
 }
 
 #[test]
-fn a_frame_is_never_refused() {
+fn frame_is_never_rejected() {
     let mut no_id = v1::AttemptReport {
         fence: 7,
         outcome: Some(v1::attempt_report::Outcome::Preempted(v1::Preempted {})),
@@ -207,7 +207,7 @@ fn a_frame_is_never_refused() {
 }
 
 #[test]
-fn long_errors_are_cut() {
+fn long_errors_are_truncated() {
     use v1::attempt_report::Outcome;
     let error = v1::JobError {
         class: "c".repeat(200),
@@ -226,7 +226,7 @@ fn long_errors_are_cut() {
 }
 
 #[test]
-fn a_failure_keeps_its_error_whatever_its_time() {
+fn failure_keeps_its_error_despite_invalid_retry_after() {
     let failed = v1::Failed {
         error: Some(v1::JobError {
             class: "Mail".into(),
@@ -255,7 +255,7 @@ fn a_failure_keeps_its_error_whatever_its_time() {
 }
 
 #[test]
-fn a_worker_without_a_stream_hears_what_is_wrong_by_its_own_words() {
+fn polling_worker_errors_use_its_own_field_names() {
     let tenant = Name::from("acme");
     let request = |slots| v1::FetchJobsRequest {
         kinds: good().kinds,

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_timer_is_late_while_the_log_stands_still() {
+    fn timer_is_not_late_while_log_is_stalled() {
         let late = |step: usize| {
             let times = (0..=30)
                 .step_by(step)

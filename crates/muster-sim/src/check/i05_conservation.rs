@@ -110,7 +110,7 @@ mod tests {
     use crate::check::by_hand::*;
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[

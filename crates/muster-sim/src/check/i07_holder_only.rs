@@ -171,7 +171,7 @@ mod tests {
     use crate::check::by_hand::*;
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moved_clock_makes_the_cluster_forget_reports() {
+    fn clock_jump_may_expire_remembered_reports() {
         accept(super::check, &|history| {
             answered_as_late(history);
             history.push(Record::Fault(Fault {

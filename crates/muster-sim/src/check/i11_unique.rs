@@ -131,7 +131,7 @@ mod tests {
     const RUNS: (OnConflict, JobState) = (OnConflict::Replace, JobState::Running);
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         let rejected = (OnConflict::Reject, JobState::Blocked);
         prove(
             super::check,
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts() {
+    fn accepts_valid_histories() {
         for (until, state, other) in [
             (Until::Finished, JobState::Running, NEXT),
             (Until::Started, JobState::Running, RUNS),

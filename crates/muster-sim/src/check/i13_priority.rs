@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         let aging = |aging| Effect::Aging {
             tenant: "t".into(),
             aging,
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_job_starts_before_a_more_urgent_one_in_time() {
+    fn aged_job_may_start_before_higher_priority_job() {
         accept(super::check, &|history| {
             let aging = Effect::Aging {
                 tenant: "t".into(),

@@ -120,7 +120,7 @@ mod tests {
     use crate::check::by_hand::*;
 
     #[test]
-    fn one_that_took_no_time_is_beside_nothing() {
+    fn zero_duration_attempt_overlaps_nothing() {
         accept(super::check, &|history| {
             limit(history, LimitLevel::Key, "solo", None, 1);
             for (number, at) in [(9, 101_000), (10, 103_000)] {
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[

@@ -177,7 +177,7 @@ mod tests {
     use crate::check::by_hand::*;
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         let rate = |count, period, burst| Some(RateLimit { count, period, burst });
         let two_starts = |history: &mut Vec<Record>, rule: Effect, cost| {
             let jobs = [id(9), id(10)];

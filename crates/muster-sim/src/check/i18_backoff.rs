@@ -180,7 +180,7 @@ mod tests {
     use crate::check::by_hand::*;
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         let failed = |until| {
             let reported = Effect::Reported {
                 job: id(9),

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts() {
+    fn accepts_valid_histories() {
         accept(super::check, &|history| flow(history, [Succeeded, Dead, Available]));
         accept(super::check, &|history| flow(history, [Dead, Available, Cancelled]));
     }

@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         let then = |history: &mut Vec<Record>, effect| {
             ends(history, &[OUTER, INNER], Dead, &[Failure]);
             history.push(applied(21, vec![effect]));
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts() {
+    fn accepts_valid_histories() {
         accept(super::check, &|history| {
             ends(history, &[OUTER, INNER], Succeeded, &[Success]);
         });

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts() {
+    fn accepts_valid_histories() {
         accept(super::check, &|history| dies(history, false, 1_000, vec![]));
         accept(super::check, &|history| {
             dies(history, true, 1, vec![Effect::Released { job: JOB }, purge()]);

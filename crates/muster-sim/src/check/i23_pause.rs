@@ -202,7 +202,7 @@ mod tests {
     use crate::check::by_hand::*;
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_of_a_resume_may_have_been_first() {
+    fn duplicate_resume_may_take_effect_earlier() {
         accept(super::check, &|history| {
             let mut resume = pause(8, 1, "mail", false, 10);
             if let Record::Invoke(invoke) = &mut resume[0] {
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_that_is_repeated_may_be_older_than_a_resume() {
+    fn retried_pause_may_precede_resume() {
         accept(super::check, &|history| {
             let mut first = pause(9, 1, "mail", true, 0);
             if let [Record::Invoke(invoke), Record::Complete(complete)] = &mut first {

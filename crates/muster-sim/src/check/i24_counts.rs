@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         accept(crate::check::i24_reads::check, &|history| {
             history.extend(count(9, 1, "mail", available(0), 12));
         });

@@ -79,7 +79,7 @@ mod tests {
     use crate::check::by_hand::*;
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_greater_number_may_lead_the_same_term_later() {
+    fn higher_node_id_may_lead_same_term_later() {
         accept(super::check, &|history| history.extend([leader(2, 1), leader(1, 1)]));
     }
 }

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         let two = |quota| vec![quota, accepted(id(9), 0), accepted(id(10), 0)];
         prove(
             check,
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_makes_room() {
+    fn finished_job_frees_quota() {
         accept(check, &|history| {
             let end = ended(id(9), JobState::Cancelled);
             history.push(applied(
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_is_judged_over_every_window() {
+    fn rate_is_checked_over_every_window() {
         let rate = RateLimit {
             count: 2,
             period: 100,

@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_without_a_result_is_no_start() {
+    fn attempt_without_result_does_not_count_as_start() {
         accept(super::check, &|history| {
             let runs = entered(id(9), JobState::Running);
             let lost = Effect::Revoked {

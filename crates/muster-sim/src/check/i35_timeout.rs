@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_catches_up_makes_nobody_late() {
+    fn lagging_node_does_not_make_timeout_late() {
         accept(super::check, &|history| {
             history.push(applied(20, runs(id(9), 10, 20 << 24)));
             history.push(later(21, 10, vec![]));
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_jumps_makes_nobody_late() {
+    fn clock_jump_does_not_make_timeout_late() {
         accept(super::check, &|history| {
             history.push(applied(20, runs(id(9), 10, 20 << 24)));
             history.push(later(21, 10, vec![]));

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         let label = || vec![("disk".into(), "fast".into())];
         prove(
             super::check,
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_preferred_label_is_no_condition() {
+    fn preferred_label_is_not_required() {
         accept(super::check, &|history| {
             let prefers = |job: &mut AcceptedJob| job.preferred_labels = vec![("disk".into(), "fast".into())];
             granted_to(history, prefers, |_| ());

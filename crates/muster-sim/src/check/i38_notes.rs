@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts() {
+    fn accepts_valid_histories() {
         accept(super::check, &|history| {
             after(history, vec![note(FENCE, 1, 6), shows(5)]);
         });

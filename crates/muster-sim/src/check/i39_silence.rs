@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         let beat = Effect::Noted(Box::new(Noted {
             job: JOB,
             taken: true,
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts() {
+    fn accepts_valid_histories() {
         let detached = Effect::Detached {
             session: SESSION,
             lease_for: 500,

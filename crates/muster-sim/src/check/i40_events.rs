@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         let without = |at| {
             let mut effects = all();
             effects.remove(at);
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts() {
+    fn accepts_valid_histories() {
         accept(super::check, &|history| then(history, all()));
     }
 }

@@ -101,7 +101,7 @@ mod tests {
     const OWN: Option<Id> = Some(id(8));
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts() {
+    fn accepts_valid_histories() {
         accept(super::check, &|history| ends(history, JobState::Succeeded, &[OWN, OWN]));
         accept(super::check, &|history| ends(history, JobState::Dead, &[]));
     }

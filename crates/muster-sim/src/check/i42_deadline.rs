@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts() {
+    fn accepts_valid_histories() {
         accept(super::check, &|history| {
             after(history, 1, vec![ended(id(9), JobState::Expired)]);
         });

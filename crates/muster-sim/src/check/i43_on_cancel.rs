@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts() {
+    fn accepts_valid_histories() {
         accept(super::check, &|history| finishes(history, JobState::Cancelled, &[10]));
         accept(super::check, &|history| cancel_replay(history, vec![], false));
         accept(super::check, &|history| cancel_replay(history, attempt(), true));

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts() {
+    fn accepts_valid_histories() {
         for next in [RolloutChange::Deleted, RolloutChange::Started("v2".into())] {
             accept(super::check, &|history| {
                 starts_after(history, &[RolloutChange::RolledBack, next.clone()]);

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts() {
+    fn accepts_valid_histories() {
         accept(super::check, &|history| after_replay(history, child(true)));
         accept(super::check, &|history| {
             after_replay(history, vec![Effect::Absorbed { by: A }]);

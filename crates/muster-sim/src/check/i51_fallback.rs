@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses() {
+    fn rejects_invalid_histories() {
         prove(
             super::check,
             &[
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts() {
+    fn accepts_valid_histories() {
         accept(super::check, &|history| waits(history, GRACE - 1, None, &[], &[]));
         accept(super::check, &|history| waits(history, GRACE, Some("v2"), &[], &[]));
         for before in [

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_end_is_reached_and_not_left() {
+    fn final_states_are_reachable_and_never_left() {
         assert!(reachable(Scheduled, Dead) && reachable(Running, Running) && reachable(Retrying, Expired));
         assert!(reachable(Available, Blocked), "put off, and then behind another");
         assert!(!reachable(Dead, Running) && !reachable(Succeeded, Succeeded) && !reachable(Cancelled, Blocked));

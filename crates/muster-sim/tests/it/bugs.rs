@@ -25,13 +25,13 @@ fn finds(bug: LogBug) -> Option<u64> {
 }
 
 #[test]
-fn all_are_found() {
+fn every_log_bug_is_detected() {
     let missed: Vec<LogBug> = LogBug::ALL.into_iter().filter(|bug| finds(*bug).is_none()).collect();
     assert_eq!(missed, []);
 }
 
 #[test]
-fn a_failing_script_shrinks() {
+fn failing_script_shrinks() {
     let bug = LogBug::RepliesSwapped;
     let seed = finds(bug).expect("it is found");
     let shrunk = shrink(options(seed), Some(bug)).expect("it fails");

@@ -18,7 +18,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn the_status_tells_good_from_bad_from_malformed() {
+fn exit_status_distinguishes_valid_invalid_and_malformed_histories() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("history.jsonl");
     let made = program()
@@ -55,7 +55,7 @@ fn the_status_tells_good_from_bad_from_malformed() {
 }
 
 #[test]
-fn a_demand_that_is_not_met_is_a_violation() {
+fn unmet_minimum_call_count_is_a_violation() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("history.jsonl");
     program()

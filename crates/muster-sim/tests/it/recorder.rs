@@ -44,7 +44,7 @@ fn client(recorder: &Recorder, number: u128) {
 }
 
 #[test]
-fn every_record_of_every_thread_is_a_line() {
+fn records_from_all_threads_are_written_as_lines() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("history.jsonl");
     let recorder = Recorder::create(&path, &Header::new("test")).unwrap();

@@ -75,7 +75,7 @@ fn seeds_that_found_bugs_pass() {
 }
 
 #[test]
-fn a_seed_decides_everything() {
+fn same_seed_produces_same_trace() {
     let traces = |judged| {
         let run = |seed| {
             let options = Options {
@@ -93,7 +93,7 @@ fn a_seed_decides_everything() {
 }
 
 #[test]
-fn a_written_history_says_the_same() {
+fn history_file_yields_same_verdicts() {
     let mut text = Vec::new();
     let outcome = sim::record(options(1), None, &mut text);
     let folder = tempfile::tempdir().unwrap();

@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_sorted() {
+    fn table_is_sorted() {
         assert!(FIELDS.is_sorted());
         assert_eq!(fields("Batch", None), Some(2));
         assert_eq!(fields("Backoff", Some("Linear")), Some(2));

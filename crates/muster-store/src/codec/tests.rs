@@ -7,7 +7,7 @@ use super::*;
 use crate::{Error, samples};
 
 #[test]
-fn every_sample_comes_back() {
+fn every_sample_round_trips() {
     let batch = samples::batch();
     assert_eq!(decode_batch(&encode_batch(&batch).unwrap()).unwrap(), batch);
     for (name, row) in samples::rows() {
@@ -19,7 +19,7 @@ fn every_sample_comes_back() {
 }
 
 #[test]
-fn a_large_batch_is_packed_and_a_small_one_is_not() {
+fn only_large_batches_are_compressed() {
     let packed = encode_batch(&samples::batch()).unwrap();
     assert_eq!(packed[1], 1);
     let small = CommandBatch {
@@ -31,7 +31,7 @@ fn a_large_batch_is_packed_and_a_small_one_is_not() {
 }
 
 #[test]
-fn an_encoded_batch_takes_no_more_memory_than_it_counts() {
+fn encoded_batch_has_little_spare_capacity() {
     // A compressed batch must not keep its worst-case buffer, and a plain batch must not keep a buffer that grew by
     // doubling.
     let plain = CommandBatch {
@@ -48,7 +48,7 @@ fn an_encoded_batch_takes_no_more_memory_than_it_counts() {
 }
 
 #[test]
-fn an_unknown_version_names_both() {
+fn unknown_version_error_reports_both_versions() {
     let mut bytes = encode_batch(&samples::batch()).unwrap().to_vec();
     bytes[0] = 9;
     assert!(matches!(
@@ -76,7 +76,7 @@ fn an_unknown_version_names_both() {
 }
 
 #[test]
-fn a_bomb_is_refused_before_it_is_unpacked() {
+fn decompression_bomb_is_rejected_before_allocation() {
     let mut bytes = vec![2, 1];
     bytes.extend(u32::MAX.to_le_bytes());
     bytes.extend([0; 40]);
@@ -88,7 +88,7 @@ fn a_bomb_is_refused_before_it_is_unpacked() {
 }
 
 #[test]
-fn every_cut_and_every_added_byte_is_refused() {
+fn truncated_or_extended_batch_is_rejected() {
     let plain = CommandBatch {
         stamped_at: 5,
         commands: vec![Command::Enqueue(Box::new(samples::spec(1)))],
@@ -221,27 +221,27 @@ fn row() -> impl Strategy<Value = Row> {
 
 proptest! {
     #[test]
-    fn rows_and_keys_come_back(row in row()) {
+    fn rows_and_keys_round_trip(row in row()) {
         prop_assert_eq!(decode_row(&encode_row(&row).unwrap()).unwrap(), row.clone());
         prop_assert_eq!(decode_key(&encode_key(&row.key())).unwrap(), row.key());
     }
 
     #[test]
-    fn keys_order_as_their_bytes(a in key(), b in key()) {
+    fn key_order_matches_byte_order(a in key(), b in key()) {
         prop_assert_eq!(decode_key(&encode_key(&a)).unwrap(), a.clone());
         prop_assert_eq!(a.cmp(&b), encode_key(&a).cmp(&encode_key(&b)));
     }
 
     /// Decoding must return an error or a value, and never panic.
     #[test]
-    fn hostile_bytes_do_no_harm(mut bytes in proptest::collection::vec(any::<u8>(), 0..400), version in 0_u8..3) {
+    fn arbitrary_bytes_do_not_panic(mut bytes in proptest::collection::vec(any::<u8>(), 0..400), version in 0_u8..3) {
         drop((decode_batch(&bytes), decode_row(&bytes), decode_job(&bytes), decode_key(&bytes)));
         bytes.insert(0, version);
         drop((decode_batch(&bytes), decode_row(&bytes), decode_job(&bytes), decode_replies(&bytes)));
     }
 
     #[test]
-    fn a_flipped_bit_does_no_harm(at in any::<proptest::sample::Index>(), bit in 0_u8..8) {
+    fn flipped_bit_does_not_panic(at in any::<proptest::sample::Index>(), bit in 0_u8..8) {
         let mut bytes = encode_batch(&samples::batch()).unwrap().to_vec();
         let at = at.index(bytes.len());
         bytes[at] ^= 1 << bit;

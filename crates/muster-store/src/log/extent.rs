@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_at_least_so_much_and_at_most_a_stride_more() {
+    fn purge_point_overshoots_by_at_most_one_segment() {
         let start = Instant::now();
         let (extent, now) = (extent(start), start + Duration::from_secs(100));
         for kept in [1_u64, 30, 77] {
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_gone_no_longer_counts() {
+    fn purged_and_truncated_entries_are_not_counted() {
         let start = Instant::now();
         let (mut extent, now) = (extent(start), start + Duration::from_secs(100));
         extent.purge(50);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_there_on_opening_goes_as_a_whole() {
+    fn entries_from_before_startup_are_purged_together() {
         let now = Instant::now();
         let mut extent = Extent::new(Some(position(9)), 5 << 20, now);
         assert_eq!(point(&extent, 1, HOUR, now), None);

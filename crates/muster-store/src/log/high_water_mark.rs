@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn survives_the_damage_of_one_copy() {
+    fn survives_corruption_of_one_copy() {
         for damaged in ["mark-a", "mark-b"] {
             for at in 0..SIZE {
                 let dir = tempfile::tempdir().unwrap();
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn two_damaged_copies_are_an_error_and_the_newer_of_two_holds() {
+    fn newer_copy_wins_and_two_corrupt_copies_fail() {
         let dir = tempfile::tempdir().unwrap();
         let (files, _) = HighWaterMarkFiles::open(dir.path()).unwrap();
         files.sync(&mark(5)).unwrap();
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_set_comes_back_unset() {
+    fn default_mark_round_trips() {
         let mark = HighWaterMark::default();
         assert_eq!(HighWaterMark::decode(&mark.encode()).unwrap(), mark);
     }

@@ -95,7 +95,7 @@ fn wal(dir: &Path) -> PathBuf {
 }
 
 #[test]
-fn what_was_appended_is_there_after_a_reopen() {
+fn entries_and_vote_survive_reopen() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();
     assert_eq!(log.bounds(), LogBounds::default());
@@ -118,7 +118,7 @@ fn what_was_appended_is_there_after_a_reopen() {
 }
 
 #[test]
-fn an_append_that_does_not_follow_is_refused_and_changes_nothing() {
+fn non_contiguous_append_is_rejected_without_effect() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();
     append(&log, entries(0..3, 1)).unwrap();
@@ -140,7 +140,7 @@ fn table_files(dir: &Path) -> usize {
 }
 
 #[test]
-fn files_of_purged_entries_go_by_a_call_of_its_own() {
+fn reclaim_deletes_files_of_purged_entries() {
     let dir = tempfile::tempdir().unwrap();
     let options = StoreOptions {
         log_buffer_bytes: 64 << 10,
@@ -224,7 +224,7 @@ fn truncation_and_purge_keep_the_chain() {
 }
 
 #[test]
-fn entries_outside_memory_are_read_from_disk_and_joined() {
+fn reads_combine_disk_and_cached_entries() {
     let dir = tempfile::tempdir().unwrap();
     let small = StoreOptions {
         tail_bytes_max: 10 * (40 + HEADER),
@@ -245,7 +245,7 @@ fn entries_outside_memory_are_read_from_disk_and_joined() {
 }
 
 #[test]
-fn a_damaged_entry_is_named() {
+fn corrupt_entry_is_reported_with_its_index() {
     type Damage = fn(&mut Vec<u8>);
     let damage: [(&str, Damage); 4] = [
         ("a bit of the data", |bytes| bytes[HEADER + 3] ^= 4),
@@ -286,7 +286,7 @@ fn a_damaged_entry_is_named() {
 }
 
 #[test]
-fn a_swapped_or_missing_entry_breaks_the_chain() {
+fn swapped_or_missing_entry_breaks_chain() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();
     append(&log, entries(0..8, 1)).unwrap();
@@ -313,7 +313,7 @@ fn a_swapped_or_missing_entry_breaks_the_chain() {
 }
 
 #[test]
-fn a_log_below_its_mark_does_not_open() {
+fn log_behind_high_water_mark_fails_to_open() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();
     append(&log, entries(0..8, 1)).unwrap();
@@ -336,7 +336,7 @@ fn a_log_below_its_mark_does_not_open() {
 }
 
 #[test]
-fn a_lost_vote_or_mark_does_not_open() {
+fn lost_vote_or_mark_fails_open() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();
     log.save_vote(Bytes::from_static(b"one")).unwrap();
@@ -357,7 +357,7 @@ fn a_lost_vote_or_mark_does_not_open() {
 }
 
 #[test]
-fn the_mark_holds_the_vote_itself_and_the_end_of_a_snapshot() {
+fn mark_stores_vote_and_snapshot_position() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();
     append(&log, entries(0..3, 1)).unwrap();
@@ -379,7 +379,7 @@ fn the_mark_holds_the_vote_itself_and_the_end_of_a_snapshot() {
 }
 
 #[test]
-fn an_empty_log_with_a_vote_goes_on_from_it() {
+fn emptied_log_keeps_its_vote() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();
     append(&log, entries(0..3, 1)).unwrap();
@@ -409,7 +409,7 @@ fn an_empty_log_with_a_vote_goes_on_from_it() {
 /// Truncates the write-ahead file at many offsets near its end, with the high-water mark from the copy `marked`. The
 /// log must either open as a prefix that reaches the mark, or fail to open.
 #[test]
-fn a_tail_cut_anywhere_gives_a_prefix_or_is_refused() {
+fn truncated_tail_yields_prefix_or_fails_open() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();
     append(&log, entries(0..3, 1)).unwrap();
@@ -449,7 +449,7 @@ fn a_tail_cut_anywhere_gives_a_prefix_or_is_refused() {
 }
 
 #[test]
-fn a_failed_sync_is_final() {
+fn failed_sync_is_fatal() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();
     append(&log, entries(0..3, 1)).unwrap();
@@ -467,7 +467,7 @@ fn a_failed_sync_is_final() {
 }
 
 #[test]
-fn a_closed_log_refuses() {
+fn closed_log_rejects_operations() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).unwrap();
     log.close().unwrap();
@@ -476,7 +476,7 @@ fn a_closed_log_refuses() {
 }
 
 #[test]
-fn the_newest_entries_stay_in_memory_while_they_are_not_synced() {
+fn unsynced_entries_stay_in_memory() {
     let recovered = disk::Recovered {
         purged: None,
         end: None,
@@ -549,7 +549,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     #[test]
-    fn behaves_as_a_vector(steps in proptest::collection::vec(step(), 1..60)) {
+    fn log_matches_vector_model(steps in proptest::collection::vec(step(), 1..60)) {
         let dir = tempfile::tempdir().unwrap();
         let options = StoreOptions { tail_bytes_max: 1500, ..options(dir.path()) };
         let mut log = open_with(&options).unwrap();
@@ -600,7 +600,7 @@ proptest! {
     }
 
     #[test]
-    fn hostile_records_are_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_are_rejected_as_records(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
         prop_assert!(Record::decode(1, &bytes).is_err());
         prop_assert!(record::decode_link(&bytes).is_err());
         prop_assert!(Vote::decode(&bytes).is_err());

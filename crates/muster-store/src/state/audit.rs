@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_found_before_and_after_they_are_written_until_they_leave() {
+    fn records_are_readable_before_and_after_checkpoint_until_removed() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
         let chain = chain(9);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_that_was_changed_is_found() {
+    fn modified_chain_is_detected() {
         let chain = chain(5);
         let changed = AuditRecord {
             count: 77,

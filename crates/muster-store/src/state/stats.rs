@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn minutes_are_added_to_every_resolution_and_expire_from_the_finest() {
+    fn minutes_roll_up_and_finest_resolution_expires_first() {
         let dir = tempfile::tempdir().unwrap();
         let store = &open(dir.path());
         write(store, &[START, START + MINUTE]);
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_jumps_ahead_expires_only_the_oldest_day() {
+    fn clock_jump_expires_only_oldest_day() {
         let dir = tempfile::tempdir().unwrap();
         let store = &open(dir.path());
         write(store, &[START, START + DAY]);

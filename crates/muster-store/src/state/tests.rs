@@ -80,7 +80,7 @@ fn packed(snapshot: &PinnedSnapshot) -> Vec<u8> {
 const TENANT: TenantId = TenantId(3);
 
 #[test]
-fn a_flushed_checkpoint_is_loaded_and_an_unflushed_one_is_not_half_there() {
+fn power_failure_leaves_last_flushed_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     assert_eq!(store.load().unwrap(), Loaded::default());
@@ -115,7 +115,7 @@ fn a_flushed_checkpoint_is_loaded_and_an_unflushed_one_is_not_half_there() {
 /// A row that was changed or deleted after it was collected ahead of the checkpoint must not be written in its old
 /// form.
 #[test]
-fn rows_that_were_taken_ahead_are_overridden() {
+fn changes_override_rows_collected_ahead() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let row = |number, index| Row::Job(job(number, index));
@@ -137,7 +137,7 @@ fn rows_that_were_taken_ahead_are_overridden() {
 }
 
 #[test]
-fn a_checkpoint_flushes_by_size_and_by_time() {
+fn checkpoint_flushes_by_size_and_by_time() {
     for (flush_bytes, flush_interval) in [(1, Duration::MAX), (usize::MAX, Duration::ZERO)] {
         let dir = tempfile::tempdir().unwrap();
         let store = open_with(&StoreOptions {
@@ -154,7 +154,7 @@ fn a_checkpoint_flushes_by_size_and_by_time() {
 }
 
 #[test]
-fn ended_jobs_are_readable_from_the_overlay_and_then_from_disk() {
+fn finished_jobs_are_readable_from_overlay_then_disk() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let row = job(1, 60);
@@ -184,7 +184,7 @@ fn ended_jobs_are_readable_from_the_overlay_and_then_from_disk() {
 }
 
 #[test]
-fn the_later_enqueue_holds_a_key_whichever_ends_first() {
+fn later_enqueue_holds_key_regardless_of_finish_order() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let with_key = |number, index| {
@@ -201,7 +201,7 @@ fn the_later_enqueue_holds_a_key_whichever_ends_first() {
 }
 
 #[test]
-fn a_listing_is_newest_first_over_overlay_and_disk_and_resumes() {
+fn listing_pages_newest_first_across_overlay_and_disk() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let make = |number: u64| {
@@ -256,7 +256,7 @@ fn a_listing_is_newest_first_over_overlay_and_disk_and_resumes() {
 }
 
 #[test]
-fn a_snapshot_carries_state_and_history_to_another_node() {
+fn snapshot_transfers_state_and_history() {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let store = open(from.path());
     store.write(with_rows(60)).unwrap();
@@ -296,7 +296,7 @@ fn a_snapshot_carries_state_and_history_to_another_node() {
 }
 
 #[test]
-fn a_snapshot_is_kept_for_transfers_as_long_as_it_covers_what_they_need() {
+fn retained_snapshot_is_reused_while_recent_enough() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let links = || std::fs::read_dir(dir.path().join("snapshots")).unwrap().count();
@@ -322,7 +322,7 @@ fn a_snapshot_is_kept_for_transfers_as_long_as_it_covers_what_they_need() {
 
 /// By default, RocksDB keeps every file open.
 #[test]
-fn a_long_history_does_not_keep_all_its_files_open() {
+fn state_database_limits_open_files() {
     let dir = tempfile::tempdir().unwrap();
     let options = StoreOptions {
         files_max: 300,
@@ -340,7 +340,7 @@ fn a_long_history_does_not_keep_all_its_files_open() {
 }
 
 #[test]
-fn a_snapshot_stays_while_it_is_sent_however_long_that_takes() {
+fn snapshot_does_not_expire_during_transfer() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     store.write(with_rows(60)).unwrap();
@@ -361,7 +361,7 @@ fn a_snapshot_stays_while_it_is_sent_however_long_that_takes() {
 }
 
 #[test]
-fn what_has_arrived_of_a_snapshot_outlives_a_restart_but_not_its_sender() {
+fn partial_snapshot_survives_restart_but_expires_when_idle() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let path = store.receiving_path(2, 5).unwrap();
@@ -379,7 +379,7 @@ fn what_has_arrived_of_a_snapshot_outlives_a_restart_but_not_its_sender() {
 }
 
 #[test]
-fn a_damaged_snapshot_changes_nothing() {
+fn corrupt_snapshot_leaves_state_unchanged() {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let store = open(from.path());
     store.write(with_rows(60)).unwrap();
@@ -409,7 +409,7 @@ fn a_damaged_snapshot_changes_nothing() {
 }
 
 #[test]
-fn a_crash_before_the_pointer_moved_leaves_the_old_state() {
+fn crash_before_pointer_update_keeps_old_state() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     store.write(with_rows(60)).unwrap();
@@ -426,7 +426,7 @@ fn a_crash_before_the_pointer_moved_leaves_the_old_state() {
 }
 
 #[test]
-fn a_pointer_that_was_changed_or_is_lost_does_not_point() {
+fn corrupt_or_missing_pointer_is_detected() {
     let dir = tempfile::tempdir().unwrap();
     drop(open(dir.path()));
     let path = dir.path().join(generation::POINTER);
@@ -449,7 +449,7 @@ fn a_pointer_that_was_changed_or_is_lost_does_not_point() {
 }
 
 #[test]
-fn without_room_a_checkpoint_is_written_and_not_flushed() {
+fn full_disk_writes_checkpoint_without_flush() {
     let dir = tempfile::tempdir().unwrap();
     let mut options = StoreOptions {
         flush_interval: Duration::ZERO,

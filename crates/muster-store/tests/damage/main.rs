@@ -124,7 +124,7 @@ fn seeded() -> StdRng {
 }
 
 #[test]
-fn an_undamaged_directory_is_read_back_as_it_was_written() {
+fn intact_directory_reads_back_correctly() {
     let bench = Bench::new(8);
     assert_eq!(judge(&bench.whole, &bench.content), Verdict::Harmless);
     // Opening and closing the directory does not change its contents.
@@ -133,7 +133,7 @@ fn an_undamaged_directory_is_read_back_as_it_was_written() {
 }
 
 #[test]
-fn damage_of_any_file_is_found_or_harmless() {
+fn corruption_of_any_file_is_detected_or_harmless() {
     let bench = Bench::new(8);
     let damages = images::all(&bench.whole, seeded().random());
     // A slow machine checks fewer of the cases.
@@ -161,7 +161,7 @@ fn damage_of_any_file_is_found_or_harmless() {
 
 /// Tests the inspection that `muster fsck` runs on a stopped node.
 #[test]
-fn an_inspection_finds_what_a_node_would_find_and_changes_nothing() {
+fn inspection_finds_same_corruption_as_node_without_writing() {
     let bench = Bench::new(8);
     let whole = muster_store::inspect(&bench.whole, &mut |_| {}).unwrap();
     assert!(whole.is_whole(), "{:?}", whole.findings);
@@ -204,7 +204,7 @@ fn an_inspection_finds_what_a_node_would_find_and_changes_nothing() {
 }
 
 #[test]
-fn parts_of_an_older_copy_are_found_or_harmless() {
+fn partial_rollback_is_detected_or_harmless() {
     let bench = Bench::new(8);
     let state = "state-1";
     let cases: [(&[&'static str], Verdict); 8] = [
@@ -226,7 +226,7 @@ fn parts_of_an_older_copy_are_found_or_harmless() {
 
 /// The sender is unaware of the corruption, so the snapshot's parts have valid checksums.
 #[test]
-fn a_snapshot_of_damaged_data_is_not_taken() {
+fn snapshot_of_corrupt_data_is_rejected() {
     let bench = Bench::new(24);
     let open = |dir: &Path| Store::open(content::options(dir)).unwrap();
     let pack = |dir: &Path| {
@@ -289,7 +289,7 @@ fn a_snapshot_of_damaged_data_is_not_taken() {
 
 #[test]
 #[ignore = "takes long; see above"]
-fn campaign() {
+fn exhaustive_corruption_is_detected_or_harmless() {
     let rounds = std::env::var("MUSTER_DAMAGE_ROUNDS")
         .ok()
         .and_then(|text| text.parse().ok());

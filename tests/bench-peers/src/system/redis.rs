@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_are_found() {
+    fn version_is_parsed_from_server_output() {
         assert_eq!(
             version_of("Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc"),
             "7.0.15"

@@ -19,7 +19,7 @@ fn written(source: &str, dropped: &[u32]) -> String {
 }
 
 #[test]
-fn each_operator_has_its_mutants() {
+fn each_operator_yields_expected_mutants() {
     for (body, expected) in [
         ("let x = a < b;", vec!["a <= b", "a >= b"]),
         ("let x = a != b;", vec!["a == b"]),
@@ -39,7 +39,7 @@ fn each_operator_has_its_mutants() {
 }
 
 #[test]
-fn what_says_nothing_has_none() {
+fn irrelevant_code_is_not_mutated() {
     for body in [
         "list.reserve(a + b);",
         "let x = Vec::with_capacity(a + b);",
@@ -62,7 +62,7 @@ fn what_says_nothing_has_none() {
 }
 
 #[test]
-fn the_source_stands_between_its_mutants() {
+fn generated_source_contains_exactly_the_remaining_mutants() {
     let source = "fn f() -> bool { a < b }";
     assert_eq!(
         written(source, &[]),

@@ -250,7 +250,7 @@ mod tests {
     use crate::chaos::failpoints::points;
 
     #[test]
-    fn each_point_is_tried_with_each_action_it_has() {
+    fn every_failpoint_is_tested_with_each_supported_action() {
         let points = points();
         let trials = trials(&points);
         for point in &points {
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn no_rule_is_there_for_nothing() {
+    fn every_trigger_rule_matches_some_failpoint() {
         let points = points();
         for (at, (prefix, ..)) in WAYS.iter().enumerate() {
             let first =

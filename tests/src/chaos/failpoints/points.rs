@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn points_are_found_however_the_call_is_written() {
+    fn failpoints_are_found_regardless_of_formatting() {
         let text = "failpoint!(\"a.b.c\");\n x(|| failpoint!(\n    \"d.e.f\",\n    Error::from\n)); \"g\" failpoint!(\"h.i\", |e| f(e));";
         let found: Vec<_> = found(text).collect();
         assert_eq!(found, [("a.b.c", false), ("d.e.f", true), ("h.i", true)]);

@@ -5,7 +5,7 @@
 use muster_tests::muster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_report_tells_what_a_quiet_tenant_waits_beside_a_busy_one() {
+async fn neighbour_scenario_reports_quiet_tenant_latency() {
     let parent = tempfile::tempdir().unwrap();
     let folder = parent.path().join("report");
     let line = [

@@ -69,7 +69,7 @@ async fn there(client: &Client) -> HashSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_new_jobs_are_taken_while_commands_wait_longer_than_lag_max() {
+async fn enqueues_are_rejected_while_lag_exceeds_lag_max() {
     let cluster = Cluster::start_with(&format!("\n[raft]\nlag_max = \"{LAG_MAX}ms\"\n")).await;
     let leader = cluster.leader().await;
     let followers: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).collect();

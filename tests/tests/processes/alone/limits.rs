@@ -41,7 +41,7 @@ async fn jobs_of(client: &Client, enqueued: Vec<Enqueued>) -> Vec<JobInfo> {
 
 /// Follows an operator's use of the command line: sets, lists, explains and deletes a limit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_operator_sets_a_limit_and_is_told_what_it_does() {
+async fn limit_commands_set_list_explain_and_delete() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let set = "limit set key stripe:* --concurrency 1 --note contract";
@@ -115,7 +115,7 @@ fn check_concurrency(what: &str, limit: i32, jobs: &[&JobInfo]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rates_and_concurrency_hold_through_kills_of_the_leader() {
+async fn rate_and_concurrency_limits_hold_across_leader_kills() {
     const JOBS: usize = 240;
     const ACCOUNTS: usize = 4;
     let whole = RateLimit {
@@ -253,7 +253,7 @@ async fn work_at(address: String, blips: Arc<Blips>) {
 /// Freezes a node for longer than the TTL of its sessions, so that their jobs are reassigned and their reports arrive
 /// late. A limiter that released a permit on every report would let one extra job run after each late report.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn blips_of_heartbeats_let_no_more_than_one_run() {
+async fn late_reports_do_not_break_concurrency_limit() {
     const JOBS: usize = 40;
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
@@ -320,7 +320,7 @@ async fn blips_of_heartbeats_let_no_more_than_one_run() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_throttled_key_stays_closed_through_a_kill_of_the_leader() {
+async fn throttled_key_stays_throttled_across_leader_kill() {
     const WAIT: Duration = Duration::from_secs(10);
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;

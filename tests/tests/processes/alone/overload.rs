@@ -201,7 +201,7 @@ async fn report(mut worker: RawWorker, counts: Arc<Counts>, reports: Arc<AtomicU
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_flood_is_refused_and_leaves_nothing_behind() {
+async fn flood_is_rejected_and_cluster_recovers() {
     let tables = format!("\n[raft]\nmemory_limit = \"{}MiB\"\n", MEMORY_LIMIT >> 20);
     let cluster = Cluster::start_with(&tables).await;
     let admin = cluster.client().await;
@@ -343,7 +343,7 @@ const ROUNDS: usize = 5;
 const WINDOW: u64 = 4 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn large_calls_that_arrive_together_do_not_fill_the_memory() {
+async fn concurrent_large_calls_stay_within_memory_limit() {
     let tables = format!("\n[raft]\nmemory_limit = \"{}MiB\"\n", MEMORY_LIMIT >> 20);
     let cluster = Cluster::start_with(&tables).await;
     let admin = cluster.client().await;

@@ -21,7 +21,7 @@ async fn enqueue(client: &Client, kind: &str, options: Enqueue) -> JobId {
 
 /// The job starts at the time that `explain` predicts, apart from the latency of the tick that starts it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_start_that_waits_for_tokens_comes_when_it_was_told() {
+async fn rate_limited_job_starts_at_predicted_time() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let rate = RateLimit {
@@ -54,7 +54,7 @@ async fn a_start_that_waits_for_tokens_comes_when_it_was_told() {
 /// One worker serves two tenants that both have a backlog. The first starts are divided 3:1 between the tenants, and
 /// 3:1 between the queues of the larger tenant.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn worker_time_goes_by_the_weights_of_tenants_and_of_their_queues() {
+async fn worker_time_follows_tenant_and_queue_weights() {
     const RUN: usize = 64;
     let cluster = Cluster::start().await;
     let client = cluster.client().await;

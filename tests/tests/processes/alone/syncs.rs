@@ -198,21 +198,21 @@ async fn failing_starts(pick: impl Fn(usize) -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sync_that_fails_in_the_start_ends_it() {
+async fn failed_sync_during_startup_stops_node() {
     let offset = (muster_tests::seed() % 4) as usize;
     failing_starts(|number| number % 4 == offset).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes long"]
-async fn all_syncs_of_a_start_fail_in_turn() {
+async fn every_startup_sync_fails_in_turn() {
     failing_starts(|_| true).await;
 }
 
 /// Covers the syncs of a refill from a snapshot and the log. A node with corrupt data is started repeatedly, and a
 /// different sync fails each time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refill_goes_on_after_any_failed_sync() {
+async fn refill_resumes_after_any_failed_sync() {
     let dir = tempfile::Builder::new().prefix("muster-test-").tempdir().unwrap();
     let shim = sync_shim(dir.path()).expect("this test needs cc, a C compiler");
     let mut cluster = Cluster::start_with(TABLES).await;

@@ -37,7 +37,7 @@ async fn caller(cluster: &Cluster, authorization: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_an_invalid_key_is_called_invalid_and_totals_need_every_tenant() {
+async fn key_errors_are_accurate_and_totals_require_access_to_all_tenants() {
     let mut cluster = Cluster::start().await;
     cluster.muster("tenant create shop").await.good();
     cluster.muster("job enqueue mail").await.good();

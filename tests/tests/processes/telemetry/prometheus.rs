@@ -30,7 +30,7 @@ fn families<'a>(scrape: &'a str, prefix: &str) -> BTreeSet<&'a str> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_the_leader_exports_series_and_a_new_leader_does_not_count_jobs_again() {
+async fn only_leader_exports_job_series_and_failover_does_not_recount() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     set_rule(&cluster, json!({ "name": "deep", "backlog": 1 })).await;

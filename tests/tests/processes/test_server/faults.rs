@@ -84,7 +84,7 @@ async fn a_crash_before_a_step_is_stored_repeats_that_step() {
 }
 
 #[tokio::test]
-async fn a_fault_affects_the_given_number_of_jobs_of_its_kind_until_it_is_cleared() {
+async fn fault_affects_given_number_of_jobs_until_cleared() {
     let server = start().await;
     work(&server, 4, succeed);
     let repeated = async || {

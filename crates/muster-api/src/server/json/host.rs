@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_names_of_this_machine_are_answered() {
+    fn only_loopback_hosts_are_accepted() {
         for host in [
             "localhost",
             "LOCALHOST:7001",

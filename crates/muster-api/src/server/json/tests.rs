@@ -165,7 +165,7 @@ async fn refused(request: Request<Body>) -> (u16, String, String, String) {
 }
 
 #[tokio::test]
-async fn payloads_arrive_digit_for_digit() {
+async fn request_payloads_are_preserved_verbatim() {
     let body = r#"{"jobs": [
         {"kind": "a", "payload": {"json": {"b": 12.10,  "a": 9007199254740993, "a": "ü"}}},
         {"kind": "a", "payload": {"contentType": "text/plain", "data": "aGk="}},
@@ -183,7 +183,7 @@ async fn payloads_arrive_digit_for_digit() {
 }
 
 #[tokio::test]
-async fn payloads_come_back_as_they_are() {
+async fn response_payloads_are_preserved_verbatim() {
     let request = get("/muster.v1.JobService/GetJob?id=json&connect=v1&encoding=json");
     let expected = r#""json":{"b": 12.10, "a": 9007199254740993}"#;
     let text = done(request).await;
@@ -199,7 +199,7 @@ async fn payloads_come_back_as_they_are() {
 }
 
 #[tokio::test]
-async fn many_answers_come_in_the_form_that_was_asked_for() {
+async fn streams_use_requested_format() {
     let lines = done(post("WatchJob", r#"{"id":"1"}"#)).await;
     let lines: Vec<_> = lines.lines().collect();
     assert_eq!(
@@ -229,13 +229,13 @@ async fn many_answers_come_in_the_form_that_was_asked_for() {
 }
 
 #[tokio::test]
-async fn a_stream_that_is_refused_has_the_status_of_its_error() {
+async fn rejected_stream_has_http_status_of_its_error() {
     let (status, code, ..) = refused(post("WatchJobs", "{}")).await;
     assert_eq!((status, code.as_str()), (501, "unimplemented"));
 }
 
 #[tokio::test]
-async fn refusals_say_why() {
+async fn error_responses_explain_the_cause() {
     let (status, code, reason, _) = refused(post("GetJob", r#"{"id":"other"}"#)).await;
     assert_eq!(
         (status, code.as_str(), reason.as_str()),
@@ -275,7 +275,7 @@ async fn refusals_say_why() {
 }
 
 #[tokio::test]
-async fn pages_of_other_sites_reach_nothing() {
+async fn cross_site_requests_are_rejected() {
     let mut request = post("GetJob", "{}");
     request
         .headers_mut()
@@ -308,7 +308,7 @@ async fn pages_of_other_sites_reach_nothing() {
 }
 
 #[tokio::test]
-async fn the_description_is_complete() {
+async fn openapi_description_is_complete() {
     let document: Value = serde_json::from_str(&done(get("/openapi.json")).await).expect("JSON");
     let calls = Calls::new().expect("descriptors");
     let public = calls
@@ -346,7 +346,7 @@ async fn the_description_is_complete() {
 }
 
 #[tokio::test]
-async fn an_address_has_fields_of_every_plain_type() {
+async fn query_string_accepts_scalar_fields() {
     let text = done(get("/muster.v1.JobService/ListJobs?notRedriven=true&page_size=7")).await;
     assert_eq!(text, r#"{"nextPageToken":"true 7"}"#);
     let message = refused(get("/muster.v1.JobService/ListJobs?notRedriven=yes")).await.3;
@@ -354,12 +354,12 @@ async fn an_address_has_fields_of_every_plain_type() {
 }
 
 #[tokio::test]
-async fn a_request_may_come_from_a_file_of_windows() {
+async fn request_may_have_bom_and_crlf() {
     done(post("GetJob", "\u{feff}{\r\n\"id\": \"text\"}\r\n")).await;
 }
 
 #[tokio::test]
-async fn a_mistyped_call_is_no_success() {
+async fn unknown_path_returns_404() {
     for request in [post("Enque", "{}"), post("EnqueueStream", "{}"), get("/nowhere")] {
         let (status, _, reason, _) = refused(request).await;
         assert_eq!((status, &*reason), (404, "CALL_UNSUPPORTED"));
@@ -367,7 +367,7 @@ async fn a_mistyped_call_is_no_success() {
 }
 
 #[tokio::test]
-async fn read_only_holds_for_changes_by_browsers_alone() {
+async fn read_only_mode_rejects_only_browser_writes() {
     let of_browser = |call| {
         let mut request = post(call, "{}");
         let origin = "http://localhost:7001".parse().expect("a header");
@@ -398,7 +398,7 @@ async fn deeply_nested_messages_are_rejected() {
 }
 
 #[tokio::test]
-async fn oversized_requests_are_rejected_before_they_are_walked_to_the_end() {
+async fn oversized_requests_are_rejected_early() {
     let keys = format!(r#"{{"job":{{{}"kind":"a"}}}}"#, r#""a":1,"#.repeat(1_000));
     let jobs = format!(r#"{{"jobs":[{}1]}}"#, "1,".repeat(700_000));
     for (call, body, found) in [

@@ -357,7 +357,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cells_stay_text() {
+    fn csv_cells_are_quoted_and_formulas_escaped() {
         for (text, expected) in [
             ("mail", "mail"),
             ("a,b", "\"a,b\""),
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_record_is_a_number_and_a_hash() {
+    fn known_record_requires_number_and_hash() {
         let hash = "0A".repeat(32);
         assert_eq!(known(&format!("17:{hash}")), Ok((17, "0a".repeat(32))));
         for wrong in ["", "17", "17:00", &format!("0:{hash}"), &format!("x:{hash}")] {

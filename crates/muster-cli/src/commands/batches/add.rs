@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_keep_their_numbers_and_a_wrong_one_is_named() {
+    fn payloads_keep_line_numbers_and_report_invalid_line() {
         assert_eq!(payloads("1\r\n\r\n {\"a\": 2}"), Ok(vec![(1, "1"), (3, "{\"a\": 2}")]));
         assert!(payloads("1\n\nada\n").unwrap_err().starts_with("line 3 is not JSON"));
     }

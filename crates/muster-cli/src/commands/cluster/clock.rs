@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_wrong_is_told() {
+    fn message_reports_clock_offset() {
         assert!(told(0).contains("nothing was changed"));
         assert!(told(3_600_000).contains("was 1h ahead"));
         assert!(told(-90_000).contains("was 1m30s behind"));

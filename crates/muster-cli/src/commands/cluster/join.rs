@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_is_one_that_starts() {
+    fn generated_config_is_valid() {
         let members = [1, 2, 3].map(member);
         let mut joining = joining("127.0.0.1:7004", "127.0.0.1:7104");
         let plain = file(&members, &BackupStatus::default(), &new(&joining, None), &joining);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_one_owner() {
+    fn address_cannot_be_used_twice() {
         let members = [1, 2, 3].map(member);
         let free = |api: &str, peer: &str, replaces| free_addresses(&members, &new(&joining(api, peer), replaces));
         assert_eq!(free("127.0.0.1:7004", "127.0.0.1:7104", None), Ok(()));

@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn survivors_are_written_as_inspect_prints_them() {
+    fn survivor_option_parses_inspect_output() {
         let end = LogPosition {
             term: 12,
             node: 2,

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn each_line_is_shown_once() {
+    fn prints_each_line_once() {
         let mut job = dead_job();
         let mut seen = Seen::default();
         let mut shown = |job: &JobInfo, number| {
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_that_is_not_there_is_refused() {
+    fn missing_attempt_is_rejected() {
         let mut job = dead_job();
         job.attempt_history.clear();
         assert_eq!(check(&job, 1).unwrap_err(), "--attempt 1: the job has not started yet");

@@ -457,7 +457,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_live_jobs_are_cancelled() {
+    fn live_filter_excludes_terminal_states() {
         assert_eq!(live(vec![JobState::Dead, JobState::Running]), [JobState::Running]);
         assert!(live(vec![JobState::Dead, JobState::Succeeded]).is_empty());
         let all = live(Vec::new());

@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_has_the_options_of_the_command() {
+    fn file_accepts_schedule_create_options() {
         let good = r#"
             [calendar]
             holidays = ["2026-12-25", 2026-12-26]

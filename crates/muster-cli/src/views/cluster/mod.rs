@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_that_runs_out_is_said() {
+    fn status_warns_when_memory_is_nearly_full() {
         let say = |used_bytes, limit_bytes| {
             memory(&JobsMemory {
                 used_bytes,
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_under_way_is_told() {
+    fn status_shows_membership_change_in_progress() {
         let status_with = |stage: &str, joint| ClusterStatus {
             change: Some(MembershipChange {
                 change: "add node 4".into(),
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_without_a_majority_says_what_to_do() {
+    fn status_suggests_recovery_without_majority() {
         let status_with = |silent: &[u64]| ClusterStatus {
             members: (1..=3)
                 .map(|node_id| MemberInfo {
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_that_are_off_are_named() {
+    fn status_names_skewed_clocks() {
         let check = |cluster: Option<i64>, nodes: [Option<i64>; 2], expected: &str| {
             let member = |(node_id, clock_ahead_ms)| MemberInfo {
                 node_id,
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn members_as_the_leader_sees_them() {
+    fn formats_member_rows_from_leader_status() {
         let member = |node_id, role, matched_index, reachable| MemberInfo {
             node_id,
             role,

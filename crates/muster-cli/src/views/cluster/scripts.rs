@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_for_scripts() {
+    fn status_json_has_hex_hash_and_null_leader() {
         let value = status(&ClusterStatus {
             state_hash: 0xab,
             ..ClusterStatus::default()

@@ -451,7 +451,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn tags_have_a_line_of_their_own() {
+    fn tags_are_shown_separately_from_metadata() {
         let pairs = [("tags", "vip, urgent"), ("trace", "7")];
         let job = JobInfo {
             metadata: pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
@@ -465,7 +465,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_the_last_attempt_came_to() {
+    fn describes_outcome_of_last_attempt() {
         let check = |state, returns, expected: Option<&str>| {
             let job = JobInfo {
                 state,
@@ -490,7 +490,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_job_in_a_list() {
+    fn formats_job_row() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(225);
         assert_eq!(
             row(&dead_job(), now).join(" | "),
@@ -500,7 +500,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_job_on_its_page() {
+    fn formats_job_page() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(225);
         let expected = "\
 id            0190a5d2-0000-7000-8000-000000000001
@@ -535,7 +535,7 @@ timeline
     }
 
     #[test]
-    fn payloads_are_shown_as_they_were_sent() {
+    fn payloads_are_shown_verbatim() {
         let check = |data: &[u8], expected: &str| assert_eq!(blob(data, "--payload"), expected);
         let sent = r#"{"price": 12.10, "id":9007199254740993123, "b":1, "a":1, "a":2}"#;
         check(sent.as_bytes(), &format!(" {sent}"));
@@ -551,7 +551,7 @@ timeline
     }
 
     #[test]
-    fn a_job_that_succeeded_after_an_error_does_not_look_failed() {
+    fn job_that_succeeded_after_error_does_not_look_failed() {
         let mut info = dead_job();
         info.state = JobState::Succeeded;
         assert!(page(&info, at(225)).contains("\nearlier error Timeout: no answer\n"));
@@ -560,7 +560,7 @@ timeline
     }
 
     #[test]
-    fn a_change_while_watching() {
+    fn formats_change_line() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(162);
         let mut info = dead_job();
         info.state = JobState::Retrying;

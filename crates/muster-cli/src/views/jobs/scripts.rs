@@ -164,7 +164,7 @@ mod tests {
     use crate::views::jobs::tests::dead_job;
 
     #[test]
-    fn a_job_for_scripts_has_its_payload_as_sent() {
+    fn job_json_contains_verbatim_payload() {
         let mut info = dead_job();
         info.payload = br#"{"z":1.50,"a":1}"#.to_vec().into();
         let text = serde_json::to_string(&json(&info, true)).unwrap();

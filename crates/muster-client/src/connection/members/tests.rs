@@ -25,7 +25,7 @@ fn why() -> Reason {
 }
 
 #[tokio::test]
-async fn a_failed_leader_is_left_for_the_others_even_when_they_still_name_it() {
+async fn failed_leader_is_avoided_despite_hints_from_other_nodes() {
     let members = members(&["a:1", "b:1"]);
     assert!(members.hint("http://b:1", "a:1"));
     assert_eq!(members.pick().address, "http://a:1");
@@ -86,7 +86,7 @@ async fn without_discovery_only_seeds_are_used() {
 }
 
 #[tokio::test]
-async fn of_all_who_doubt_one_asks_and_each_node_in_turn() {
+async fn leader_checks_are_rate_limited_and_rotate_among_nodes() {
     let members = members(&["a:1", "b:1", "c:1"]);
     let begun = Instant::now();
     assert!(members.hint("http://b:1", "a:1") && !members.leads_elsewhere("http://a:1"));
@@ -122,7 +122,7 @@ async fn failing_nodes_are_tried_in_turn_and_then_waited_for() {
 }
 
 #[tokio::test]
-async fn members_are_learned_and_seeds_stay() {
+async fn discovery_adds_members_and_keeps_seeds() {
     let members = members(&["seed:1"]);
     let member = |id, address: &str| v1::Member {
         node_id: id,
@@ -140,7 +140,7 @@ async fn members_are_learned_and_seeds_stay() {
 }
 
 #[tokio::test]
-async fn what_a_node_that_left_tells_is_not_believed_and_it_is_asked_last() {
+async fn stale_membership_is_ignored_and_removed_node_is_tried_last() {
     let members = members(&["old:1", "b:1"]);
     let status = |index, addresses: &[&str]| v1::GetStatusResponse {
         membership_index: index,
@@ -173,7 +173,7 @@ async fn what_a_node_that_left_tells_is_not_believed_and_it_is_asked_last() {
 }
 
 #[tokio::test]
-async fn reads_that_any_node_may_serve_go_round() {
+async fn reads_from_any_node_use_round_robin() {
     let members = members(&["a:1", "b:1"]);
     members.hint("http://b:1", "a:1");
     let mut picks: Vec<_> = (0..4).map(|_| members.pick_as(Prefer::Any).address).collect();

@@ -66,7 +66,7 @@ async fn end(pool: &mut Pool) {
 }
 
 #[tokio::test]
-async fn leases_are_over_in_time_without_another_session() {
+async fn leases_expire_on_time_without_new_session() {
     let (mut pool, ..) = pool();
     get(&mut pool, "stuck", JobId::new(), 1);
     let over = Instant::now() + TTL;
@@ -80,7 +80,7 @@ async fn leases_are_over_in_time_without_another_session() {
 }
 
 #[tokio::test]
-async fn only_the_leases_of_the_session_that_is_over_end() {
+async fn only_leases_of_closed_session_expire() {
     let (mut pool, ..) = pool();
     get(&mut pool, "stuck", JobId::new(), 1);
     let over = Instant::now() + TTL;
@@ -93,7 +93,7 @@ async fn only_the_leases_of_the_session_that_is_over_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_job_that_comes_again_waits_until_its_thread_is_free() {
+async fn redelivered_job_waits_for_its_blocked_handler() {
     let (mut pool, begins, go) = pool();
     let job = JobId::new();
     get(&mut pool, "block", job, 1);
@@ -123,7 +123,7 @@ async fn a_job_that_comes_again_waits_until_its_thread_is_free() {
 }
 
 #[tokio::test]
-async fn large_results_go_in_frames_that_a_node_reads() {
+async fn large_results_are_split_across_frames() {
     let (mut pool, _begins, _go) = pool();
     let result = Bytes::from(vec![7; 64 << 10]);
     let report = |fence| v1::AttemptReport {
@@ -145,7 +145,7 @@ async fn large_results_go_in_frames_that_a_node_reads() {
 }
 
 #[test]
-fn the_size_estimate_of_a_report_includes_its_stack_trace() {
+fn report_size_estimate_includes_stack_trace() {
     let error = JobError::retry("m".repeat(9_000)).with_details("d".repeat(90_000));
     let report = v1::AttemptReport {
         outcome: Some(error.into_outcome(&[])),

@@ -4,7 +4,7 @@ use crate::testing::*;
 use crate::*;
 
 #[test]
-fn the_wait_grows_from_failure_to_failure() {
+fn backoff_grows_with_each_failure() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     let mut spec = job(1);
@@ -18,7 +18,7 @@ fn the_wait_grows_from_failure_to_failure() {
 }
 
 #[test]
-fn a_job_that_is_handed_back_keeps_its_place() {
+fn preempted_job_keeps_its_position() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     for id in [1, 2] {

@@ -15,7 +15,7 @@ fn set_clock(bed: &mut Harness, offset: i64) {
 }
 
 #[test]
-fn a_delay_counts_from_the_acceptance_and_an_instant_by_the_time_of_day() {
+fn delay_is_relative_and_start_time_is_absolute() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     let begun = bed.now;
@@ -31,7 +31,7 @@ fn a_delay_counts_from_the_acceptance_and_an_instant_by_the_time_of_day() {
 
 /// Replicated time has jumped one hour ahead, and the offset then corrects the clock.
 #[test]
-fn a_clock_that_is_set_moves_the_jobs_that_wait_for_a_time_of_day_and_no_others() {
+fn setting_clock_moves_only_jobs_with_absolute_start() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     let begun = bed.now;
@@ -52,7 +52,7 @@ fn a_clock_that_is_set_moves_the_jobs_that_wait_for_a_time_of_day_and_no_others(
 }
 
 #[test]
-fn a_job_expires_by_the_time_at_which_its_time_of_day_came() {
+fn expiry_counts_from_adjusted_start_time() {
     let mut bed = Harness::new();
     let mut spec = starting(1, Start::At(bed.now + HOUR));
     spec.options.expires_in = 1_000;

@@ -5,7 +5,7 @@ use crate::testing::*;
 use crate::*;
 
 #[test]
-fn an_enqueue_is_refused_for_each_reason() {
+fn invalid_and_conflicting_enqueues_are_rejected() {
     let mut bed = Harness::new();
     bed.enqueue(job(1));
     bed.enqueue(keyed(2, "k"));
@@ -62,7 +62,7 @@ fn an_enqueue_is_refused_for_each_reason() {
 }
 
 #[test]
-fn a_repeat_returns_the_first_job_live_or_ended() {
+fn duplicate_returns_original_job_whether_live_or_finished() {
     let mut bed = Harness::new();
     bed.enqueue(keyed(1, "k"));
     let existed = |state| {
@@ -83,7 +83,7 @@ fn a_repeat_returns_the_first_job_live_or_ended() {
 }
 
 #[test]
-fn an_id_younger_than_all_forgotten_ones_need_not_be_looked_for() {
+fn id_newer_than_all_evicted_ids_needs_no_search() {
     let minted = |at: u128, random: u128| JobId(at << 80 | 7 << 76 | random);
     let mut bed = Harness::new();
     // The client's clock is one hour ahead of replicated time.
@@ -111,7 +111,7 @@ fn an_id_younger_than_all_forgotten_ones_need_not_be_looked_for() {
 }
 
 #[test]
-fn a_search_older_than_the_memory_is_refused() {
+fn stale_history_search_is_rejected() {
     let mut bed = Harness::new();
     bed.enqueue(job(1));
     bed.one(Command::Cancel {
@@ -141,7 +141,7 @@ fn a_search_older_than_the_memory_is_refused() {
 }
 
 #[test]
-fn many_are_accepted_each_for_itself_or_all_or_none() {
+fn enqueue_many_accepts_individually_or_atomically() {
     let mut bed = Harness::new();
     let many = |all_or_nothing, jobs| Command::EnqueueMany { jobs, all_or_nothing };
     let bad = || other_payload(keyed(3, "k"));
@@ -177,7 +177,7 @@ fn many_are_accepted_each_for_itself_or_all_or_none() {
 }
 
 #[test]
-fn a_dead_job_is_revived_as_a_new_one() {
+fn dead_job_is_redriven_as_new_job() {
     let mut bed = Harness::new();
     bed.enqueue(keyed(1, "k"));
     bed.open(1, 1);
@@ -210,7 +210,7 @@ fn a_dead_job_is_revived_as_a_new_one() {
 }
 
 #[test]
-fn delayed_jobs_wait_and_stale_ones_expire() {
+fn delayed_job_waits_then_expires_if_not_started() {
     let mut bed = Harness::new();
     let mut spec = job(1);
     spec.available_at = bed.now + 30;
@@ -225,7 +225,7 @@ fn delayed_jobs_wait_and_stale_ones_expire() {
 }
 
 #[test]
-fn a_delay_counts_from_the_acceptance() {
+fn delay_counts_from_acceptance() {
     let mut bed = Harness::new();
     let spec = JobSpec {
         start: Start::After(500),

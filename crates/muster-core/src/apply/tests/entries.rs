@@ -4,14 +4,14 @@ use crate::testing::*;
 use crate::*;
 
 #[test]
-fn a_new_state_can_be_written_and_read() {
+fn initial_state_round_trips_through_rows() {
     let mut core = Core::new();
     let rows = core.take_changes().put;
     assert_eq!(Core::restore(rows).expect("all rows are there").meta(), core.meta());
 }
 
 #[test]
-fn a_tick_fires_a_batch_and_an_entry_grants_a_batch() {
+fn timers_per_tick_and_leases_per_entry_are_limited() {
     let mut bed = Harness::new();
     let due = bed.now + 10;
     let later = |id| JobSpec {
@@ -41,7 +41,7 @@ fn a_tick_fires_a_batch_and_an_entry_grants_a_batch() {
 }
 
 #[test]
-fn what_came_and_went_leaves_no_trace_in_the_rows() {
+fn job_finished_between_checkpoints_writes_no_row() {
     let mut bed = Harness::new();
     bed.open(1, 10);
     bed.core.take_changes();
@@ -58,7 +58,7 @@ fn what_came_and_went_leaves_no_trace_in_the_rows() {
 }
 
 #[test]
-fn the_clock_never_goes_back() {
+fn replicated_time_never_decreases() {
     let mut bed = Harness::new();
     bed.one(Command::Tick);
     let before = bed.core.meta().now;
@@ -68,7 +68,7 @@ fn the_clock_never_goes_back() {
 }
 
 #[test]
-fn the_feature_level_rises_at_one_entry_and_never_falls() {
+fn feature_level_can_only_increase() {
     let mut bed = Harness::at_level(0);
     assert_eq!(bed.core.level(), LEVEL_MIN);
     assert_eq!(bed.one(Command::SetLevel { level: LEVEL_MAX }), Reply::Done);
@@ -86,7 +86,7 @@ fn the_feature_level_rises_at_one_entry_and_never_falls() {
 
 /// Compares two entries that have the same effects but different replies.
 #[test]
-fn from_its_level_on_the_hash_covers_the_answers() {
+fn hash_covers_replies_from_level_2() {
     let hash = |level, commands: Vec<Command>| {
         let mut bed = Harness::at_level(level);
         bed.all(commands);

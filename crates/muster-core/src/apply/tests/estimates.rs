@@ -26,7 +26,7 @@ fn open_for_all(bed: &mut Harness, credit_total: u64) {
 
 /// By weight, the tenant gets two of the three slots. A mail job takes one second and a report takes ten.
 #[test]
-fn how_long_a_backlog_takes_is_estimated() {
+fn backlog_wait_is_estimated_from_run_times() {
     let mut bed = Harness::new();
     for (tenant, weight) in [("default", 200), ("other", 100)] {
         let settings = TenantSettings {
@@ -72,7 +72,7 @@ fn how_long_a_backlog_takes_is_estimated() {
 
 /// Two mail jobs can run concurrently, and each takes four seconds.
 #[test]
-fn how_long_a_full_limit_takes_is_estimated() {
+fn wait_at_full_limit_is_estimated() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Kind, "mail", None, 2);
     bed.open(1, 10);
@@ -95,7 +95,7 @@ fn how_long_a_full_limit_takes_is_estimated() {
 
 /// A report takes an hour and a mail job takes a second. The limit allows one job at a time.
 #[test]
-fn what_runs_is_waited_for_and_not_what_waits() {
+fn full_limit_estimate_uses_running_job_not_waiting_jobs() {
     let mut bed = Harness::new();
     open_for_all(&mut bed, 100);
     for (id, kind, millis) in [(1, "report", 3_600_000), (2, "mail", 1_000)] {
@@ -130,7 +130,7 @@ fn what_runs_is_waited_for_and_not_what_waits() {
 }
 
 #[test]
-fn a_full_limit_waits_for_its_own_jobs() {
+fn full_limit_estimate_uses_only_its_own_jobs() {
     let mut bed = Harness::new();
     bed.open(1, 100);
     let with_key = |id, key| with_keys(job(id), &[key]);
@@ -147,7 +147,7 @@ fn a_full_limit_waits_for_its_own_jobs() {
 
 /// There is one slot, and it is in use.
 #[test]
-fn only_what_competes_comes_before_a_job() {
+fn backlog_counts_only_competing_jobs() {
     let mut bed = Harness::new();
     let of_queue = |queue: &str, id| {
         let mut spec = job(id);
@@ -182,7 +182,7 @@ fn only_what_competes_comes_before_a_job() {
 }
 
 #[test]
-fn a_job_of_several_slots_takes_as_many_times_as_much() {
+fn estimate_scales_with_slots_per_job() {
     let mut bed = Harness::new();
     bed.open(1, 2);
     let wide = |id| {
@@ -203,7 +203,7 @@ fn a_job_of_several_slots_takes_as_many_times_as_much() {
 /// Imports and mail jobs share a limit key. Once the mail queue has a weight, its next job no longer waits for all the
 /// imports.
 #[test]
-fn a_start_that_depends_on_shares_is_not_told() {
+fn no_expected_start_if_it_depends_on_shares() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "api", Some((1, 1_000, 1)), 0);
     bed.open(1, 100);
@@ -224,7 +224,7 @@ fn a_start_that_depends_on_shares_is_not_told() {
 }
 
 #[test]
-fn a_limit_without_tokens_tells_when_the_next_one_comes() {
+fn exhausted_limiter_reports_next_token_time() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Kind, "mail", Some((2, 1_000, 1)), 0);
     bed.open(1, 10);

@@ -52,7 +52,7 @@ fn paused_queue() -> WaitReason {
 }
 
 #[test]
-fn a_job_whose_time_has_not_come() {
+fn explains_job_that_is_not_due() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     let at = bed.now + 5_000;
@@ -79,7 +79,7 @@ fn a_job_whose_time_has_not_come() {
 }
 
 #[test]
-fn a_job_of_a_paused_queue() {
+fn explains_job_in_paused_queue() {
     let mut bed = Harness::new();
     bed.open(1, 10);
     bed.one(pause("q", true));
@@ -91,7 +91,7 @@ fn a_job_of_a_paused_queue() {
 }
 
 #[test]
-fn a_job_that_runs_and_one_that_is_not_there() {
+fn explains_running_job_but_not_unknown_job() {
     let mut bed = Harness::new();
     bed.open(7, 1);
     bed.enqueue(job(1));
@@ -117,7 +117,7 @@ fn ordered(id: u128) -> JobSpec {
 }
 
 #[test]
-fn a_job_behind_others_of_its_ordering_key() {
+fn explains_job_blocked_by_ordering_key() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     bed.all((1..=3).map(|id| enqueue(ordered(id))).collect());
@@ -136,7 +136,7 @@ fn a_job_behind_others_of_its_ordering_key() {
 }
 
 #[test]
-fn a_delayed_job_behind_one_of_its_ordering_key_that_runs() {
+fn no_expected_start_behind_running_job_of_ordering_key() {
     let mut bed = Harness::new();
     bed.open(1, 2);
     bed.enqueue(ordered(1));
@@ -148,7 +148,7 @@ fn a_delayed_job_behind_one_of_its_ordering_key_that_runs() {
 }
 
 #[test]
-fn a_job_that_no_worker_accepts() {
+fn explains_unroutable_job() {
     let mut bed = Harness::new();
     bed.open(1, 10);
     let mut picky = hello(2, bed.index);
@@ -197,7 +197,7 @@ fn a_job_that_no_worker_accepts() {
 }
 
 #[test]
-fn a_job_that_waits_for_a_slot_has_a_position_and_a_share() {
+fn job_waiting_for_slot_has_position_and_share() {
     let mut bed = Harness::new();
     for (tenant, weight) in [("heavy", 300), ("light", 100)] {
         bed.set_tenant(
@@ -231,7 +231,7 @@ fn a_job_that_waits_for_a_slot_has_a_position_and_a_share() {
 }
 
 #[test]
-fn a_job_at_a_full_limit() {
+fn explains_job_at_concurrency_limit() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Kind, "mail", None, 1);
     bed.open(1, 10);
@@ -248,7 +248,7 @@ fn a_job_at_a_full_limit() {
 }
 
 #[test]
-fn a_job_that_waits_for_tokens_knows_when_it_starts() {
+fn rate_limited_job_has_exact_expected_start() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Queue, "q", Some((2, 1_000, 1)), 0);
     bed.open(1, 100);
@@ -265,7 +265,7 @@ fn a_job_that_waits_for_tokens_knows_when_it_starts() {
 }
 
 #[test]
-fn jobs_of_several_lanes_at_one_rate_are_told_their_times() {
+fn expected_starts_are_exact_across_lanes_sharing_rate() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "api", Some((10, 1_000, 3)), 0);
     bed.open(1, 100);
@@ -292,7 +292,7 @@ fn jobs_of_several_lanes_at_one_rate_are_told_their_times() {
 }
 
 #[test]
-fn a_job_of_a_throttled_key() {
+fn explains_job_with_throttled_key() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(with_keys(job(1), &["api"]));
@@ -315,7 +315,7 @@ fn a_job_of_a_throttled_key() {
 }
 
 #[test]
-fn a_job_that_costs_more_than_the_burst() {
+fn explains_job_that_costs_more_than_burst() {
     let mut bed = Harness::new();
     bed.open(1, 10);
     let mut spec = job(1);
@@ -334,7 +334,7 @@ fn a_job_that_costs_more_than_the_burst() {
 
 /// This holds at either level, and a tie goes to the narrower limit. The decisive limit is listed first.
 #[test]
-fn a_job_that_two_rates_refuse_waits_at_the_one_that_admits_it_last() {
+fn job_waits_at_rate_limit_that_opens_last() {
     use LimitLevel::{Key, Queue};
     for (of_key, of_queue, levels) in [
         (5_000, 1_000, [Key, Queue]),
@@ -353,7 +353,7 @@ fn a_job_that_two_rates_refuse_waits_at_the_one_that_admits_it_last() {
 }
 
 #[test]
-fn a_delayed_job_knows_its_start_while_nobody_waits_for_tokens() {
+fn delayed_job_has_expected_start_unless_others_await_tokens() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Queue, "q", Some((2, 1_000, 1)), 0);
     bed.open(1, 100);
@@ -368,7 +368,7 @@ fn a_delayed_job_knows_its_start_while_nobody_waits_for_tokens() {
 }
 
 #[test]
-fn queues_without_jobs_that_wait_do_not_compete() {
+fn queues_without_waiting_jobs_do_not_compete() {
     let mut bed = Harness::new();
     bed.open(1, 0);
     for (queue, weight) in [("q", 500), ("idle", 300)] {
@@ -389,7 +389,7 @@ fn queues_without_jobs_that_wait_do_not_compete() {
 }
 
 #[test]
-fn the_place_in_a_long_queue_is_told() {
+fn position_is_correct_in_long_lane() {
     let mut bed = Harness::new();
     bed.open(1, 0);
     bed.all((0..2_100).map(|id| enqueue(job(id))).collect());
@@ -412,7 +412,7 @@ fn the_place_in_a_long_queue_is_told() {
 
 /// At most 2,000 tenants are scanned.
 #[test]
-fn tenants_that_were_not_all_counted_are_not_told() {
+fn share_counts_are_omitted_beyond_scan_limit() {
     let mut bed = Harness::new();
     bed.open(1, 0);
     let name = |number: u128| Name::from(format!("tenant-{number}").as_str());
@@ -442,7 +442,7 @@ fn tenants_that_were_not_all_counted_are_not_told() {
 
 /// The costs are chosen so that the two lanes have the same lookup hash.
 #[test]
-fn jobs_of_other_costs_stand_in_another_lane() {
+fn jobs_with_different_costs_use_different_lanes() {
     let mut bed = Harness::new();
     for (id, cost, of_key) in [(1, 2, 1), (2, 1, 1 + (1 << 17))] {
         let mut spec = with_keys(job(id), &["api"]);
@@ -455,7 +455,7 @@ fn jobs_of_other_costs_stand_in_another_lane() {
 }
 
 #[test]
-fn a_job_whose_priority_was_changed_back_has_its_place_again() {
+fn restoring_priority_restores_position() {
     let mut bed = Harness::new();
     bed.all((1..=4).map(|id| enqueue(job(id))).collect());
     bed.open(1, 2);
@@ -477,7 +477,7 @@ fn a_job_whose_priority_was_changed_back_has_its_place_again() {
 }
 
 #[test]
-fn a_job_that_the_limits_of_all_levels_refuse() {
+fn lists_blocking_limits_from_narrowest_to_widest() {
     use LimitLevel::{Cluster, Kind, Queue, Tenant};
     let mut bed = Harness::new();
     for level in [Cluster, Tenant, Queue, Kind] {

@@ -76,7 +76,7 @@ fn view(bed: &Harness, tenant: &str) -> TenantView {
 }
 
 #[test]
-fn what_is_lent_comes_back_as_attempts_end() {
+fn lent_slots_return_as_attempts_finish() {
     let mut bed = with_tenants(&[("busy", 0)]);
     bed.set_tenant("sure", guaranteed(2));
     bed.open(1, 4);
@@ -101,7 +101,7 @@ fn what_is_lent_comes_back_as_attempts_end() {
 }
 
 #[test]
-fn a_guarantee_is_kept_and_is_no_ceiling() {
+fn guarantee_is_minimum_not_maximum() {
     let mut bed = with_tenants(&[("busy", 0), ("sure", 1)]);
     bed.open(1, 4);
     let [busy, sure, _] = work(&mut bed, 80);
@@ -114,7 +114,7 @@ fn a_guarantee_is_kept_and_is_no_ceiling() {
 }
 
 #[test]
-fn a_lost_lease_a_cancel_and_other_settings_move_it_at_once() {
+fn guarantee_reacts_to_lost_leases_cancels_and_settings() {
     let mut bed = with_tenants(&[("busy", 0), ("sure", 2)]);
     bed.open(1, 2);
     assert_eq!(running(&bed), [200, 201]);
@@ -136,7 +136,7 @@ fn a_lost_lease_a_cancel_and_other_settings_move_it_at_once() {
 }
 
 #[test]
-fn who_is_held_up_holds_up_nobody() {
+fn blocked_guaranteed_tenant_does_not_block_others() {
     let mut bed = with_tenants(&[("busy", 0), ("sure", 4)]);
     bed.one(Command::SetLimit(Box::new(rule(
         LimitLevel::Queue,
@@ -164,7 +164,7 @@ fn who_is_held_up_holds_up_nobody() {
 }
 
 #[test]
-fn slots_count_and_not_jobs() {
+fn guarantee_counts_slots_not_jobs() {
     let mut bed = Harness::new();
     bed.set_tenant("sure", guaranteed(4));
     let wide = |id| {
@@ -181,7 +181,7 @@ fn slots_count_and_not_jobs() {
 }
 
 #[test]
-fn slots_count_over_all_fleets() {
+fn guarantee_counts_slots_across_fleets() {
     let mut bed = with_tenants(&[("busy", 0), ("sure", 2)]);
     let mut own = hello(1, bed.index);
     own.class.tenants = vec!["sure".into()];
@@ -197,7 +197,7 @@ fn slots_count_over_all_fleets() {
 }
 
 #[test]
-fn who_is_below_shares_by_weight() {
+fn tenants_below_guarantee_share_by_weight() {
     let mut bed = Harness::new();
     for (name, weight) in [("a", 100), ("b", 300)] {
         bed.set_tenant(
@@ -225,7 +225,7 @@ fn who_is_below_shares_by_weight() {
 
 /// A tenant that is one second ahead of the other has that lead valued at its new weight, not its old one.
 #[test]
-fn what_was_used_below_a_guarantee_counts_at_the_new_weight() {
+fn weight_change_rescales_guarantee_usage() {
     let mut bed = with_tenants(&[("a", 8), ("b", 8)]);
     bed.open(1, 1);
     assert_eq!(running(&bed), [100]);
@@ -242,7 +242,7 @@ fn what_was_used_below_a_guarantee_counts_at_the_new_weight() {
 
 /// A tenant that was idle does not take all the guaranteed slots when it becomes active again.
 #[test]
-fn idle_tenants_save_up_no_guarantee() {
+fn idle_tenants_accumulate_no_guarantee_credit() {
     let mut bed = with_tenants(&[("a", 4)]);
     bed.set_tenant("b", guaranteed(4));
     bed.open(1, 4);
@@ -254,7 +254,7 @@ fn idle_tenants_save_up_no_guarantee() {
 }
 
 #[test]
-fn it_is_told_who_comes_first_and_why() {
+fn explain_reports_tenants_ahead_by_guarantee() {
     let mut bed = with_tenants(&[("busy", 0), ("sure", 2)]);
     bed.open(1, 1);
     assert_eq!(running(&bed), [200]);
@@ -278,7 +278,7 @@ fn it_is_told_who_comes_first_and_why() {
 }
 
 #[test]
-fn guarantees_have_bounds() {
+fn guaranteed_slots_are_range_checked() {
     let mut bed = Harness::new();
     let reply = bed.set_tenant("sure", guaranteed(1_000_001));
     let Refusal::OutOfRange { field, value, allowed } = refused(reply) else {

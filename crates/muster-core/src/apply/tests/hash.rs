@@ -183,7 +183,7 @@ fn answers(bed: &mut Harness) {
 }
 
 #[test]
-fn every_version_of_the_program_comes_to_the_same_hash() {
+fn state_hash_is_stable_across_versions() {
     let hashes = [lives_of_jobs, what_operators_do, limits_and_order, nodes, answers].map(hash);
     assert_eq!(
         hashes.map(|hash| format!("{hash:016x}")),
@@ -198,7 +198,7 @@ fn every_version_of_the_program_comes_to_the_same_hash() {
 }
 
 #[test]
-fn clusters_that_begin_with_the_same_state_have_hashes_of_their_own() {
+fn new_clusters_with_same_state_have_different_hashes() {
     let begun = |cluster: u128| {
         let mut bed = Harness::new();
         bed.core.refound(1, cluster, &[]);
@@ -209,7 +209,7 @@ fn clusters_that_begin_with_the_same_state_have_hashes_of_their_own() {
 }
 
 #[test]
-fn what_changes_nothing_is_not_in_the_hash() {
+fn no_op_commands_do_not_affect_hash() {
     let quiet = || Command::QuietSession { session: SessionId(1) };
     let hash = |last| {
         let mut bed = Harness::new();
@@ -229,7 +229,7 @@ fn what_changes_nothing_is_not_in_the_hash() {
 
 /// Eviction changes the replicated state, so all replicas must stop at the same job.
 #[test]
-fn ended_jobs_are_forgotten_a_few_thousand_at_a_time() {
+fn finished_jobs_are_evicted_in_bounded_batches() {
     let mut bed = Harness::new();
     let cancel = |id| Command::Cancel {
         tenant: "default".into(),
@@ -248,7 +248,7 @@ fn ended_jobs_are_forgotten_a_few_thousand_at_a_time() {
 
 /// The job index uses 40 bits of an id's hash, and these two ids agree in all of them.
 #[test]
-fn jobs_whose_ids_hash_alike_are_told_apart() {
+fn jobs_with_colliding_id_hashes_are_distinguished() {
     let alike: [u128; 2] = [1_525_245, 2_801_519];
     let [first, second] = alike.map(|id| xxh3_64(&id.to_le_bytes()) & 0xff00_0000_ffff_ffff);
     assert_eq!(first, second);

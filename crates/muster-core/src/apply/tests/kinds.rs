@@ -56,7 +56,7 @@ fn holder(bed: &Harness, job: u128) -> u128 {
 }
 
 #[test]
-fn nothing_of_a_paused_kind_starts_and_what_runs_goes_on() {
+fn paused_kind_starts_nothing_but_running_jobs_continue() {
     let mut bed = Harness::new();
     open_labelled(&mut bed, 1, None, 10);
     bed.enqueue(job(1));
@@ -96,7 +96,7 @@ fn nothing_of_a_paused_kind_starts_and_what_runs_goes_on() {
 
 /// After the kind is resumed, its first job represents the waiting jobs of all queues until another job overtakes it.
 #[test]
-fn after_a_pause_jobs_start_in_their_turn() {
+fn jobs_start_in_order_after_resume() {
     let started_after = |change: Command| {
         let mut bed = Harness::new();
         bed.one(aging(1));
@@ -120,7 +120,7 @@ fn after_a_pause_jobs_start_in_their_turn() {
 }
 
 #[test]
-fn a_kind_can_be_paused_before_it_has_jobs_and_beside_a_limit() {
+fn kind_can_be_paused_without_jobs_and_with_limit() {
     let mut bed = Harness::new();
     bed.open(1, 10);
     bed.one(pause("mail", true));
@@ -143,7 +143,7 @@ fn a_kind_can_be_paused_before_it_has_jobs_and_beside_a_limit() {
 }
 
 #[test]
-fn pauses_of_kinds_are_bounded_and_for_tenants_that_exist() {
+fn kind_pauses_are_limited_and_require_existing_tenant() {
     let mut bed = Harness::new();
     bed.all(
         (0..1_024)
@@ -167,14 +167,14 @@ fn pauses_of_kinds_are_bounded_and_for_tenants_that_exist() {
 }
 
 #[test]
-fn a_kind_that_runs_can_be_resumed_though_no_more_can_be_paused() {
+fn resume_succeeds_when_pause_limit_is_reached() {
     let mut bed = Harness::new();
     bed.all((0..1_024).map(|kind| pause(&kind.to_string(), true)).collect());
     assert_eq!(bed.one(pause("mail", false)), Reply::Done);
 }
 
 #[test]
-fn jobs_that_no_worker_accepts_are_told_in_groups() {
+fn unroutable_jobs_are_reported_in_groups() {
     let mut bed = Harness::new();
     bed.open(1, 0);
     let since = bed.now;
@@ -224,7 +224,7 @@ fn jobs_that_no_worker_accepts_are_told_in_groups() {
 }
 
 #[test]
-fn a_worker_with_the_preferred_labels_gets_the_job_if_it_has_room() {
+fn worker_with_preferred_labels_gets_job_if_free() {
     let mut bed = Harness::new();
     open_labelled(&mut bed, 1, None, 9);
     open_labelled(&mut bed, 2, Some("a100"), 2);
@@ -246,7 +246,7 @@ fn a_worker_with_the_preferred_labels_gets_the_job_if_it_has_room() {
 /// A node that was just restored has not parked any lanes at their limits yet. That must not affect which worker gets
 /// another job.
 #[test]
-fn a_preference_is_the_same_on_a_restored_node() {
+fn preferred_worker_is_same_after_restore() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "one", None, 1);
     open_labelled(&mut bed, 1, None, 9);
@@ -267,7 +267,7 @@ fn a_preference_is_the_same_on_a_restored_node() {
 
 /// The labelled worker's next job is a different one, and the preference does not override that.
 #[test]
-fn a_preference_changes_nobodys_turn() {
+fn preferred_labels_do_not_change_job_order() {
     let mut bed = Harness::new();
     let mut wanted = job(1);
     wanted.options.required_labels = vec![("gpu".into(), "a100".into())];
@@ -287,7 +287,7 @@ fn a_preference_changes_nobodys_turn() {
 }
 
 #[test]
-fn the_worker_with_most_preferred_labels_gets_the_job() {
+fn worker_with_most_preferred_labels_gets_job() {
     let labels: [(Name, Name); 2] = [("disk", "fast"), ("gpu", "a")].map(|(key, value)| (key.into(), value.into()));
     let preferring = |id| {
         let mut spec = job(id);
@@ -314,7 +314,7 @@ fn the_worker_with_most_preferred_labels_gets_the_job() {
 }
 
 #[test]
-fn only_so_many_queues_are_paused() {
+fn number_of_paused_queues_is_limited() {
     let mut bed = Harness::new();
     let pause = |queue: u32, paused| Command::PauseQueue {
         tenant: "default".into(),

@@ -17,7 +17,7 @@ fn sorted(mut ids: Vec<u128>) -> Vec<u128> {
 }
 
 #[test]
-fn limits_hold_and_block_nobody_else() {
+fn tenant_limits_do_not_block_other_tenants() {
     let mut bed = Harness::new();
     for tenant in ["slow", "narrow"] {
         bed.set_tenant(tenant, TenantSettings::default());
@@ -43,7 +43,7 @@ fn limits_hold_and_block_nobody_else() {
 }
 
 #[test]
-fn limits_hold_where_nothing_is_without_one() {
+fn limits_hold_when_every_level_is_limited() {
     let mut bed = Harness::new();
     for level in [Cluster, Tenant, Queue, Kind] {
         bed.limit(level, "*", None, 2);
@@ -54,7 +54,7 @@ fn limits_hold_where_nothing_is_without_one() {
 }
 
 #[test]
-fn each_level_limits_what_it_is_for() {
+fn each_level_limits_only_matching_jobs() {
     // Two jobs share a queue and kind, and the third has a different queue and kind. A per-name limit of 1 admits the
     // first and the third.
     let jobs = |id: u128| match id {
@@ -94,7 +94,7 @@ fn each_level_limits_what_it_is_for() {
 
 /// When key `a` opens, its first waiter is woken but finds key `b` closed. The next waiter must then be woken.
 #[test]
-fn who_waits_for_another_key_by_now_makes_room_for_the_next() {
+fn waiter_blocked_by_second_key_yields_to_next_waiter() {
     let mut bed = Harness::new();
     for key in ["a", "b"] {
         bed.limit(Key, key, None, 1);
@@ -109,7 +109,7 @@ fn who_waits_for_another_key_by_now_makes_room_for_the_next() {
 }
 
 #[test]
-fn several_keys_are_taken_together_or_not_at_all() {
+fn multiple_keys_are_acquired_atomically() {
     let mut bed = Harness::new();
     bed.limit(Key, "a", None, 1);
     bed.limit(Key, "b", Some((1, 1_000, 1)), 0);
@@ -140,7 +140,7 @@ fn several_keys_are_taken_together_or_not_at_all() {
 }
 
 #[test]
-fn a_blocked_key_never_delays_a_neighbour() {
+fn blocked_key_does_not_delay_other_keys() {
     let mut bed = Harness::new();
     bed.limit(Key, "*", None, 1);
     bed.open(1, 1_000);
@@ -157,7 +157,7 @@ fn a_blocked_key_never_delays_a_neighbour() {
 }
 
 #[test]
-fn a_costly_start_takes_its_tokens_and_is_not_overtaken() {
+fn costly_job_consumes_tokens_and_is_not_overtaken() {
     let mut bed = Harness::new();
     bed.limit(Queue, "q", Some((10, 1_000, 10)), 0);
     bed.enqueue(costing(7, job(1)));
@@ -178,7 +178,7 @@ fn a_costly_start_takes_its_tokens_and_is_not_overtaken() {
 }
 
 #[test]
-fn what_costs_more_than_the_burst_is_refused_or_waits_for_another_rule() {
+fn cost_above_burst_is_rejected_or_awaits_rule_change() {
     let mut bed = Harness::new();
     bed.open(1, 10);
     for (level, names) in [(Cluster, "*"), (Tenant, "*"), (Queue, "q"), (Kind, "mail")] {
@@ -222,7 +222,7 @@ fn what_costs_more_than_the_burst_is_refused_or_waits_for_another_rule() {
 }
 
 #[test]
-fn the_most_specific_rule_applies_and_changes_at_once() {
+fn most_specific_rule_applies_and_changes_take_effect_immediately() {
     let mut bed = Harness::new();
     let any = |rate, concurrency| Command::SetLimit(Box::new(rule(Key, "*", "*", rate, concurrency)));
     bed.one(any(None, 1));
@@ -256,7 +256,7 @@ fn the_most_specific_rule_applies_and_changes_at_once() {
 /// Queues and kinds without a rule have no limiter. A limiter that is created later must count the jobs that are
 /// already running.
 #[test]
-fn a_limit_that_comes_later_counts_what_runs_already() {
+fn new_limit_counts_jobs_already_running() {
     for (level, name) in [(Queue, "q"), (Kind, "mail")] {
         let mut bed = Harness::new();
         let limiters = bed.core.dispatch.gates().len();
@@ -281,7 +281,7 @@ fn a_limit_that_comes_later_counts_what_runs_already() {
 
 /// Usage is reported even for a rule that only exempts a name.
 #[test]
-fn names_without_a_limit_count_for_their_rule() {
+fn exempt_names_count_towards_rule_usage() {
     for (level, name) in [(Tenant, "*"), (Queue, "q"), (Kind, "mail")] {
         for early in [true, false] {
             let mut bed = Harness::new();
@@ -302,7 +302,7 @@ fn names_without_a_limit_count_for_their_rule() {
 /// A tenant without a rule has no limiter either. A new limiter starts closed if the concurrency limit has already been
 /// reached.
 #[test]
-fn a_tenant_is_held_up_by_a_limit_that_comes_later() {
+fn new_tenant_limit_counts_jobs_already_running() {
     let mut bed = Harness::new();
     bed.open(1, 2);
     bed.all((1..=5).map(|id| enqueue(job(id))).collect());
@@ -323,7 +323,7 @@ fn a_tenant_is_held_up_by_a_limit_that_comes_later() {
 }
 
 #[test]
-fn a_throttled_key_is_closed_and_the_attempt_not_counted() {
+fn throttling_closes_key_without_counting_attempt() {
     let mut bed = Harness::new();
     bed.open(1, 100);
     bed.enqueue(with_keys(job(1), &["api"]));
@@ -371,7 +371,7 @@ fn a_throttled_key_is_closed_and_the_attempt_not_counted() {
 /// A semaphore that can be released both by its holder and by a failure detector is released twice after a brief loss
 /// of heartbeats. Limiters count the running jobs instead, so there is no release that could be duplicated.
 #[test]
-fn a_limit_of_one_survives_lost_heartbeats() {
+fn concurrency_limit_of_one_survives_lost_heartbeats() {
     let mut bed = Harness::new();
     bed.limit(Key, "*", None, 1);
     let mut commands: Vec<Command> = (0..12)
@@ -419,7 +419,7 @@ fn poison_proof(id: u128) -> JobSpec {
 }
 
 #[test]
-fn a_limiter_is_forgotten_once_it_says_nothing() {
+fn limiter_row_is_deleted_when_bucket_refills() {
     let mut bed = Harness::new();
     let quiet = bed.core.rows().len();
     bed.limit(Key, "*", Some((1, 1_000, 2)), 0);
@@ -440,7 +440,7 @@ fn a_limiter_is_forgotten_once_it_says_nothing() {
 /// The limiter of a queue without jobs is retained while it has consumed tokens. Another queue can reuse the queue's
 /// number in the meantime.
 #[test]
-fn a_remembered_limiter_does_not_count_for_another_queue() {
+fn retained_limiter_ignores_queue_that_reuses_number() {
     let mut bed = Harness::new();
     bed.limit(Queue, "*", Some((1, 60_000, 5)), 0);
     bed.open(1, 1);
@@ -453,7 +453,7 @@ fn a_remembered_limiter_does_not_count_for_another_queue() {
 }
 
 #[test]
-fn rules_are_checked() {
+fn rules_are_validated() {
     let mut bed = Harness::new();
     let mut field = |rule: LimitRule| match bed.one(Command::SetLimit(Box::new(rule))) {
         Reply::Refused(Refusal::OutOfRange { field, .. }) => field.to_string(),
@@ -488,7 +488,7 @@ fn rules_are_checked() {
 }
 
 #[test]
-fn keys_and_costs_of_jobs_are_checked() {
+fn job_limit_keys_and_costs_are_validated() {
     let mut bed = Harness::new();
     bed.limit(Key, "once", Some((1, 1_000, 1)), 0);
     let mut field = |change: fn(&mut JobLimits)| {
@@ -541,7 +541,7 @@ fn keys_and_costs_of_jobs_are_checked() {
 }
 
 #[test]
-fn rules_are_bounded_and_can_be_changed_at_the_bound() {
+fn existing_rules_can_change_when_rule_limit_is_reached() {
     let mut bed = Harness::new();
     let set = |number: usize, concurrency| {
         let rule = rule(Key, "default", &number.to_string(), None, concurrency);
@@ -557,7 +557,7 @@ fn rules_are_bounded_and_can_be_changed_at_the_bound() {
 }
 
 #[test]
-fn a_throttled_key_without_jobs_is_forgotten_when_it_is_opened() {
+fn opening_throttled_key_without_jobs_removes_its_gate() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     let before = bed.core.dispatch.gates().len();
@@ -578,7 +578,7 @@ fn a_throttled_key_without_jobs_is_forgotten_when_it_is_opened() {
 /// A tick fires a limited number of timers. A limiter's timer fires in time order with the others, after job timers
 /// with the same due time.
 #[test]
-fn a_limiter_opens_in_its_turn_among_all_that_is_due() {
+fn limiter_timer_fires_in_order_with_job_timers() {
     for (after, next) in [(1_000, 100), (1_001, 2)] {
         let mut bed = Harness::new();
         bed.limit(Queue, "q", Some((1, 1_000, 1)), 0);

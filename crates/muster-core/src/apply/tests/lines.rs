@@ -45,7 +45,7 @@ fn work(bed: &mut Harness, rounds: usize) -> [u64; 4] {
 }
 
 #[test]
-fn queues_share_by_weight_and_the_others_stand_in_one_line() {
+fn weighted_queues_share_by_weight_and_others_share_one_line() {
     let mut bed = Harness::new();
     weigh(&mut bed, "a", 300);
     weigh(&mut bed, "b", 100);
@@ -63,7 +63,7 @@ fn queues_share_by_weight_and_the_others_stand_in_one_line() {
 
 /// The jobs of queue `a` take four times as long as those of queue `b`, which is not known in advance.
 #[test]
-fn queues_share_time_and_not_jobs() {
+fn queues_share_run_time_not_job_count() {
     let mut bed = Harness::new();
     for (queue, base) in [("a", 0), ("b", 100)] {
         weigh(&mut bed, queue, 100);
@@ -86,7 +86,7 @@ fn queues_share_time_and_not_jobs() {
 }
 
 #[test]
-fn priorities_count_within_a_line() {
+fn priorities_apply_within_line() {
     let mut bed = Harness::new();
     weigh(&mut bed, "a", 100);
     bed.set_tenant(
@@ -110,7 +110,7 @@ fn priorities_count_within_a_line() {
 
 /// Urgent jobs in a weighted queue get at most the queue's share while other jobs are waiting, and all slots otherwise.
 #[test]
-fn a_queue_with_a_weight_caps_urgent_jobs() {
+fn queue_weight_caps_urgent_jobs() {
     let ended = |others: u128, rounds| {
         let mut bed = Harness::new();
         weigh(&mut bed, "urgent", 25);
@@ -140,7 +140,7 @@ fn a_queue_with_a_weight_caps_urgent_jobs() {
 }
 
 #[test]
-fn a_weight_comes_and_goes_while_jobs_wait() {
+fn weight_can_be_set_and_removed_while_jobs_wait() {
     let mut bed = Harness::new();
     let mut limited = in_queue("a", job(1));
     limited.options.limits.keys = vec![LimitKey {
@@ -171,7 +171,7 @@ fn a_weight_comes_and_goes_while_jobs_wait() {
 /// When two queues wait at a limit key, the first represents both. Once either has a weight, they are scheduled
 /// separately.
 #[test]
-fn queues_that_waited_at_a_limit_part_when_one_has_a_weight() {
+fn setting_weight_separates_queues_waiting_at_limit() {
     for (weighted, next) in [("a", 3), ("b", 2)] {
         let mut bed = Harness::new();
         bed.limit(LimitLevel::Key, "k", None, 1);
@@ -187,7 +187,7 @@ fn queues_that_waited_at_a_limit_part_when_one_has_a_weight() {
 }
 
 #[test]
-fn weights_have_bounds() {
+fn weight_range_and_weighted_queue_count_are_limited() {
     let mut bed = Harness::new();
     let Refusal::OutOfRange { field, value, .. } = refused(bed.one(set_weight("q", 10_001))) else {
         panic!("another refusal")
@@ -219,7 +219,7 @@ fn share(bed: &Harness) -> ShareRow {
 /// Two jobs are each charged one second but take one millisecond. Their queue gets the difference back only if it had
 /// other jobs waiting.
 #[test]
-fn a_queue_may_catch_up_what_it_was_charged_too_much() {
+fn queue_with_waiting_jobs_is_refunded_overcharge() {
     let owed = |bed: &Harness| share(bed).lines.iter().map(|line| line.owed).sum::<u64>();
     for (waited, then) in [(true, [2, 3]), (false, [2, 101])] {
         let mut bed = Harness::new();
@@ -251,7 +251,7 @@ fn a_queue_may_catch_up_what_it_was_charged_too_much() {
 }
 
 #[test]
-fn a_weight_that_goes_changes_nothing_between_the_others() {
+fn removing_weight_does_not_affect_other_lines() {
     let mut bed = Harness::new();
     bed.all(vec![set_weight("a", 100), set_weight("b", 100), set_weight("c", 100)]);
     bed.all([jobs_in("a", 0..20), jobs_in("b", 100..120)].concat());
@@ -267,7 +267,7 @@ fn a_weight_that_goes_changes_nothing_between_the_others() {
 }
 
 #[test]
-fn what_a_queue_used_at_another_weight_counts_at_the_new_one() {
+fn weight_change_rescales_queue_usage() {
     for before in [1, 10_000] {
         let mut bed = Harness::new();
         weigh(&mut bed, "changed", before);
@@ -300,7 +300,7 @@ fn what_a_queue_used_at_another_weight_counts_at_the_new_one() {
 
 /// The attempt's charge is not part of the line's tag, because all lines were reset while it was running.
 #[test]
-fn a_long_attempt_does_not_hold_back_its_queue_when_the_weight_changes() {
+fn long_attempt_does_not_penalise_queue_after_weight_change() {
     let mut bed = Harness::new();
     weigh(&mut bed, "a", 100);
     let open = |bed: &mut Harness, session| {
@@ -352,7 +352,7 @@ fn a_long_attempt_does_not_hold_back_its_queue_when_the_weight_changes() {
 }
 
 #[test]
-fn a_queue_without_weight_has_no_line_of_its_own() {
+fn unweighted_queue_has_no_line() {
     let mut bed = Harness::new();
     for queue in ["a", "b"] {
         weigh(&mut bed, queue, 200);

@@ -29,7 +29,7 @@ fn states(bed: &Harness, ids: std::ops::RangeInclusive<u128>) -> Vec<JobState> {
 }
 
 #[test]
-fn jobs_of_a_key_run_one_at_a_time_in_order() {
+fn jobs_of_key_run_one_at_a_time_in_order() {
     use JobState::{Blocked, Running};
     let mut bed = Harness::new();
     bed.open(1, 100);
@@ -66,7 +66,7 @@ fn jobs_of_a_key_run_one_at_a_time_in_order() {
 }
 
 #[test]
-fn whatever_its_priority_a_job_keeps_its_place() {
+fn priority_does_not_change_position_within_key() {
     let mut bed = Harness::new();
     bed.enqueue(JobSpec {
         priority: Priority::Bulk,
@@ -81,7 +81,7 @@ fn whatever_its_priority_a_job_keeps_its_place() {
 }
 
 #[test]
-fn a_job_that_waits_holds_up_those_behind_it() {
+fn waiting_job_blocks_later_jobs_of_its_key() {
     let mut bed = Harness::new();
     bed.open(1, 100);
     bed.enqueue(JobSpec {
@@ -119,7 +119,7 @@ fn a_job_that_waits_holds_up_those_behind_it() {
 }
 
 #[test]
-fn a_blocked_job_expires_as_others_do() {
+fn blocked_job_can_expire() {
     let mut bed = Harness::new();
     bed.open(1, 100);
     bed.enqueue(skipping(1));
@@ -134,7 +134,7 @@ fn a_blocked_job_expires_as_others_do() {
 }
 
 #[test]
-fn a_dead_job_lets_the_next_one_go_unless_the_order_is_strict() {
+fn dead_job_unblocks_key_unless_policy_is_strict() {
     let mut bed = Harness::new();
     bed.open(1, 100);
     bed.all((1..=2).map(|id| enqueue(skipping(id))).collect());

@@ -42,7 +42,7 @@ fn order_of(aging: Millis) -> Vec<u128> {
 }
 
 #[test]
-fn a_tenant_has_its_order() {
+fn tenant_aging_determines_start_order() {
     assert_eq!(order_of(0), [1, 2, 3], "first come, first served");
     assert_eq!(order_of(5_000), [1, 2, 3], "ten seconds are worth two levels");
     assert_eq!(order_of(5_001), [3, 2, 1]);
@@ -61,7 +61,7 @@ fn a_tenant_has_its_order() {
 }
 
 #[test]
-fn strict_levels_never_age() {
+fn strict_priorities_never_age() {
     let mut bed = Harness::new();
     let strict = TenantSettings {
         aging: AGING_STRICT,
@@ -77,7 +77,7 @@ fn strict_levels_never_age() {
 }
 
 #[test]
-fn a_priority_can_be_changed_while_a_job_lives() {
+fn priority_of_live_job_can_be_changed() {
     let mut bed = Harness::new();
     bed.all((1..=4).map(|id| enqueue(with(id, Priority::Normal))).collect());
     bed.enqueue(JobSpec {
@@ -113,7 +113,7 @@ fn a_priority_can_be_changed_while_a_job_lives() {
 }
 
 #[test]
-fn only_the_owner_changes_a_priority_and_within_bounds() {
+fn set_priority_checks_owner_and_job_count() {
     let mut bed = Harness::new();
     bed.set_tenant("other", TenantSettings::default());
     bed.enqueue(job(1));
@@ -134,7 +134,7 @@ fn only_the_owner_changes_a_priority_and_within_bounds() {
 
 /// A priority change updates the job's position in the limiter's wait list.
 #[test]
-fn a_job_at_a_limit_is_reordered_where_it_waits() {
+fn priority_change_reorders_jobs_waiting_at_limit() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Queue, "q", None, 1);
     bed.open(1, 10);
@@ -149,7 +149,7 @@ fn a_job_at_a_limit_is_reordered_where_it_waits() {
 
 /// A limit key on urgent jobs leaves slots for other jobs, even with strict priorities.
 #[test]
-fn a_limit_key_caps_urgent_jobs() {
+fn limit_key_caps_urgent_jobs() {
     let mut bed = Harness::new();
     let strict = TenantSettings {
         aging: AGING_STRICT,

@@ -33,7 +33,7 @@ fn of_jobs(jobs_max: u64) -> Quota {
 }
 
 #[test]
-fn live_jobs_are_bounded_and_an_end_makes_room() {
+fn job_quota_is_enforced_and_freed_when_jobs_finish() {
     let mut bed = Harness::new();
     quota(&mut bed, of_jobs(2));
     bed.enqueue(job(1));
@@ -64,7 +64,7 @@ fn live_jobs_are_bounded_and_an_end_makes_room() {
 }
 
 #[test]
-fn bytes_are_bounded() {
+fn byte_quota_is_enforced() {
     let mut bed = Harness::new();
     let bytes = job(1).bytes();
     quota(
@@ -89,7 +89,7 @@ fn bytes_are_bounded() {
 }
 
 #[test]
-fn the_rate_is_exact_in_replicated_time() {
+fn enqueue_rate_is_exact_in_replicated_time() {
     let mut bed = Harness::new();
     let rate = Some(RateLimit {
         count: 10,
@@ -158,7 +158,7 @@ fn all_or_nothing_counts_its_own_items() {
 }
 
 #[test]
-fn an_id_is_of_one_tenant_within_a_call_too() {
+fn id_cannot_be_shared_by_tenants_within_one_call() {
     let of = |tenant: &str| JobSpec {
         tenant: tenant.into(),
         ..job(1)
@@ -176,7 +176,7 @@ fn an_id_is_of_one_tenant_within_a_call_too() {
 }
 
 #[test]
-fn a_quota_below_what_is_there_takes_nothing_away() {
+fn lowering_quota_below_usage_removes_no_jobs() {
     let mut bed = Harness::new();
     for id in 1..=3 {
         bed.enqueue(job(id));
@@ -190,7 +190,7 @@ fn a_quota_below_what_is_there_takes_nothing_away() {
 }
 
 #[test]
-fn a_redriven_job_counts() {
+fn redriven_job_counts_towards_quota() {
     let mut bed = Harness::new();
     bed.enqueue(job(1));
     bed.open(1, 1);
@@ -206,7 +206,7 @@ fn a_redriven_job_counts() {
 }
 
 #[test]
-fn a_rate_out_of_range_is_refused() {
+fn out_of_range_enqueue_rate_is_rejected() {
     let mut bed = Harness::new();
     for (rate, field) in [
         ((0, 1_000, 1), "quota.enqueue_rate.count"),
@@ -230,7 +230,7 @@ fn a_rate_out_of_range_is_refused() {
 }
 
 #[test]
-fn what_may_run_at_once_is_shown_with_the_tenant() {
+fn tenant_view_shows_concurrency_limit() {
     let mut bed = Harness::new();
     let shown = |bed: &Harness| bed.core.tenant(TenantId(1)).expect("there").concurrency;
     assert_eq!(shown(&bed), 0);
@@ -240,7 +240,7 @@ fn what_may_run_at_once_is_shown_with_the_tenant() {
 }
 
 #[test]
-fn changes_of_a_tenant_leave_what_others_changed() {
+fn concurrent_tenant_changes_are_both_applied() {
     let mut bed = Harness::new();
     let change = |changes: TenantChanges| Command::ChangeTenant {
         name: "default".into(),

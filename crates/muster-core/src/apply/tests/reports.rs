@@ -5,7 +5,7 @@ use crate::testing::*;
 use crate::*;
 
 #[test]
-fn a_failed_attempt_retries_until_the_budget_is_spent() {
+fn failed_job_retries_until_attempts_are_exhausted() {
     let mut bed = Harness::new();
     let mut spec = job(1);
     spec.options.max_attempts = 3;
@@ -37,7 +37,7 @@ fn a_failed_attempt_retries_until_the_budget_is_spent() {
 }
 
 #[test]
-fn an_attempt_that_runs_out_of_time_is_a_failure() {
+fn attempt_timeout_counts_as_failure() {
     let mut bed = Harness::new();
     let mut spec = job(1);
     spec.options.attempt_timeout = 5_000;
@@ -64,7 +64,7 @@ fn an_attempt_that_runs_out_of_time_is_a_failure() {
 }
 
 #[test]
-fn reports_are_judged_by_lease() {
+fn reports_are_checked_against_lease() {
     let mut bed = Harness::new();
     bed.enqueue(job(1));
     bed.open(1, 10);
@@ -109,7 +109,7 @@ fn reports_are_judged_by_lease() {
 }
 
 #[test]
-fn handed_back_attempts_do_not_count() {
+fn returned_attempts_do_not_count() {
     let mut bed = Harness::new();
     bed.enqueue(job(1));
     bed.open(1, 2);
@@ -132,7 +132,7 @@ fn handed_back_attempts_do_not_count() {
 }
 
 #[test]
-fn a_job_that_loses_its_workers_is_poison() {
+fn job_is_dead_after_max_crashes() {
     let mut bed = Harness::new();
     bed.enqueue(job(1));
     for crashes in 1..=3_u32 {
@@ -156,7 +156,7 @@ fn a_job_that_loses_its_workers_is_poison() {
 }
 
 #[test]
-fn a_cancel_ends_what_waits_and_marks_what_runs() {
+fn cancel_finishes_waiting_job_and_flags_running_job() {
     let cancel = |job| Command::Cancel {
         tenant: "default".into(),
         job: JobId(job),

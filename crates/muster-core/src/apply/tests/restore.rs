@@ -60,7 +60,7 @@ fn change_job(row: &mut Row, id: u128, change: impl FnOnce(&mut JobRow)) {
 /// A restored node must charge the same for a kind as the other nodes, however many other kinds were created and
 /// removed without running.
 #[test]
-fn kinds_that_never_ran_keep_no_others_from_being_learned() {
+fn kinds_that_never_ran_do_not_exhaust_run_time_tracking() {
     let mut bed = Harness::new();
     let of_kind = |id: u128| JobSpec {
         kind: id.to_string().as_str().into(),
@@ -85,7 +85,7 @@ fn kinds_that_never_ran_keep_no_others_from_being_learned() {
 }
 
 #[test]
-fn rows_are_there_once_and_with_what_they_need() {
+fn duplicate_missing_and_dangling_rows_are_rejected() {
     let nobody = TenantId(9);
     for (said, expected) in [
         (
@@ -169,7 +169,7 @@ fn rows_are_there_once_and_with_what_they_need() {
 }
 
 #[test]
-fn a_job_is_leased_while_it_runs_and_lives_until_it_ends() {
+fn inconsistent_job_rows_are_rejected() {
     for (said, expected) in [
         (
             changed(|row| change_job(row, 2, |job| job.lease = None)),
@@ -193,7 +193,7 @@ fn a_job_is_leased_while_it_runs_and_lives_until_it_ends() {
 }
 
 #[test]
-fn a_limiter_has_used_only_what_a_rule_gives() {
+fn inconsistent_gate_rows_are_rejected() {
     let gate = |level, arrival, paused: Option<&str>| {
         with(Row::Gate(GateRow {
             level,
@@ -216,7 +216,7 @@ fn a_limiter_has_used_only_what_a_rule_gives() {
 }
 
 #[test]
-fn one_session_of_a_class_gathers_slots() {
+fn inconsistent_slot_reservations_are_rejected() {
     let gathers = |tenant| {
         refusal(|rows| {
             let second = rows.iter().find_map(|row| match row {
@@ -244,7 +244,7 @@ fn one_session_of_a_class_gathers_slots() {
 
 /// A worker reserves its free slot for a job that needs four, while another job is waiting.
 #[test]
-fn nothing_is_due_after_a_restore_that_was_not_before() {
+fn restore_preserves_next_due_time() {
     let mut bed = Harness::new();
     bed.open(1, 4);
     let mut wide = job(5);
@@ -259,7 +259,7 @@ fn nothing_is_due_after_a_restore_that_was_not_before() {
 }
 
 #[test]
-fn a_streamed_restore_consumes_each_job_row_before_it_reads_the_next() {
+fn streamed_restore_drops_each_job_row_before_reading_next() {
     let mut bed = Harness::new();
     (1..=3).for_each(|id| bed.enqueue(job(id)));
     let mut rows = bed.core.rows();

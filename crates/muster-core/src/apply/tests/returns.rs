@@ -11,7 +11,7 @@ fn wait(bed: &Harness, job: u128) -> u64 {
 }
 
 #[test]
-fn a_job_that_is_put_off_without_a_time_waits_longer_each_time_and_lets_others_go_first() {
+fn snooze_without_delay_backs_off_and_yields_to_others() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     let mut spec = job(1);
@@ -31,7 +31,7 @@ fn a_job_that_is_put_off_without_a_time_waits_longer_each_time_and_lets_others_g
 }
 
 #[test]
-fn a_wait_that_a_handler_asks_for_is_kept_from_a_second_on() {
+fn snooze_delay_is_at_least_one_second() {
     for (asked, expected) in [(1, 1_000), (1_000, 1_000), (5_000, 5_000)] {
         let mut bed = Harness::new();
         bed.open(1, 1);
@@ -42,7 +42,7 @@ fn a_wait_that_a_handler_asks_for_is_kept_from_a_second_on() {
 }
 
 #[test]
-fn a_throttled_job_goes_behind_those_that_wait_for_the_key() {
+fn throttled_job_moves_behind_other_waiters() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     let with_key = |id| with_keys(job(id), &["api"]);
@@ -63,7 +63,7 @@ fn a_throttled_job_goes_behind_those_that_wait_for_the_key() {
 }
 
 #[test]
-fn what_came_back_is_kept_until_an_attempt_has_a_result() {
+fn return_count_is_kept_until_attempt_has_result() {
     let mut bed = Harness::new();
     bed.open(1, 9);
     bed.enqueue(job(1));
@@ -95,7 +95,7 @@ fn what_came_back_is_kept_until_an_attempt_has_a_result() {
 }
 
 #[test]
-fn a_job_that_is_handed_back_again_and_again_waits_between_its_starts() {
+fn repeatedly_preempted_job_is_delayed() {
     let mut bed = Harness::new();
     bed.open(1, 1);
     bed.enqueue(job(1));
@@ -117,7 +117,7 @@ fn a_job_that_is_handed_back_again_and_again_waits_between_its_starts() {
 }
 
 #[test]
-fn an_attempt_without_a_result_is_no_start() {
+fn attempt_without_result_does_not_prevent_expiry() {
     let expiring = || {
         let mut bed = Harness::new();
         bed.open(1, 1);
@@ -168,7 +168,7 @@ fn an_attempt_without_a_result_is_no_start() {
 }
 
 #[test]
-fn of_two_reports_that_contradict_each_other_the_first_counts() {
+fn first_of_two_conflicting_reports_wins() {
     let check = |level, first: AttemptOutcome, second: AttemptOutcome, expected: ReportReply| {
         let mut bed = Harness::at_level(level);
         bed.open(1, 1);

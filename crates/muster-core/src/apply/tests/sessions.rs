@@ -40,7 +40,7 @@ fn sessions_open_once_and_stay_closed() {
 }
 
 #[test]
-fn credits_are_a_total_and_spread_over_sessions() {
+fn credits_are_cumulative_and_jobs_spread_over_sessions() {
     let mut bed = Harness::new();
     bed.open(1, 2);
     bed.open(2, 2);
@@ -62,7 +62,7 @@ fn credits_are_a_total_and_spread_over_sessions() {
 
 /// This holds even if one worker announces credits more often.
 #[test]
-fn workers_in_two_zones_get_jobs_in_turn() {
+fn workers_in_two_zones_get_jobs_alternately() {
     let mut bed = Harness::new();
     for zone in ["a", "b"] {
         let labels = vec![("zone".into(), zone.into())];
@@ -86,7 +86,7 @@ fn workers_in_two_zones_get_jobs_in_turn() {
 }
 
 #[test]
-fn a_paused_queue_starts_nothing() {
+fn paused_queue_starts_nothing() {
     let mut bed = Harness::new();
     let pause = |paused| Command::PauseQueue {
         tenant: "default".into(),
@@ -119,7 +119,7 @@ fn a_paused_queue_starts_nothing() {
 /// Two queues wait at a limit key. When the key opens, the first queue represents both, until a worker connects that
 /// serves only the second.
 #[test]
-fn a_new_worker_finds_what_waits_behind_others() {
+fn new_worker_gets_job_waiting_behind_other_queue() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "k", None, 1);
     bed.open(1, 1);
@@ -136,7 +136,7 @@ fn a_new_worker_finds_what_waits_behind_others() {
 
 /// The maximum number of starts per entry is not a multiple of three.
 #[test]
-fn an_entry_starts_no_more_jobs_with_three_classes_of_workers() {
+fn starts_per_entry_are_limited_across_three_classes() {
     let mut bed = Harness::new();
     bed.all(vec![Command::EnqueueMany {
         jobs: (0..10_003).map(job).collect(),

@@ -5,7 +5,7 @@ use crate::testing::*;
 use crate::*;
 
 #[test]
-fn settings_are_checked_and_names_are_unique() {
+fn settings_are_validated_and_tenant_names_are_unique() {
     let mut bed = Harness::new();
     for (settings, expected) in [
         (
@@ -74,7 +74,7 @@ fn settings_are_checked_and_names_are_unique() {
 }
 
 #[test]
-fn the_bounds_themselves_are_allowed() {
+fn range_boundaries_are_allowed() {
     let mut bed = Harness::new();
     let most = TenantSettings {
         weight: 10_000,

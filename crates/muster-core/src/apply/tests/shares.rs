@@ -66,7 +66,7 @@ fn many_tenants_are_served_in_turn() {
 /// Two tenants share a slow fleet. One of them has already used a thousand times as much in another fleet that it had
 /// to itself.
 #[test]
-fn what_a_tenant_did_in_one_fleet_says_nothing_in_another() {
+fn usage_in_one_fleet_does_not_affect_another() {
     let mut bed = Harness::new();
     for tenant in ["fast", "slow"] {
         bed.set_tenant(tenant, TenantSettings::default());
@@ -93,7 +93,7 @@ fn what_a_tenant_did_in_one_fleet_says_nothing_in_another() {
 }
 
 #[test]
-fn a_fleet_that_comes_back_goes_on_where_it_was() {
+fn shares_survive_while_fleet_has_no_sessions() {
     let mut bed = Harness::new();
     for tenant in ["a", "b"] {
         bed.set_tenant(tenant, TenantSettings::default());
@@ -127,7 +127,7 @@ fn a_fleet_that_comes_back_goes_on_where_it_was() {
 
 /// A tenant whose jobs are blocked by its own limit does not accumulate credit in the meantime.
 #[test]
-fn who_is_held_up_by_a_limit_hoards_nothing() {
+fn tenant_blocked_by_limit_accumulates_no_credit() {
     let mut bed = Harness::new();
     for tenant in ["busy", "held"] {
         bed.set_tenant(tenant, TenantSettings::default());
@@ -209,7 +209,7 @@ fn fleet(bed: &Harness) -> FleetRow {
 /// A job of tenant `late` is expected to take ten seconds but takes one. In the meantime, tenant `other` uses three
 /// times as much.
 #[test]
-fn who_was_charged_too_much_catches_up() {
+fn overcharged_tenant_catches_up() {
     for guaranteed_slots in [0, 1_000] {
         let mut bed = Harness::new();
         for tenant in ["late", "other", "third"] {
@@ -276,7 +276,7 @@ fn gather_for(tenant: &str) -> (ShareRow, u64, u64) {
 }
 
 #[test]
-fn who_waits_for_slots_may_catch_up_with_others() {
+fn tenant_is_credited_while_slots_are_reserved() {
     let (share, before, after) = gather_for("wide");
     assert!(before < after);
     assert_eq!((share.tag, share.owed), (before, after - before));
@@ -295,7 +295,7 @@ fn others_work(bed: &mut Harness) {
 }
 
 #[test]
-fn a_share_that_says_nothing_is_forgotten() {
+fn share_without_lead_or_jobs_is_removed() {
     let mut bed = Harness::new();
     bed.open(1, 0);
     bed.enqueue(job(1));
@@ -314,7 +314,7 @@ fn a_share_that_says_nothing_is_forgotten() {
 }
 
 #[test]
-fn so_many_fleets_without_workers_are_remembered() {
+fn number_of_idle_fleets_is_limited() {
     let mut bed = Harness::new();
     let mut commands = Vec::new();
     for session in 0..=1_024 {
@@ -334,7 +334,7 @@ fn so_many_fleets_without_workers_are_remembered() {
 
 /// The only job has already started, so no tenant is competing.
 #[test]
-fn a_share_is_told_while_nobody_competes() {
+fn share_is_explained_when_no_tenant_competes() {
     for slots in [1, 2] {
         let mut bed = Harness::new();
         bed.open(1, 2);
@@ -349,7 +349,7 @@ fn a_share_is_told_while_nobody_competes() {
 /// One of two attempts started below the guarantee. The normal tag alone would not retain the share, because other
 /// tenants have used more.
 #[test]
-fn what_was_used_of_a_guarantee_is_remembered() {
+fn guarantee_usage_is_retained() {
     let mut bed = Harness::new();
     let settings = TenantSettings {
         guaranteed_slots: 1,
@@ -368,7 +368,7 @@ fn what_was_used_of_a_guarantee_is_remembered() {
 /// An attempt runs much longer than estimated. In the meantime, its tenant starts and finishes another job, and the
 /// other tenant uses three slots continuously.
 #[test]
-fn what_an_attempt_uses_beyond_its_charge_is_charged_once() {
+fn usage_beyond_estimate_is_charged_once() {
     for (slots, expected) in [(1, 14..=16), (6, 0..=0)] {
         let mut bed = Harness::new();
         bed.set_tenant("long", TenantSettings::default());
@@ -393,7 +393,7 @@ fn what_an_attempt_uses_beyond_its_charge_is_charged_once() {
 /// During a long attempt, the tenant starts other jobs that also run longer than estimated. Those must still be charged
 /// in full.
 #[test]
-fn what_a_long_attempt_has_paid_is_not_for_others() {
+fn prepaid_usage_does_not_discount_other_attempts() {
     let mut bed = Harness::new();
     bed.set_tenant("long", TenantSettings::default());
     bed.open(1, 1);
@@ -420,7 +420,7 @@ fn what_a_long_attempt_has_paid_is_not_for_others() {
 /// The tenant's other jobs wait at a limit throughout, so it never becomes idle. Its tag is instead raised to the
 /// virtual time by a start.
 #[test]
-fn what_a_start_has_paid_is_not_charged_again() {
+fn usage_prepaid_by_start_is_not_charged_again() {
     let mut bed = Harness::new();
     bed.set_tenant("long", TenantSettings::default());
     let one = rule(LimitLevel::Key, "long", "k", None, 1);
@@ -440,7 +440,7 @@ fn what_a_start_has_paid_is_not_charged_again() {
 
 /// Two attempts have been running for the same time, and a third job of their tenant is waiting.
 #[test]
-fn an_attempt_that_ends_takes_its_part_of_what_was_paid() {
+fn finished_attempt_consumes_its_part_of_prepaid_usage() {
     let mut bed = Harness::new();
     bed.set_tenant("long", TenantSettings::default());
     bed.open(1, 2);
@@ -454,7 +454,7 @@ fn an_attempt_that_ends_takes_its_part_of_what_was_paid() {
 }
 
 #[test]
-fn what_was_paid_counts_by_the_weight() {
+fn weight_change_rescales_prepaid_usage() {
     let mut bed = Harness::new();
     bed.set_tenant("long", TenantSettings::default());
     bed.open(1, 1);
@@ -473,7 +473,7 @@ fn what_was_paid_counts_by_the_weight() {
 
 /// The tenant with the lower usage at the current weights is served next, whatever the weights were before.
 #[test]
-fn what_was_used_at_another_weight_counts_at_the_new_one() {
+fn weight_change_rescales_past_usage() {
     for before in [1, 10_000] {
         let mut bed = Harness::new();
         let weighing = |weight| TenantSettings {
@@ -499,7 +499,7 @@ fn what_was_used_at_another_weight_counts_at_the_new_one() {
 }
 
 #[test]
-fn a_lower_weight_gives_no_credit_for_what_was_charged_before() {
+fn lowering_weight_gives_no_credit_for_earlier_charges() {
     let mut bed = Harness::new();
     let weighing = |weight| TenantSettings {
         weight,
@@ -532,7 +532,7 @@ fn a_lower_weight_gives_no_credit_for_what_was_charged_before() {
 
 /// The time that the attempt has already used was paid for at the old weight.
 #[test]
-fn a_long_attempt_does_not_hold_back_its_tenant_when_the_weight_changes() {
+fn long_attempt_does_not_penalise_tenant_after_weight_change() {
     let mut bed = Harness::new();
     for tenant in ["long", "busy", "other"] {
         bed.set_tenant(tenant, TenantSettings::default());

@@ -42,7 +42,7 @@ fn holder(bed: &Harness, id: u128) -> Option<u128> {
 }
 
 #[test]
-fn a_job_takes_its_slots_and_gives_them_back() {
+fn job_occupies_and_releases_its_slots() {
     let mut bed = Harness::new();
     open(&mut bed, 1, 4);
     bed.enqueue(wide(1, 3));
@@ -55,7 +55,7 @@ fn a_job_takes_its_slots_and_gives_them_back() {
 }
 
 #[test]
-fn the_number_of_slots_has_bounds() {
+fn slots_are_range_checked() {
     let mut bed = Harness::new();
     for slots in [0, 257] {
         let Reply::Refused(Refusal::OutOfRange { field, value, allowed }) =
@@ -71,7 +71,7 @@ fn the_number_of_slots_has_bounds() {
 }
 
 #[test]
-fn a_job_wider_than_every_worker_is_unroutable() {
+fn job_wider_than_every_worker_is_unroutable() {
     let mut bed = Harness::new();
     open(&mut bed, 1, 4);
     bed.enqueue(wide(1, 5));
@@ -93,7 +93,7 @@ fn a_job_wider_than_every_worker_is_unroutable() {
 /// A stream of narrow jobs keeps two workers with four slots each busy. When it is the wide job's turn, one worker
 /// starts nothing until it has four free slots, while the other continues.
 #[test]
-fn a_wide_job_is_not_starved_by_narrow_ones() {
+fn wide_job_is_not_starved_by_narrow_jobs() {
     let mut bed = Harness::new();
     open(&mut bed, 1, 4);
     open(&mut bed, 2, 4);
@@ -130,7 +130,7 @@ fn a_wide_job_is_not_starved_by_narrow_ones() {
 }
 
 #[test]
-fn gathering_ends_with_what_it_is_for() {
+fn gathering_stops_when_job_is_paused_or_cancelled() {
     let mut bed = Harness::new();
     open(&mut bed, 1, 4);
     for id in 1..=4 {
@@ -163,7 +163,7 @@ fn gathering_ends_with_what_it_is_for() {
 /// The worker declared four slots but returns credits for only three. A job that needs four waits without blocking
 /// other jobs.
 #[test]
-fn a_worker_that_gives_less_than_it_said_does_not_gather() {
+fn worker_that_withholds_credits_does_not_gather() {
     let mut bed = Harness::new();
     open(&mut bed, 1, 4);
     for id in 1..=4 {
@@ -180,7 +180,7 @@ fn a_worker_that_gives_less_than_it_said_does_not_gather() {
 
 /// A session that is lost or quiet stops gathering, and another session takes over.
 #[test]
-fn another_worker_takes_over() {
+fn another_worker_takes_over_gathering() {
     let mut bed = Harness::new();
     open(&mut bed, 1, 2);
     open(&mut bed, 2, 2);
@@ -232,7 +232,7 @@ fn one_of_two_gathers() -> (Harness, [Vec<u128>; 2]) {
 
 /// Both workers initially have the same number of free slots. The choice is made again when more slots become free.
 #[test]
-fn the_worker_with_most_room_gathers() {
+fn worker_with_most_free_slots_gathers() {
     let (mut bed, [_, second]) = one_of_two_gathers();
     let restored = Core::restore(bed.core.rows()).expect("all rows are there");
     assert_eq!(restored.next_due(), bed.core.next_due(), "it has nothing to do either");
@@ -244,7 +244,7 @@ fn the_worker_with_most_room_gathers() {
 
 /// The gathering worker finishes its jobs without returning credits for their slots.
 #[test]
-fn a_worker_that_will_not_have_the_slots_gathers_no_longer() {
+fn worker_that_cannot_free_enough_slots_stops_gathering() {
     let (mut bed, [first, _]) = one_of_two_gathers();
     for id in &first[1..] {
         bed.end(*id, succeeded());
@@ -255,7 +255,7 @@ fn a_worker_that_will_not_have_the_slots_gathers_no_longer() {
 /// When another worker takes over the gathering, the slot that the first worker had reserved goes to the tenant whose
 /// turn it is now.
 #[test]
-fn a_gathering_that_moves_keeps_its_turn() {
+fn moved_gathering_keeps_its_turn() {
     let mut bed = Harness::new();
     for tenant in ["narrow", "wide"] {
         bed.set_tenant(tenant, TenantSettings::default());
@@ -281,7 +281,7 @@ fn a_gathering_that_moves_keeps_its_turn() {
 }
 
 #[test]
-fn a_worker_gathers_for_a_tenant_and_a_number_of_slots() {
+fn gathering_is_specific_to_tenant_and_slot_count() {
     let mut bed = Harness::new();
     bed.set_tenant("other", TenantSettings::default());
     open(&mut bed, 1, 4);
@@ -306,7 +306,7 @@ fn a_worker_gathers_for_a_tenant_and_a_number_of_slots() {
 /// Three workers of one fleet, each in its own zone, are gathering, two of them for the same tenant. Meanwhile, a
 /// fourth worker starts a job that is charged one millisecond.
 #[test]
-fn those_for_whom_workers_gather_may_catch_up_once() {
+fn gathering_tenant_is_credited_once() {
     let mut bed = Harness::new();
     for tenant in ["a", "b"] {
         bed.set_tenant(tenant, TenantSettings::default());
@@ -394,7 +394,7 @@ fn with_a_wide_job(slots: u32, keys: &[&str]) -> Harness {
 }
 
 #[test]
-fn a_job_that_has_gathered_its_slots_waits_for_the_cluster_too() {
+fn job_with_gathered_slots_still_obeys_cluster_limit() {
     let mut bed = with_a_wide_job(2, &[]);
     bed.one(success(&bed, 1, 4));
     let full = Command::SetLimit(Box::new(rule(LimitLevel::Cluster, "*", "*", None, 1)));
@@ -407,7 +407,7 @@ fn a_job_that_has_gathered_its_slots_waits_for_the_cluster_too() {
 /// The first new job closes the limit key of the job for which session 1 is gathering, so the second new job gets the
 /// gathered slots.
 #[test]
-fn slots_gathered_for_what_a_limit_stops_are_free_at_once() {
+fn gathered_slots_are_released_when_limit_blocks_job() {
     let mut bed = with_a_wide_job(3, &["k"]);
     bed.limit(LimitLevel::Key, "k", None, 1);
     for id in [1, 2] {
@@ -421,7 +421,7 @@ fn slots_gathered_for_what_a_limit_stops_are_free_at_once() {
 /// Session 1 starts gathering, and then session 4 connects with enough free slots. The two classes must still take
 /// turns.
 #[test]
-fn a_class_that_gathers_slots_keeps_its_turn() {
+fn gathering_class_keeps_its_turn() {
     let mut bed = with_a_wide_job(3, &[]);
     bed.open(2, 1);
     let label = || vec![("gpu".into(), "a".into())];

@@ -23,7 +23,7 @@ fn some_jobs() -> Harness {
 }
 
 #[test]
-fn jobs_are_listed_in_parts_and_those_accepted_last_come_first() {
+fn jobs_are_listed_in_pages_newest_first() {
     let mut bed = Harness::new();
     bed.all([7, 2, 9].map(job).map(enqueue).into());
     bed.now += 1;
@@ -95,7 +95,7 @@ fn limited() -> Harness {
 }
 
 #[test]
-fn the_use_of_limits_is_summed_over_names_and_in_parts() {
+fn limit_usage_is_summed_over_names_and_paginated() {
     let bed = limited();
     let own = LimitUse {
         names: 2,
@@ -122,7 +122,7 @@ fn the_use_of_limits_is_summed_over_names_and_in_parts() {
 }
 
 #[test]
-fn the_use_of_the_clusters_limit_is_told_to_every_tenant() {
+fn cluster_limit_usage_is_visible_to_every_tenant() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Cluster, "*", None, 5);
     assert_eq!(bed.core.limit_uses(Some(TenantId(2)), 0, 100).uses.len(), 1);
@@ -131,7 +131,7 @@ fn the_use_of_the_clusters_limit_is_told_to_every_tenant() {
 /// Covers three cases: the last job is removed while the limiter is closed, with or without a rate; it finishes when
 /// the bucket is full; and the rule is deleted after it has finished.
 #[test]
-fn a_limiter_without_jobs_is_remembered_no_longer_than_need_be() {
+fn limiter_without_jobs_is_removed_promptly() {
     let gates = |bed: &Harness| bed.core.rows().iter().filter(|row| matches!(row, Row::Gate(_))).count();
     let started = |rate| {
         let mut bed = Harness::new();
@@ -163,7 +163,7 @@ fn a_limiter_without_jobs_is_remembered_no_longer_than_need_be() {
 }
 
 #[test]
-fn the_first_jobs_that_wait_for_a_limit_are_told() {
+fn limiter_lists_first_waiting_jobs() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "a", None, 1);
     bed.open(1, 9);
@@ -179,7 +179,7 @@ fn the_first_jobs_that_wait_for_a_limit_are_told() {
 }
 
 #[test]
-fn jobs_that_wait_for_a_worker_do_not_wait_for_a_limit() {
+fn jobs_waiting_for_workers_are_not_limiter_waiters() {
     for level in [LimitLevel::Cluster, LimitLevel::Tenant] {
         let mut bed = Harness::new();
         bed.limit(level, "*", None, 2);
@@ -202,7 +202,7 @@ fn jobs_that_wait_for_a_worker_do_not_wait_for_a_limit() {
 }
 
 #[test]
-fn a_limiter_is_not_closed_for_a_job_that_is_gone() {
+fn limiter_does_not_stay_closed_for_cancelled_job() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "api", Some((10, 1_000, 10)), 0);
     bed.open(1, 9);
@@ -225,7 +225,7 @@ fn a_limiter_is_not_closed_for_a_job_that_is_gone() {
 
 /// Other jobs use the same limiter, so it still exists after the job that it was closed for is removed.
 #[test]
-fn a_limiter_opens_when_the_job_is_gone_that_it_was_closed_for() {
+fn shared_limiter_reopens_when_its_job_is_cancelled() {
     let levels = [
         (LimitLevel::Cluster, "*", "*"),
         (LimitLevel::Tenant, "default", "*"),
@@ -263,7 +263,7 @@ fn a_limiter_opens_when_the_job_is_gone_that_it_was_closed_for() {
 
 /// A costly job closes the limiter for an hour, and then becomes unable to start or is no longer next in line.
 #[test]
-fn a_limiter_is_not_closed_for_a_job_that_cannot_start() {
+fn limiter_reopens_when_its_job_cannot_start() {
     let (tenant, name): (Name, Name) = ("default".into(), "other".into());
     let note: Name = "".into();
     let ways = [
@@ -314,7 +314,7 @@ fn a_limiter_is_not_closed_for_a_job_that_cannot_start() {
 
 /// The workers are busy with other jobs. If the limiter reopened, cheaper jobs could take its tokens in the meantime.
 #[test]
-fn a_limiter_stays_closed_for_a_job_that_becomes_more_urgent() {
+fn limiter_stays_closed_when_its_job_gains_priority() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "api", Some((1, 60_000, 60)), 0);
     bed.open(1, 9);
@@ -338,7 +338,7 @@ fn a_limiter_stays_closed_for_a_job_that_becomes_more_urgent() {
 }
 
 #[test]
-fn a_rule_concerns_whom_its_pattern_fits_and_the_clusters_all() {
+fn rule_concerns_matching_tenants_and_cluster_rule_concerns_all() {
     let concerns = |level, tenants: &str| {
         let selector = rule(level, tenants, "*", None, 1).selector;
         Core::limit_concerns(&selector, "default")
@@ -348,7 +348,7 @@ fn a_rule_concerns_whom_its_pattern_fits_and_the_clusters_all() {
 }
 
 #[test]
-fn holders_of_a_limit_are_found_session_by_session() {
+fn limit_holders_are_paginated_by_session() {
     let bed = limited();
     let holders = |key: &str, after: Option<u128>, limit, budget| {
         let after = after.map(SessionId);
@@ -371,7 +371,7 @@ fn holders_of_a_limit_are_found_session_by_session() {
 }
 
 #[test]
-fn a_job_is_known_by_its_id_and_by_its_key() {
+fn job_is_known_by_id_and_idempotency_key() {
     let mut bed = Harness::new();
     bed.enqueue(keyed(1, "k"));
     bed.enqueue(job(2));
@@ -408,7 +408,7 @@ fn sessions_are_counted_by_node_and_by_kind() {
 
 /// Uses two jobs with 5-byte payloads. One has metadata, and the other gets a stored error.
 #[test]
-fn memory_is_counted_as_it_is_foretold() {
+fn memory_accounting_matches_estimates() {
     let mut bed = Harness::new();
     let described = JobSpec {
         metadata: vec![("from".into(), "ada".into())],
@@ -464,7 +464,7 @@ fn memory_of_keys_is_counted() {
 
 /// A job with limit keys that no other job uses also needs memory for its lane and gates.
 #[test]
-fn memory_of_names_is_counted_while_they_are_in_use() {
+fn memory_of_limit_keys_is_counted_while_in_use() {
     let mut bed = Harness::new();
     for id in 1..=100 {
         bed.enqueue(with_keys(job(id), &[&format!("a-{id}"), &format!("b-{id}")]));
@@ -483,7 +483,7 @@ fn memory_of_names_is_counted_while_they_are_in_use() {
 }
 
 #[test]
-fn an_entry_tells_which_events_came_of_which_command() {
+fn marks_attribute_events_to_commands() {
     let mut core = Core::new();
     let commands = vec![enqueue(job(1)), Command::Tick, enqueue(job(2))];
     let applied = core.apply(
@@ -511,7 +511,7 @@ fn an_entry_tells_which_events_came_of_which_command() {
 }
 
 #[test]
-fn an_entry_without_commands_counts_as_applied() {
+fn entry_without_commands_counts_as_applied() {
     let mut core = Core::new();
     core.take_changes();
     core.skip(7);
@@ -519,20 +519,20 @@ fn an_entry_without_commands_counts_as_applied() {
 }
 
 #[test]
-fn a_rule_is_found_by_its_selector() {
+fn rule_is_found_by_selector() {
     let bed = limited();
     let rules = bed.core.limits();
     assert_eq!(bed.core.limit(&rules[0].selector), Some(&rules[0]));
 }
 
 #[test]
-fn only_one_command_sets_the_level() {
+fn only_set_level_command_sets_level() {
     assert_eq!(Command::SetLevel { level: 2 }.sets_level(), Some(2));
     assert_eq!(Command::Tick.sets_level(), None);
 }
 
 #[test]
-fn jobs_differ_by_kind_version_and_payload() {
+fn fingerprint_covers_kind_version_and_payload() {
     let changed = |change: fn(&mut JobSpec)| {
         let mut spec = job(1);
         change(&mut spec);
@@ -552,7 +552,7 @@ fn jobs_differ_by_kind_version_and_payload() {
 
 /// Nodes act on these events, which are emitted when a worker connects, a limit closes and the worker is lost.
 #[test]
-fn the_shell_is_told_what_concerns_it() {
+fn session_limit_and_lease_events_are_emitted() {
     let mut bed = Harness::new();
     let session = SessionId(1);
     bed.one(Command::OpenSession(Box::new(hello(1, 0))));
@@ -580,7 +580,7 @@ fn the_shell_is_told_what_concerns_it() {
 }
 
 #[test]
-fn repeats_of_administrative_requests_are_named() {
+fn duplicate_administrative_requests_are_reported() {
     let pause = Command::PauseQueue {
         tenant: "default".into(),
         queue: "q".into(),
@@ -606,7 +606,7 @@ fn repeats_of_administrative_requests_are_named() {
 
 /// Uses more kinds than the number of unused routes that are retained.
 #[test]
-fn routes_without_jobs_are_forgotten() {
+fn unused_routes_are_evicted() {
     let mut bed = Harness::new();
     let of_kind = |id: u128| JobSpec {
         kind: id.to_string().as_str().into(),
@@ -624,7 +624,7 @@ fn routes_without_jobs_are_forgotten() {
 }
 
 #[test]
-fn levels_and_bounds_have_the_names_that_callers_know() {
+fn levels_and_quotas_use_api_names() {
     use LimitLevel::*;
     let levels = [Cluster, Tenant, Queue, Kind, Key].map(LimitLevel::as_str);
     assert_eq!(levels, ["cluster", "tenant", "queue", "kind", "key"]);
@@ -633,7 +633,7 @@ fn levels_and_bounds_have_the_names_that_callers_know() {
 }
 
 #[test]
-fn a_queue_listing_in_small_steps_equals_one_in_a_single_step() {
+fn incremental_queue_listing_matches_single_queries() {
     let mut bed = Harness::new();
     for id in 1..=12 {
         let mut spec = with_keys(job(id), &[&id.to_string()]);
@@ -651,7 +651,7 @@ fn a_queue_listing_in_small_steps_equals_one_in_a_single_step() {
 }
 
 #[test]
-fn running_jobs_are_listed_without_scanning_the_backlog() {
+fn running_jobs_are_listed_without_scanning_backlog() {
     let mut bed = Harness::new();
     (1..=20).for_each(|id| bed.enqueue(job(id)));
     bed.open(1, 3);

@@ -146,7 +146,7 @@ impl Ideal {
 }
 
 #[test]
-fn water_is_filled_as_it_must_be() {
+fn water_filling_respects_weights_floors_and_demands() {
     let without = |wants: [(f64, f64); 2]| fill(10.0, &wants.map(|(weight, want)| (weight, 0.0, want)));
     assert_eq!(without([(1.0, 100.0), (1.0, 100.0)]), [5.0, 5.0]);
     assert_eq!(without([(3.0, 100.0), (1.0, 100.0)]), [7.5, 2.5]);

@@ -94,7 +94,7 @@ fn cases() -> [(&'static str, (Fleet, Vec<Arrival>)); 6] {
 }
 
 #[test]
-fn a_busy_fleet_is_near_the_ideal() {
+fn busy_fleets_stay_close_to_ideal() {
     for (what, (fleet, arrivals)) in cases() {
         let (off, off_line) = error(&fleet, &arrivals).expect("good workers");
         println!("{what}: off by {off:.2} and {off_line:.2} rounds of all slots for the longest run");
@@ -138,7 +138,7 @@ fn fleet_and_arrivals() -> impl Strategy<Value = (Fleet, Vec<Arrival>)> {
 
 /// Uses random arrivals, run times, weights and workers, with either guarantees or multi-slot jobs.
 #[test]
-fn random_fleets_are_near_the_ideal() {
+fn random_fleets_stay_close_to_ideal() {
     let defaults = Config::default();
     let mut runner = TestRunner::new(Config {
         cases: crate::cases(150),

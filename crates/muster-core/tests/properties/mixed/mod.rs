@@ -207,7 +207,7 @@ proptest! {
     #![proptest_config(Config { cases: crate::cases(300), ..crate::config() })]
 
     #[test]
-    fn whatever_jobs_have_together_each_ends_once(history in acts::history()) {
+    fn every_job_finishes_once_with_any_feature_combination(history in acts::history()) {
         let mut run = Run::new();
         for (at, (after, acts)) in history.iter().enumerate() {
             if let Err(fault) = run.acts(*after, acts) {

@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_rate_fires_per_kind_within_its_window_and_ignores_notifications() {
+    fn failure_rate_fires_per_kind_in_window_and_ignores_notifications() {
         let minutes = vec![
             minute(0, "mail", 6, 4),
             minute(0, "sms", 2, 0),

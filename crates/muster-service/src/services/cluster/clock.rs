@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_clocks_of_most_voters_must_agree() {
+    fn reset_requires_majority_of_clocks_to_agree() {
         let clocks = |cluster, agree| ClockStatus {
             nodes: [(1, 0), (2, 70_000)].into(),
             cluster,

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_level_needs_every_member() {
+    fn level_requires_support_of_every_member() {
         let members = |levels: [Option<u32>; 3]| -> Vec<_> {
             let understands = |level: Option<u32>| level.map(|level| ("1.0".to_owned(), level));
             (1..)

@@ -70,7 +70,7 @@ mod tests {
     use crate::validate::filter::group_id;
 
     #[test]
-    fn groups_have_names() {
+    fn group_names_round_trip() {
         for id in [0, OTHER_GROUP, 2, u64::MAX] {
             assert_eq!(group_id("group", &group_name(id)), Ok(id));
         }

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_given_takes_the_place_of_what_was_there() {
+    fn merge_patch_replaces_adds_and_removes_fields() {
         for (json, changes, expected) in [
             (r#"{"a":"b"}"#, r#"{"a":"c"}"#, r#"{"a":"c"}"#),
             (

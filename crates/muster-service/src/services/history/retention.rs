@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_come_back_as_they_were_given() {
+    fn retention_rules_round_trip() {
         let given = v1::Retention {
             rules: vec![
                 rule("", v1::JobState::Unspecified, 60),
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn each_mistake_is_named() {
+    fn invalid_rules_name_the_field() {
         let dead = v1::JobState::Dead;
         for (rules, field, reason) in [
             (

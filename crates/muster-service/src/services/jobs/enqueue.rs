@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn one_refused_early_takes_the_others_along_only_if_none_is_to_be_left() {
+    fn early_rejection_affects_other_jobs_only_when_atomic() {
         let refusals = || vec![None, Some(Error::Stopping), None];
         let mut outcomes = vec![None, None, None, None];
         let rest = pending(false).refuse(refusals(), &mut outcomes);
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_accepted_is_not_called_undone_by_a_later_error() {
+    fn later_error_does_not_fail_accepted_jobs() {
         let accepted = Enqueued {
             job: JobId(7),
             state: muster_core::JobState::Available,
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_keeps_to_its_size() {
+    fn job_count_and_total_size_are_limited() {
         let check = |number: usize, bytes: usize| {
             let payload = v1::Payload {
                 data: vec![0; bytes].into(),

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slow_reader_gets_the_latest_and_hears_what_it_missed() {
+    fn slow_client_gets_latest_state_and_missed_flag() {
         let mut untold = PendingUpdates::default();
         let job = |attempts| v1::Job {
             attempts,

@@ -286,7 +286,7 @@ mod tests {
     const HOUR: Millis = 3_600_000;
 
     #[test]
-    fn the_resolution_decreases_with_the_age_of_the_period() {
+    fn resolution_decreases_with_age_of_period() {
         let since = |length| {
             let request = v1::QueryStatsRequest {
                 since: Some(convert::millis(length)),
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_or_expired_period_is_rejected() {
+    fn empty_or_expired_period_is_rejected() {
         for (from, to) in [
             (NOW - HOUR, NOW - 2 * HOUR),
             (NOW + HOUR, NOW + 2 * HOUR),

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schedule_needs_a_time_and_a_job() {
+    fn schedule_requires_timing_and_valid_job() {
         let least = schedule(|_| {}).expect("valid");
         assert_eq!(
             (&*least.zone, least.overlap, least.catch_up),
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn missed_ticks_have_one_policy() {
+    fn catch_up_options_must_match_policy() {
         let check = |policy: v1::catch_up::Policy, within: i64, max, expected: Result<CatchUp, &str>| {
             let given = v1::CatchUp {
                 policy: policy.into(),
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_is_named() {
+    fn changed_fields_are_listed() {
         let before = schedule(|_| {}).unwrap();
         let after = schedule(|schedule| {
             schedule.zone = "Europe/Berlin".into();

@@ -173,12 +173,12 @@ mod tests {
     }
 
     #[test]
-    fn who_names_no_page_gets_all() {
+    fn page_size_zero_lists_all_tenants() {
         assert_eq!(list(0, "", "", 0), "Workshop atlas mill shop");
     }
 
     #[test]
-    fn pages_are_cut_after_search_and_order() {
+    fn paging_applies_after_filter_and_sort() {
         assert_eq!(list(2, "", "", 0), "Workshop atlas +");
         assert_eq!(list(2, "atlas", "", 0), "mill shop");
         assert_eq!(list(2, "", "SHOP", 0), "Workshop shop");
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_that_cannot_be_are_refused() {
+    fn invalid_paging_is_rejected() {
         assert_eq!(list(1_001, "", "", 0), "OUT_OF_RANGE");
         assert_eq!(list(1, "", "", 3), "ENUM_INVALID");
         assert_eq!(list(1, "atlas", "", TenantOrder::Busiest.into()), "FIELDS_EXCLUSIVE");

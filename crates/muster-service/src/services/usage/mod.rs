@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_defaults_to_the_current_month_and_reaches_back_13_months() {
+    fn report_defaults_to_current_month_and_reaches_back_13_months() {
         let now = start_of(date(2027, 3, 31)) + 1;
         let days = |from: &str, to: &str| {
             let request = v1::GetUsageRequest {
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn the_projection_extrapolates_from_the_first_day_with_usage() {
+    fn projection_extrapolates_from_first_day_with_usage() {
         let day = |day| start_of(date(2027, 4, day));
         assert_eq!(projection(&(day(1)..day(12)), day(1), day(11)), Some(3.0));
         assert_eq!(projection(&(day(1)..day(12)), day(6), day(11)), Some(5.0));

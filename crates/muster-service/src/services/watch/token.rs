@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_unchanged_token_of_this_cluster_is_valid() {
+    fn only_unmodified_token_of_this_cluster_is_valid() {
         let claims = Claims {
             target: Target::Batch,
             may_cancel: false,

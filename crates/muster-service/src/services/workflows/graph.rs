@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_with_an_ordering_key_keep_the_order_of_the_call() {
+    fn steps_with_ordering_key_keep_request_order() {
         let mut given = described(&["first: setup", "second", "setup"]);
         for step in &mut given[..2] {
             step.job.as_mut().unwrap().ordering_key = "k".to_owned();
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_with_a_condition_waits_for_all_earlier_steps() {
+    fn conditional_step_waits_for_all_earlier_steps() {
         use v1::WorkflowCondition::{AnyFailed, Finally};
         let with = |lines: &[&str], conditions: &[v1::WorkflowCondition]| {
             let mut given = described(lines);
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_graph_is_refused_with_field_and_value() {
+    fn invalid_graph_is_rejected_with_field_and_value() {
         let refused = |lines: &[&str]| read(described(lines)).err().expect("refused").to_string();
         for (lines, told) in [
             (
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_have_no_names_that_others_may_have() {
+    fn workflow_jobs_reject_id_unique_key_and_other_tenant() {
         let with = |change: fn(&mut v1::JobSpec)| {
             let mut given = described(&["a"]);
             given[0].job.iter_mut().for_each(change);

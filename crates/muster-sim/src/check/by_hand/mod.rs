@@ -70,7 +70,7 @@ pub fn accept(check: fn(&Facts, &mut Findings), change: Change<'_>) {
 }
 
 #[test]
-fn the_good_history_passes_all() {
+fn valid_history_passes_all_checkers() {
     for verdict in judge(&Facts::of(header(), good())) {
         assert_eq!(verdict.violations, [], "{}", verdict.id);
         assert!(verdict.judged > 0, "{} judged nothing", verdict.id);
@@ -78,7 +78,7 @@ fn the_good_history_passes_all() {
 }
 
 #[test]
-fn records_come_back_as_they_were_written() {
+fn records_round_trip_through_json() {
     for record in good() {
         let text = serde_json::to_string(&record).expect("it is plain data");
         assert_eq!(

@@ -107,7 +107,7 @@ mod tests {
     const HOUR: Millis = 3_600_000;
 
     #[test]
-    fn buckets_are_few_and_end_soon_after_what_they_hold() {
+    fn buckets_are_few_and_end_soon_after_their_jobs() {
         for kept in [1, 1_000, 60_000, 24 * HOUR, 14 * 24 * HOUR, 3_650 * 24 * HOUR] {
             let begin = 1_700_000_000_000;
             let mut live = BTreeSet::new();
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn buckets_are_in_the_order_of_their_ends_and_what_stays_comes_last() {
+    fn buckets_sort_by_end_time_with_never_last() {
         let short = Bucket::of(1_700_000_060_000, 1_700_000_000_000);
         let long = Bucket::of(1_700_086_400_000, 1_700_000_000_000);
         assert!(short < long && long < Bucket::NEVER);

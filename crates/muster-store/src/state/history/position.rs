@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_ended_last_comes_first_and_cursors_go_on() {
+    fn newest_job_sorts_first_and_cursors_round_trip() {
         let places = [(9, 1), (7, 8), (7, 3), (0, u64::MAX), (0, 0)]
             .map(|(index, sequence)| HistoryPosition::at(index, sequence));
         assert!(places.is_sorted() && HistoryPosition::FIRST < places[0]);

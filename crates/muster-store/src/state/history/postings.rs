@@ -328,7 +328,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_comes_back() {
+    fn posting_list_round_trips() {
         let places = [(9, 5), (9, 3), (7, 8), (0, 0)].map(|(index, sequence)| HistoryPosition::at(index, sequence));
         let list = Posting::new(70, &places);
         assert_eq!(list.places().collect::<Vec<_>>(), places);

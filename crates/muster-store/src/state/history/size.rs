@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_leaves_first_makes_room_first() {
+    fn earliest_expiring_bucket_is_removed_first() {
         let bucket = |end| Bucket::of(end, end - 1);
         let (near, far) = (bucket(1_000_000), bucket(2_000_000));
         let sizes = Sizes {

@@ -49,7 +49,7 @@ fn listed(store: &StateStore) -> Vec<u64> {
 }
 
 #[test]
-fn jobs_leave_at_their_time_and_their_ids_after_a_day() {
+fn jobs_expire_on_time_and_ids_after_one_day() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let rows = [ended(1, 60_000), ended(2, 0), ended(3, 48 * HOUR)].map(Arc::new);
@@ -97,12 +97,12 @@ fn jobs_leave_at_their_time_and_their_ids_after_a_day() {
 }
 
 #[test]
-fn terms_stay_as_they_are_stored() {
+fn term_hashes_are_stable() {
     assert_eq!(By::Queue("mail").term(TENANT), 0x40e6_a1d3_f3b2_4e81);
 }
 
 #[test]
-fn an_index_has_each_job_once() {
+fn posting_list_contains_each_job_once() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     store.note_time(BEGIN);
@@ -115,7 +115,7 @@ fn an_index_has_each_job_once() {
 }
 
 #[test]
-fn nothing_goes_from_the_disk_that_a_restart_could_show() {
+fn sweep_keeps_jobs_that_restart_could_show() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     store.write(with_ended(1, vec![Arc::new(ended(1, 60_000))])).unwrap();
@@ -127,7 +127,7 @@ fn nothing_goes_from_the_disk_that_a_restart_could_show() {
 }
 
 #[test]
-fn a_revived_job_is_known_as_long_as_the_dead_one_is_there() {
+fn redrive_id_is_known_while_dead_job_is_retained() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let (dead, mut revived, mut again) = (ended(1, 400 * HOUR), ended(2, HOUR), ended(3, HOUR));
@@ -144,7 +144,7 @@ fn a_revived_job_is_known_as_long_as_the_dead_one_is_there() {
 }
 
 #[test]
-fn what_the_first_release_stored_is_found_after_the_rest() {
+fn legacy_jobs_are_listed_after_newer_jobs() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let old: Vec<JobRow> = (1..=4).map(|number| ended(number, 0)).collect();
@@ -177,7 +177,7 @@ fn remove(store: &StateStore, index: u64, jobs: Removed) {
 }
 
 #[test]
-fn a_purge_takes_what_matches_at_once_and_for_good() {
+fn purge_hides_matches_immediately_and_survives_restart() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let mut rows: Vec<JobRow> = (1..=6).map(|number| ended(number, 0)).collect();
@@ -219,7 +219,7 @@ fn a_purge_takes_what_matches_at_once_and_for_good() {
 }
 
 #[test]
-fn purges_of_one_log_entry_all_last() {
+fn all_purges_of_one_log_entry_are_applied() {
     for restarts in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let mut store = open(dir.path());
@@ -251,7 +251,7 @@ fn purges_of_one_log_entry_all_last() {
 }
 
 #[test]
-fn jobs_are_deleted_by_their_ids_at_once_and_for_good() {
+fn deletion_by_id_is_immediate_and_permanent() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let rows: Vec<_> = (1..=5)
@@ -293,7 +293,7 @@ fn jobs_are_deleted_by_their_ids_at_once_and_for_good() {
 }
 
 #[test]
-fn a_dead_job_leaves_once_nobody_waits_for_it() {
+fn dead_job_expires_after_its_ordering_key_is_released() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let rows: Vec<_> = (1..=5).map(|number| Arc::new(ended(number, 0))).collect();
@@ -337,7 +337,7 @@ fn finish_workflow(store: &StateStore, step: &JobRow) {
 }
 
 #[test]
-fn search_finds_a_job_that_a_concurrent_checkpoint_moves() {
+fn search_finds_job_moved_by_concurrent_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let (state, step) = (store.state(), store_held_step(&store));
@@ -349,7 +349,7 @@ fn search_finds_a_job_that_a_concurrent_checkpoint_moves() {
 }
 
 #[test]
-fn lookup_by_id_finds_a_job_that_a_concurrent_checkpoint_moves() {
+fn lookup_by_id_finds_job_moved_by_concurrent_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let (state, step) = (store.state(), store_held_step(&store));
@@ -360,7 +360,7 @@ fn lookup_by_id_finds_a_job_that_a_concurrent_checkpoint_moves() {
 }
 
 #[test]
-fn what_leaves_next_goes_when_there_is_no_room() {
+fn size_limit_removes_earliest_expiring_jobs() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let rows = [ended(1, HOUR), ended(2, 400 * HOUR), ended(3, 0), ended(5, HOUR)].map(Arc::new);
@@ -394,7 +394,7 @@ fn groups(store: &StateStore) -> Vec<(GroupId, u64)> {
 }
 
 #[test]
-fn groups_have_the_dead_jobs_that_are_there() {
+fn group_counts_match_visible_dead_jobs() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let rows: Vec<_> = (1..=12)
@@ -477,7 +477,7 @@ fn groups_have_the_dead_jobs_that_are_there() {
 
 /// For any filter and page size, a search returns the same jobs as a full scan.
 #[test]
-fn a_search_finds_what_a_look_at_all_finds() {
+fn search_matches_full_scan() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let states = [JobState::Succeeded, JobState::Dead, JobState::Cancelled];
@@ -607,7 +607,7 @@ fn deletion(only: Vec<JobId>) -> Removed {
 }
 
 #[test]
-fn a_deletion_that_comes_after_the_sweep_of_its_job_finds_no_damage() {
+fn deleting_swept_job_reports_no_corruption() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let row = Arc::new(ended(1, 2_000));
@@ -620,7 +620,7 @@ fn a_deletion_that_comes_after_the_sweep_of_its_job_finds_no_damage() {
 }
 
 #[test]
-fn a_job_that_is_read_while_it_is_purged_is_no_damage() {
+fn read_during_purge_reports_no_corruption() {
     const JOBS: u64 = 100;
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
@@ -640,7 +640,7 @@ fn a_job_that_is_read_while_it_is_purged_is_no_damage() {
 }
 
 #[test]
-fn an_id_that_is_used_again_is_that_of_its_last_job() {
+fn reused_id_refers_to_latest_job() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let first = ended(1, 24 * HOUR);
@@ -657,7 +657,7 @@ fn an_id_that_is_used_again_is_that_of_its_last_job() {
 }
 
 #[test]
-fn the_id_of_a_purged_job_is_free_after_a_day_unless_it_revives_one_that_stays() {
+fn purged_id_expires_unless_it_redrove_retained_job() {
     for all in [true, false] {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());

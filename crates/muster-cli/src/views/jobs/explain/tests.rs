@@ -54,7 +54,7 @@ fn explained(reasons: Vec<WaitReason>) -> JobExplanation {
 }
 
 #[test]
-fn a_job_that_waits_on_its_page() {
+fn formats_page_of_waiting_job() {
     let full = LimitWait {
         level: LimitLevel::Kind,
         name: "send-email".into(),
@@ -92,7 +92,7 @@ expected      unknown";
 }
 
 #[test]
-fn each_reason_says_what_to_do() {
+fn each_wait_reason_includes_remedy() {
     let now = at(100);
     let soon = Some(at(102));
     let limited = |cause| {
@@ -171,7 +171,7 @@ fn each_reason_says_what_to_do() {
 }
 
 #[test]
-fn what_no_worker_has() {
+fn names_first_unmet_worker_requirement() {
     let job = dead_job();
     let mut workers = WorkerMatch::default();
     assert!(missing(&job, workers).ends_with("no workers are connected"));
@@ -193,7 +193,7 @@ fn what_no_worker_has() {
 }
 
 #[test]
-fn jobs_that_wait_for_nothing() {
+fn describes_running_unroutable_and_finished_jobs() {
     let mut running = explained(Vec::new());
     running.job.state = JobState::Running;
     running.holder = Some(AttemptHolder {

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn each_job_appears_once_whenever_it_ends() {
+    fn each_job_is_listed_once_whenever_it_finishes() {
         let mut jobs = Jobs {
             core: Core::new(),
             index: 0,

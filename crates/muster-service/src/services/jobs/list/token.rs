@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_come_back_for_the_same_query_only() {
+    fn tokens_round_trip_only_for_same_query() {
         let tenant = TenantId(3);
         let mine = query(tenant, &JobFilter::default());
         let other = query(

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_series_are_named_until_they_are_idle_or_displaced() {
+    fn largest_series_are_named_until_idle_or_displaced() {
         let mut sizes: BTreeMap<_, _> = (1..=1_000).map(|size| (labels(size), size)).collect();
         sizes.insert(other(), 9_000);
         let mut counters = Counters::default();
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn the_exported_buckets_are_stored_buckets() {
+    fn exported_buckets_are_subset_of_stored_buckets() {
         assert!(BOUNDS.iter().all(|bound| muster_core::BUCKET_BOUNDS.contains(bound)));
         let mut histogram = Histogram::default();
         for duration in [5, 6, 20, 30_000_000] {

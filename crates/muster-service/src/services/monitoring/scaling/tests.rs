@@ -83,7 +83,7 @@ fn needed(lanes: &[LaneLoad], per_second: u64) -> (u32, u32, bool) {
 }
 
 #[test]
-fn the_advice_covers_arrivals_bursts_and_the_backlog() {
+fn advice_covers_arrivals_bursts_and_backlog() {
     assert_eq!(needed(&[lane(0, 100, Some(2_000))], 50), (110, 28, false));
     assert_eq!(needed(&[lane(500, 100, Some(2_000))], 50), (210, 53, false));
     assert_eq!(
@@ -96,18 +96,18 @@ fn the_advice_covers_arrivals_bursts_and_the_backlog() {
 }
 
 #[test]
-fn a_burst_of_long_jobs_is_not_extrapolated_over_their_run_time() {
+fn burst_of_long_jobs_is_not_extrapolated() {
     assert_eq!(needed(&[lane(100, 0, Some(3_600_000))], 10), (201, 51, false));
 }
 
 #[test]
-fn steady_arrivals_need_workers_between_two_jobs() {
+fn steady_arrivals_need_workers_even_when_queue_is_empty() {
     assert_eq!(needed(&[], 1), (1, 1, false));
     assert_eq!(slots(&[], &activity(100, 0)), 0);
 }
 
 #[test]
-fn an_unknown_run_time_does_not_request_a_slot_per_job() {
+fn unknown_run_time_does_not_request_slot_per_job() {
     assert_eq!(needed(&[lane(100_000, 0, None)], 0), (1, 1, false));
     assert_eq!(needed(&[lane(100_000, 4, None)], 0), (8, 2, false));
 }
@@ -131,7 +131,7 @@ fn limits_and_pauses_cap_the_advice() {
 }
 
 #[test]
-fn an_overdue_job_keeps_every_busy_slot() {
+fn overdue_job_keeps_every_busy_slot() {
     let (idle, busy) = (activity(0, 0), lane(0, 10, Some(50)));
     let late = |wait| waiting_for(wait, lane(100, 10, Some(50)));
     assert_eq!(slots(&[late(TARGET)], &idle), 1);
@@ -165,12 +165,12 @@ fn each_slow_attempt_keeps_its_slot_and_adds_at_most_one() {
 }
 
 #[test]
-fn jobs_that_are_not_available_are_not_arrivals() {
+fn unavailable_jobs_do_not_count_as_arrivals() {
     assert_eq!(slots(&[lane(1, 0, Some(2_000))], &activity(100, 0)), 1);
 }
 
 #[test]
-fn jobs_that_the_connected_workers_do_not_accept_need_none() {
+fn unroutable_jobs_need_no_workers() {
     let connected = |started| Observations {
         has_worker: [(series_of(&lane(0, 0, None)), true)].into(),
         ..activity(100, started)
@@ -186,7 +186,7 @@ fn jobs_that_the_connected_workers_do_not_accept_need_none() {
 }
 
 #[test]
-fn without_workers_doubtful_jobs_request_only_one() {
+fn possibly_unroutable_jobs_request_only_one_worker() {
     let (idle, backlog) = (activity(0, 0), unserved(lane(1_000, 0, Some(2_000))));
     let labelled = LaneLoad {
         requires_labels: true,
