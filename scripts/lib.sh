@@ -88,6 +88,16 @@ skip() {
   say "SKIPPED: $*"
 }
 
+# Runs the cost guard, whose baseline holds only for x86_64.
+check_job_cost() {
+  if [ "$(uname -m)" = x86_64 ]; then
+    say "instructions, allocations and log bytes per job"
+    "$ROOT/scripts/job-cost"
+  else
+    skip "the cost guard, because its baseline is for x86_64"
+  fi
+}
+
 # install_for_tests PROGRAM PACKAGE: installs a program that some tests need, if possible.
 install_for_tests() {
   command -v "$1" >/dev/null || install_optional "$2"
