@@ -16,17 +16,17 @@ use clap::Parser;
 use muster_client::{Client, Context, Enqueue, JobError, Limit, LimitLevel, LimitSelector, NewTenant, RateLimit};
 use muster_client::{RawJob, RawPayload, Worker};
 use muster_sim::history::{Applied, LimitLevel as Level, RateLimit as Rate};
-use muster_tests::excess::{Limiter, Starts, excess, most_in_a_period, recorded_log};
-use muster_tests::{Cluster, RECORD_APPLIED, Working, eventually};
+use muster_tests::excess::{Limiter, Starts, excess, max_tokens_per_period, recorded_log};
+use muster_tests::{BackgroundWorker, Cluster, RECORD_APPLIED, eventually};
 
 const NODES: [u64; 3] = [1, 2, 3];
-const LONG: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// The minimum number of queued jobs of each type, which keeps its limits saturated.
 const BACKLOG: u64 = 80;
 /// The number of jobs that must start under a leader before it is killed.
-const UNDER_EACH: u64 = 10;
+const MIN_STARTS_PER_LEADER: u64 = 10;
 /// The maximum random delay before a kill, which keeps kills from being aligned with job starts.
-const LATER_MS: u64 = 400;
+const MAX_KILL_DELAY_MS: u64 = 400;
 
 #[derive(Parser)]
 struct Args {
@@ -62,7 +62,7 @@ const fn rated(
     }
 }
 
-const fn at_once(level: LimitLevel, tenants: &'static str, names: &'static str, concurrency: u32) -> Rule {
+const fn concurrency_rule(level: LimitLevel, tenants: &'static str, names: &'static str, concurrency: u32) -> Rule {
     Rule {
         level,
         tenants,
@@ -79,26 +79,26 @@ const RULES: [Rule; 8] = [
     rated(LimitLevel::Key, "limited", "api", 40, 1_000, 12),
     rated(LimitLevel::Key, "limited", "even", 10, 1_000, 1),
     rated(LimitLevel::Key, "limited", "bucket:*", 3, 1_000, 9),
-    at_once(LimitLevel::Queue, "limited", "mail", 5),
-    at_once(LimitLevel::Key, "limited", "account:*", 2),
+    concurrency_rule(LimitLevel::Queue, "limited", "mail", 5),
+    concurrency_rule(LimitLevel::Key, "limited", "account:*", 2),
 ];
 
 /// A type of job: its tenant, kind and queue, and a function that sets the options of the nth job.
-struct Sort {
+struct JobType {
     tenant: &'static str,
     kind: &'static str,
     queue: &'static str,
     options: fn(u64, Enqueue) -> Enqueue,
 }
 
-const SORTS: [Sort; 7] = [
-    Sort {
+const JOB_TYPES: [JobType; 7] = [
+    JobType {
         tenant: "limited",
         kind: "call",
         queue: "api",
         options: |number, options| options.limit_key_costing("api", 1 + number as u32 % 3),
     },
-    Sort {
+    JobType {
         tenant: "limited",
         kind: "call",
         queue: "both",
@@ -107,31 +107,31 @@ const SORTS: [Sort; 7] = [
             options.limit_key(format!("bucket:{}", number % 3))
         },
     },
-    Sort {
+    JobType {
         tenant: "limited",
         kind: "call",
         queue: "even",
         options: |_, options| options.limit_key("even"),
     },
-    Sort {
+    JobType {
         tenant: "limited",
         kind: "report",
         queue: "reports",
         options: |_, options| options,
     },
-    Sort {
+    JobType {
         tenant: "limited",
         kind: "call",
         queue: "mail",
         options: |number, options| options.limit_key(format!("account:{}", number % 4)),
     },
-    Sort {
+    JobType {
         tenant: "limited",
         kind: "call",
         queue: "plain",
         options: |_, options| options,
     },
-    Sort {
+    JobType {
         tenant: "other",
         kind: "call",
         queue: "any",
@@ -142,10 +142,10 @@ const SORTS: [Sort; 7] = [
 /// State shared by the producers, the workers and the task that kills leaders.
 #[derive(Default)]
 struct Shared {
-    over: AtomicBool,
+    stop: AtomicBool,
     starts: AtomicU64,
-    /// The number of waiting jobs of each type, in the order of [`SORTS`].
-    waiting: [AtomicU64; SORTS.len()],
+    /// The number of waiting jobs of each type, in the order of [`JOB_TYPES`].
+    waiting: [AtomicU64; JOB_TYPES.len()],
 }
 
 async fn set_up(client: &Client) {
@@ -165,35 +165,35 @@ async fn set_up(client: &Client) {
 }
 
 /// Maintains a backlog of jobs of one type until the run is over.
-async fn produce(client: Client, sort: usize, shared: Arc<Shared>) -> u64 {
-    let Sort {
+async fn produce(client: Client, job_type: usize, shared: Arc<Shared>) -> u64 {
+    let JobType {
         tenant,
         kind,
         queue,
         options,
-    } = SORTS[sort];
+    } = JOB_TYPES[job_type];
     let client = client.with_tenant(tenant).expect("a good name");
     let mut number = 0;
-    while !shared.over.load(Ordering::Relaxed) {
-        if shared.waiting[sort].load(Ordering::Relaxed) >= BACKLOG {
+    while !shared.stop.load(Ordering::Relaxed) {
+        if shared.waiting[job_type].load(Ordering::Relaxed) >= BACKLOG {
             tokio::time::sleep(Duration::from_millis(10)).await;
             continue;
         }
         let jobs: Vec<_> = (number..number + BACKLOG / 4)
             .map(|number| {
                 let options = options(number, Enqueue::new().queue(queue).max_crashes(100));
-                (RawJob::new(kind, sort.to_string().into_bytes()), options)
+                (RawJob::new(kind, job_type.to_string().into_bytes()), options)
             })
             .collect();
         number += BACKLOG / 4;
         let accepted = client.enqueue_many_raw(jobs).await;
         let accepted = accepted.iter().filter(|result| result.is_ok()).count();
-        shared.waiting[sort].fetch_add(accepted as u64, Ordering::Relaxed);
+        shared.waiting[job_type].fetch_add(accepted as u64, Ordering::Relaxed);
     }
     number
 }
 
-fn work(client: &Client, number: usize, shared: &Arc<Shared>) -> Working {
+fn work(client: &Client, number: usize, shared: &Arc<Shared>) -> BackgroundWorker {
     let mut builder = Worker::builder(client)
         .name(format!("worker-{number}"))
         .tenant("*")
@@ -206,10 +206,10 @@ fn work(client: &Client, number: usize, shared: &Arc<Shared>) -> Working {
             let shared = Arc::clone(&shared);
             async move {
                 shared.starts.fetch_add(1, Ordering::Relaxed);
-                let sort = std::str::from_utf8(&payload.data)
+                let job_type = std::str::from_utf8(&payload.data)
                     .ok()
                     .and_then(|text| text.parse().ok());
-                if let Some(waiting) = sort.and_then(|sort: usize| shared.waiting.get(sort)) {
+                if let Some(waiting) = job_type.and_then(|job_type: usize| shared.waiting.get(job_type)) {
                     // A job that restarts after its worker was disconnected is subtracted twice, so the producer
                     // enqueues one extra job.
                     let _ = waiting.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |count| count.checked_sub(1));
@@ -221,24 +221,27 @@ fn work(client: &Client, number: usize, shared: &Arc<Shared>) -> Working {
             }
         });
     }
-    Working::run(builder.build().expect("good settings"))
+    BackgroundWorker::run(builder.build().expect("good settings"))
 }
 
 /// A term and the id of its leader. Later leaderships compare greater; one term can have several leaders in succession.
-type Lead = (u64, u64);
+type Leadership = (u64, u64);
 
 /// Returns the leadership of node `id`, if that node reports itself as the leader.
-async fn lead_of(cluster: &Cluster, id: u64) -> Option<Lead> {
+async fn leadership_of(cluster: &Cluster, id: u64) -> Option<Leadership> {
     let status = cluster.status(id).await?;
     (status.leader_id == Some(id)).then_some((status.term, id))
 }
 
 /// Waits for a leadership later than `after`. Nodes may continue to report a leader that has been killed.
-async fn next_lead(cluster: &Cluster, after: Lead) -> Lead {
-    eventually("a new leader", LONG, || async {
+async fn next_leadership(cluster: &Cluster, after: Leadership) -> Leadership {
+    eventually("a new leader", TIMEOUT, || async {
         for id in NODES {
-            if let Some(lead) = lead_of(cluster, id).await.filter(|lead| *lead > after) {
-                return Some(lead);
+            if let Some(leadership) = leadership_of(cluster, id)
+                .await
+                .filter(|leadership| *leadership > after)
+            {
+                return Some(leadership);
             }
         }
         None
@@ -249,23 +252,23 @@ async fn next_lead(cluster: &Cluster, after: Lead) -> Lead {
 /// Kills and restarts the leader `kills` times, each time while it is starting jobs.
 async fn kill(cluster: &mut Cluster, kills: u32, shared: &Shared) {
     let begin = Instant::now();
-    let mut lead = (0, 0);
+    let mut leadership = (0, 0);
     let mut killed = 0;
     while killed < kills {
-        let next = next_lead(cluster, lead).await;
+        let next = next_leadership(cluster, leadership).await;
         let before = shared.starts.load(Ordering::Relaxed);
-        eventually("jobs start under the new leader", LONG, || async {
-            (shared.starts.load(Ordering::Relaxed) >= before + UNDER_EACH).then_some(())
+        eventually("jobs start under the new leader", TIMEOUT, || async {
+            (shared.starts.load(Ordering::Relaxed) >= before + MIN_STARTS_PER_LEADER).then_some(())
         })
         .await;
-        tokio::time::sleep(Duration::from_millis(rand::random_range(0..LATER_MS))).await;
+        tokio::time::sleep(Duration::from_millis(rand::random_range(0..MAX_KILL_DELAY_MS))).await;
         // Another node may have become the leader in the meantime.
-        if lead_of(cluster, next.1).await != Some(next) {
+        if leadership_of(cluster, next.1).await != Some(next) {
             continue;
         }
-        lead = next;
-        cluster.kill(lead.1);
-        cluster.start_node(lead.1);
+        leadership = next;
+        cluster.kill(leadership.1);
+        cluster.start_node(leadership.1);
         killed += 1;
         if killed % 20 == 0 {
             eprintln!(
@@ -277,7 +280,7 @@ async fn kill(cluster: &mut Cluster, kills: u32, shared: &Shared) {
 }
 
 /// Checks the log against every rule, prints the results, and returns the total excess.
-fn judge(log: &[Applied], kills: u32) -> u64 {
+fn check_limits(log: &[Applied], kills: u32) -> u64 {
     let starts = Starts::of(log);
     let everything: Limiter = (Level::Cluster, "".into(), "".into());
     // The first entries of a log have no timestamp.
@@ -315,7 +318,7 @@ fn judge(log: &[Applied], kills: u32) -> u64 {
             .iter()
             .filter(|(level, tenant, _)| *level == Level::Cluster || **tenant == *rule.tenants);
         let mut row = Row::default();
-        for limiter in limiters.filter(|(_, _, name)| is_named(rule, name)) {
+        for limiter in limiters.filter(|(_, _, name)| matches_name(rule, name)) {
             row.add(rule, &starts, limiter);
         }
         row.print(rule);
@@ -326,7 +329,7 @@ fn judge(log: &[Applied], kills: u32) -> u64 {
 
 /// Returns whether a limiter's name matches the rule, given that their prefixes match. Cluster and tenant limiters have
 /// empty names.
-fn is_named(rule: &Rule, name: &str) -> bool {
+fn matches_name(rule: &Rule, name: &str) -> bool {
     match rule.names {
         "*" => name.is_empty(),
         exact if !exact.ends_with('*') => name == exact,
@@ -343,7 +346,7 @@ struct Row {
     excess: u64,
     /// The excess that the same starts would have if the burst or concurrency were lower by one. A positive value shows
     /// that the limit was saturated and that the check can detect a violation.
-    tighter: u64,
+    excess_if_tighter: u64,
 }
 
 impl Row {
@@ -354,15 +357,15 @@ impl Row {
         self.tokens += rated.iter().map(|(_, tokens)| tokens).sum::<u64>();
         if let Some((count, period, burst)) = rule.rate {
             let rate = Rate { count, period, burst };
-            self.most = self.most.max(most_in_a_period(rate, rated));
+            self.most = self.most.max(max_tokens_per_period(rate, rated));
             self.excess += excess(rate, rated);
             let burst = burst - 1;
-            self.tighter += excess(Rate { burst, ..rate }, rated);
+            self.excess_if_tighter += excess(Rate { burst, ..rate }, rated);
         } else {
-            let most = u64::from(starts.most_at_once(limiter));
+            let most = u64::from(starts.peak_concurrency(limiter));
             self.most = self.most.max(most);
             self.excess += most.saturating_sub(u64::from(rule.concurrency));
-            self.tighter += most.saturating_sub(u64::from(rule.concurrency) - 1);
+            self.excess_if_tighter += most.saturating_sub(u64::from(rule.concurrency) - 1);
         }
     }
 
@@ -386,7 +389,7 @@ impl Row {
             self.most,
             allowed,
             self.excess,
-            self.tighter
+            self.excess_if_tighter
         );
     }
 }
@@ -403,8 +406,8 @@ async fn run(args: &Args) -> u64 {
     set_up(&client).await;
     let shared = Arc::new(Shared::default());
     let mut producers = Vec::new();
-    for sort in 0..SORTS.len() {
-        producers.push(tokio::spawn(produce(client.clone(), sort, Arc::clone(&shared))));
+    for job_type in 0..JOB_TYPES.len() {
+        producers.push(tokio::spawn(produce(client.clone(), job_type, Arc::clone(&shared))));
     }
     let mut workers = Vec::new();
     for id in NODES {
@@ -412,7 +415,7 @@ async fn run(args: &Args) -> u64 {
         workers.push(work(&own, id as usize, &shared));
     }
     kill(&mut cluster, args.kills, &shared).await;
-    shared.over.store(true, Ordering::Relaxed);
+    shared.stop.store(true, Ordering::Relaxed);
     for producer in producers {
         producer.await.expect("a producer");
     }
@@ -422,7 +425,7 @@ async fn run(args: &Args) -> u64 {
     cluster.agree().await;
     cluster.kill_all();
     let log = recorded_log(&applied, &NODES).expect("one log, the same on all nodes");
-    judge(&log, args.kills)
+    check_limits(&log, args.kills)
 }
 
 fn main() -> ExitCode {

@@ -9,9 +9,9 @@ use clap::Parser;
 use muster_client::{Client, Enqueue, NewNode, RawJob};
 use muster_tests::{Call, Cluster, PacedLoad, eventually};
 
-const LONG: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 /// How long the load runs undisturbed before and after each membership change.
-const QUIET: Duration = Duration::from_secs(4);
+const QUIET_PERIOD: Duration = Duration::from_secs(4);
 /// The delay between two calls of one caller.
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -59,7 +59,7 @@ async fn join(cluster: &mut Cluster, client: &Client, new: NewNode) -> (Instant,
     let token = client.create_join_token(&new).await.expect("a token");
     let begin = Instant::now();
     cluster.start_joining(node, &token.token);
-    eventually("the node votes", LONG, || async {
+    eventually("the node votes", TIMEOUT, || async {
         let status = client.cluster_status().await.ok()?;
         let last = status.last_change.filter(|change| change.node_id == node)?;
         assert!(last.is_done(), "{last:?}");
@@ -83,7 +83,7 @@ async fn run(args: &Args) {
     }
     let load = PacedLoad::start(&client, args.callers, PAUSE, &job());
     let begin = Instant::now();
-    tokio::time::sleep(QUIET).await;
+    tokio::time::sleep(QUIET_PERIOD).await;
     let quiet = Instant::now();
 
     cluster.prepare_node(4);
@@ -92,7 +92,7 @@ async fn run(args: &Args) {
         ..NewNode::default()
     };
     let added = join(&mut cluster, &client, add).await;
-    tokio::time::sleep(QUIET).await;
+    tokio::time::sleep(QUIET_PERIOD).await;
 
     let lost = cluster.follower().await;
     let lost = if lost == 4 { 3 } else { lost };
@@ -106,12 +106,12 @@ async fn run(args: &Args) {
         ..NewNode::default()
     };
     let replaced = join(&mut cluster, &client, replace).await;
-    tokio::time::sleep(QUIET).await;
+    tokio::time::sleep(QUIET_PERIOD).await;
     let end = Instant::now();
     let calls = load.stop().await;
     show("before", &calls, begin, quiet);
     show("adding", &calls, added.0, added.1);
-    show("then", &calls, added.1, added.1 + QUIET);
+    show("then", &calls, added.1, added.1 + QUIET_PERIOD);
     show("replacing", &calls, replaced.0, replaced.1);
     show("then", &calls, replaced.1, end);
 }

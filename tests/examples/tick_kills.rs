@@ -12,14 +12,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Parser;
 use muster_client::{CatchUp, Client, Enqueue, JobInfo, JobSearch, JobState, Overlap, RawJob, Schedule};
-use muster_tests::{Cluster, Ledger, Working, eventually};
+use muster_tests::{BackgroundWorker, Cluster, Ledger, eventually};
 
 const SECOND: Duration = Duration::from_secs(1);
-const LONG: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 const SCHEDULES: [&str; 2] = ["interval", "cron"];
 /// The maximum delay between a tick and the kill. It covers the time before the leader proposes the tick, during
 /// replication, and after the tick is applied.
-const LATER_US: u64 = 8_000;
+const MAX_KILL_DELAY_US: u64 = 8_000;
 
 #[derive(Parser)]
 struct Args {
@@ -35,7 +35,7 @@ fn second(at: SystemTime) -> u64 {
     at.duration_since(UNIX_EPOCH).expect("after 1970").as_secs()
 }
 
-fn instant(second: u64) -> SystemTime {
+fn time_at_second(second: u64) -> SystemTime {
     UNIX_EPOCH + Duration::from_secs(second)
 }
 
@@ -52,10 +52,10 @@ async fn set_up(client: &Client) -> muster_client::Result<()> {
 }
 
 /// Waits until every schedule has processed the tick at the given second.
-async fn ticked(client: &Client, tick: u64) {
+async fn wait_for_tick(client: &Client, tick: u64) {
     for name in SCHEDULES {
-        eventually("the schedule ticks", LONG, || async {
-            (client.schedule(name).await.ok()?.next? > instant(tick)).then_some(())
+        eventually("the schedule ticks", TIMEOUT, || async {
+            (client.schedule(name).await.ok()?.next? > time_at_second(tick)).then_some(())
         })
         .await;
     }
@@ -66,13 +66,13 @@ async fn kill(cluster: &mut Cluster, client: &Client, count: usize) -> Kills {
     while kills.len() < count {
         let leader = cluster.leader().await;
         let tick = second(SystemTime::now()) + 1;
-        let at = instant(tick) + Duration::from_micros(rand::random_range(0..LATER_US));
+        let at = time_at_second(tick) + Duration::from_micros(rand::random_range(0..MAX_KILL_DELAY_US));
         // Sleep on the thread, because Tokio's timers only have millisecond resolution.
         std::thread::sleep(at.duration_since(SystemTime::now()).unwrap_or_default());
         kills.insert(tick, SystemTime::now());
         cluster.kill(leader);
         cluster.start_node(leader);
-        ticked(client, tick).await;
+        wait_for_tick(client, tick).await;
         if kills.len().is_multiple_of(20) {
             eprintln!("{} of {count} leaders killed", kills.len());
         }
@@ -81,7 +81,7 @@ async fn kill(cluster: &mut Cluster, client: &Client, count: usize) -> Kills {
 }
 
 async fn all_jobs(client: &Client) -> Vec<JobInfo> {
-    eventually("all jobs end", LONG, || async {
+    eventually("all jobs end", TIMEOUT, || async {
         let queues = client.queues().await.ok()?;
         let live = queues
             .iter()
@@ -103,7 +103,7 @@ async fn all_jobs(client: &Client) -> Vec<JobInfo> {
 }
 
 /// Prints the results of one schedule, and returns the number of missing, duplicate and failed ticks.
-fn judge(name: &str, jobs: &[JobInfo], kills: &Kills) -> usize {
+fn check_schedule(name: &str, jobs: &[JobInfo], kills: &Kills) -> usize {
     let (first, last) = kills.keys().min().zip(kills.keys().max()).expect("one kill at least");
     let mut ticks: BTreeMap<u64, Vec<&JobInfo>> = (*first..=*last).map(|tick| (tick, Vec::new())).collect();
     for job in jobs.iter().filter(|job| job.schedule.as_deref() == Some(name)) {
@@ -119,11 +119,11 @@ fn judge(name: &str, jobs: &[JobInfo], kills: &Kills) -> usize {
         .count();
     // Many ticks should fire before the kill and many after it. Otherwise the kills did not coincide with the ticks.
     let before = |(tick, at): &(&u64, &SystemTime)| ticks[tick].iter().any(|job| job.enqueued_at <= Some(**at));
-    let by_killed = kills.iter().filter(before).count();
+    let fired_before_kill = kills.iter().filter(before).count();
     println!(
-        "{name:<9} {:>6} {missing:>8} {twice:>6} {failed:>14} {by_killed:>22} {:>9}",
+        "{name:<9} {:>6} {missing:>8} {twice:>6} {failed:>14} {fired_before_kill:>22} {:>9}",
         ticks.len(),
-        kills.len() - by_killed
+        kills.len() - fired_before_kill
     );
     missing + twice + failed
 }
@@ -133,7 +133,7 @@ async fn main() -> ExitCode {
     let args = Args::parse();
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
-    let worker = Working::start(&client, "tick", 32, Duration::ZERO, &Ledger::default());
+    let worker = BackgroundWorker::start(&client, "tick", 32, Duration::ZERO, &Ledger::default());
     Box::pin(set_up(&client)).await.expect("the schedules");
     let kills = kill(&mut cluster, &client, args.kills as usize).await;
     for name in SCHEDULES {
@@ -141,7 +141,7 @@ async fn main() -> ExitCode {
     }
     let jobs = all_jobs(&client).await;
 
-    let after = |(tick, at): (&u64, &SystemTime)| at.duration_since(instant(*tick)).unwrap_or_default();
+    let after = |(tick, at): (&u64, &SystemTime)| at.duration_since(time_at_second(*tick)).unwrap_or_default();
     let mut after: Vec<Duration> = kills.iter().map(after).collect();
     after.sort_unstable();
     println!(
@@ -151,7 +151,7 @@ async fn main() -> ExitCode {
         after[after.len() - 1]
     );
     println!("schedule   ticks  missing  twice  not succeeded  fired before the kill  after it");
-    let wrong: usize = SCHEDULES.iter().map(|name| judge(name, &jobs, &kills)).sum();
+    let wrong: usize = SCHEDULES.iter().map(|name| check_schedule(name, &jobs, &kills)).sum();
     worker.stop().await;
     cluster.agree().await;
     cluster.kill_all();

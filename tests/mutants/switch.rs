@@ -19,11 +19,11 @@ static RECORD: OnceLock<Option<File>> = OnceLock::new();
 #[inline]
 pub(crate) fn on(id: u32) -> bool {
     let active = ACTIVE.load(Relaxed);
-    if active >= RECORDING { look(id) } else { active == id }
+    if active >= RECORDING { on_slow_path(id) } else { active == id }
 }
 
 #[cold]
-fn look(id: u32) -> bool {
+fn on_slow_path(id: u32) -> bool {
     let record = RECORD.get_or_init(|| {
         let file = std::env::var_os("MUSTER_MUTANTS_REACHED")?;
         OpenOptions::new().create(true).append(true).open(file).ok()

@@ -12,11 +12,11 @@ use tokio::process::{Child, Command};
 use crate::cluster::{Cluster, binary};
 
 /// The maximum run time of a command, including any waiting.
-const LIMIT: Duration = Duration::from_mins(3);
+const COMMAND_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// The output and exit code of a command.
 #[derive(Debug)]
-pub struct Ran {
+pub struct CommandOutput {
     /// The command line.
     pub line: String,
     /// The exit code, or `None` if the process was terminated by a signal.
@@ -27,11 +27,11 @@ pub struct Ran {
     pub stderr: String,
 }
 
-impl Ran {
+impl CommandOutput {
     /// Asserts that the command succeeded.
     #[track_caller]
     #[expect(clippy::return_self_not_must_use, reason = "often the success is all that matters")]
-    pub fn good(self) -> Self {
+    pub fn assert_success(self) -> Self {
         assert_eq!(self.code, Some(0), "{self:?}");
         self
     }
@@ -39,7 +39,7 @@ impl Ran {
     /// Asserts that the command failed, and that its standard error contains each of `words`.
     #[track_caller]
     #[expect(clippy::return_self_not_must_use, reason = "often the failure is all that matters")]
-    pub fn bad(self, words: &[&str]) -> Self {
+    pub fn assert_failure(self, words: &[&str]) -> Self {
         assert_ne!(self.code, Some(0), "{self:?}");
         for word in words {
             assert!(self.stderr.contains(word), "{word:?} is missing: {self:?}");
@@ -66,7 +66,7 @@ pub struct Running {
 
 impl Running {
     /// Returns the command's standard error so far.
-    pub fn said(&self) -> String {
+    pub fn stderr_so_far(&self) -> String {
         std::fs::read_to_string(&self.stderr).unwrap_or_default()
     }
 
@@ -80,14 +80,14 @@ impl Running {
     }
 
     /// Waits for the command to exit.
-    pub async fn end(self) -> Ran {
+    pub async fn end(self) -> CommandOutput {
         let Self { line, child, stderr } = self;
-        let output = tokio::time::timeout(LIMIT, child.wait_with_output()).await;
+        let output = tokio::time::timeout(COMMAND_TIMEOUT, child.wait_with_output()).await;
         let said = std::fs::read_to_string(&stderr).unwrap_or_default();
         let output = output
-            .unwrap_or_else(|_| panic!("still running after {LIMIT:?}: muster {line}\n{said}"))
+            .unwrap_or_else(|_| panic!("still running after {COMMAND_TIMEOUT:?}: muster {line}\n{said}"))
             .expect("a child of ours");
-        Ran {
+        CommandOutput {
             line,
             code: output.status.code(),
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -97,19 +97,19 @@ impl Running {
 }
 
 /// Runs a `muster` command to completion, with additional environment variables.
-pub async fn muster(arguments: &[&str], environment: &[(&str, &str)]) -> Ran {
-    let mut command = bare();
+pub async fn muster(arguments: &[&str], environment: &[(&str, &str)]) -> CommandOutput {
+    let mut command = isolated_command();
     command.envs(environment.iter().copied());
     run(command, arguments).await
 }
 
-async fn run(mut command: Command, arguments: &[&str]) -> Ran {
+async fn run(mut command: Command, arguments: &[&str]) -> CommandOutput {
     command.args(arguments).stdin(Stdio::null());
-    let output = tokio::time::timeout(LIMIT, command.output()).await;
+    let output = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
     let output = output
-        .unwrap_or_else(|_| panic!("still running after {LIMIT:?}: muster {arguments:?}"))
+        .unwrap_or_else(|_| panic!("still running after {COMMAND_TIMEOUT:?}: muster {arguments:?}"))
         .expect("the muster binary starts");
-    Ran {
+    CommandOutput {
         line: arguments.join(" "),
         code: output.status.code(),
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -118,7 +118,7 @@ async fn run(mut command: Command, arguments: &[&str]) -> Ran {
 }
 
 /// Creates a `muster` command that does not inherit Muster's settings from this process's environment.
-fn bare() -> Command {
+fn isolated_command() -> Command {
     let mut command = Command::new(binary());
     for name in [
         "ADDRESS",
@@ -141,14 +141,14 @@ fn bare() -> Command {
 
 impl Cluster {
     /// Runs a `muster` command to completion, with the addresses of all running nodes.
-    pub async fn muster(&self, line: &str) -> Ran {
+    pub async fn muster(&self, line: &str) -> CommandOutput {
         self.begin(line).end().await
     }
 
     /// Runs a `muster` command in the directory that contains the cluster's configuration and data, without any
     /// addresses.
-    pub async fn muster_beside(&self, arguments: &[&str]) -> Ran {
-        let mut command = bare();
+    pub async fn muster_in_dir(&self, arguments: &[&str]) -> CommandOutput {
+        let mut command = isolated_command();
         command.current_dir(self.path());
         run(command, arguments).await
     }
@@ -157,16 +157,16 @@ impl Cluster {
     pub fn begin(&self, line: &str) -> Running {
         let running = self.ids().into_iter().filter(|id| self.pid(*id).is_some());
         let addresses: Vec<_> = running.map(|id| self.address(id)).collect();
-        self.begin_at(&addresses.join(","), line)
+        self.spawn_muster_at(&addresses.join(","), line)
     }
 
     /// Starts a `muster` command that connects to `address`.
-    pub fn begin_at(&self, address: &str, line: &str) -> Running {
+    pub fn spawn_muster_at(&self, address: &str, line: &str) -> Running {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let stderr = self.path().join(format!("command-{number}.err"));
         let said = File::create(&stderr).expect("the directory is writable");
-        let child = bare()
+        let child = isolated_command()
             .args(words(line))
             .env("MUSTER_ADDRESS", address)
             .stdin(Stdio::null())

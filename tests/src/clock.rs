@@ -27,8 +27,8 @@ pub(crate) fn library(dir: &Path) -> io::Result<PathBuf> {
         .arg(&source);
     let output = compiler.output()?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        return Err(io::Error::other(format!("cc does not compile clock.c: {said}")));
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        return Err(io::Error::other(format!("cc does not compile clock.c: {stderr}")));
     }
     Ok(library)
 }

@@ -47,7 +47,7 @@ pub fn flip(path: &Path) {
 }
 
 /// Corrupts the log of a stopped node: its tables, and the write-ahead file that holds the newest entries.
-pub fn break_log(data: &Path) {
+pub fn corrupt_log(data: &Path) {
     for file in files(&data.join("log"), &["log", "sst"]) {
         if file.metadata().is_ok_and(|found| found.len() > 0) {
             flip(&file);
@@ -56,7 +56,7 @@ pub fn break_log(data: &Path) {
 }
 
 /// Corrupts all tables of the state store.
-pub fn break_state(data: &Path) {
+pub fn corrupt_state(data: &Path) {
     // A state store that has never been flushed has no tables.
     for file in files(&state(data), &["sst"]) {
         flip(&file);
@@ -64,7 +64,7 @@ pub fn break_state(data: &Path) {
 }
 
 /// Corrupts both copies of the high-water mark.
-pub fn break_marks(data: &Path) {
+pub fn corrupt_marks(data: &Path) {
     for name in ["mark-a", "mark-b"] {
         let mut file = fs::OpenOptions::new()
             .write(true)
@@ -79,12 +79,12 @@ pub fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a directory");
     for entry in fs::read_dir(from).expect("a directory") {
         let entry = entry.expect("an entry");
-        let place = to.join(entry.file_name());
+        let target = to.join(entry.file_name());
         let kind = entry.file_type().expect("a type");
         if kind.is_dir() {
-            copy(&entry.path(), &place);
+            copy(&entry.path(), &target);
         } else if kind.is_file() {
-            fs::copy(entry.path(), place).expect("a copy");
+            fs::copy(entry.path(), target).expect("a copy");
         }
     }
 }

@@ -43,7 +43,7 @@ pub fn recorded_log(dir: &Path, nodes: &[u64]) -> Result<Vec<Applied>, String> {
 #[derive(Default)]
 pub struct Starts {
     rated: HashMap<Limiter, Vec<(u64, u64)>>,
-    most_at_once: HashMap<Limiter, u32>,
+    peak_concurrency: HashMap<Limiter, u32>,
 }
 
 impl Starts {
@@ -70,7 +70,7 @@ impl Starts {
                         for (limiter, _) in own.iter().filter(|_| was != *runs) {
                             let count = running.entry(limiter.clone()).or_default();
                             *count = if was { *count - 1 } else { *count + 1 };
-                            let most = starts.most_at_once.entry(limiter.clone()).or_default();
+                            let most = starts.peak_concurrency.entry(limiter.clone()).or_default();
                             *most = (*most).max(*count);
                         }
                         if state.is_terminal() {
@@ -101,8 +101,8 @@ impl Starts {
     }
 
     /// Returns the highest number of jobs that ran concurrently under a limiter.
-    pub fn most_at_once(&self, limiter: &Limiter) -> u32 {
-        self.most_at_once.get(limiter).copied().unwrap_or_default()
+    pub fn peak_concurrency(&self, limiter: &Limiter) -> u32 {
+        self.peak_concurrency.get(limiter).copied().unwrap_or_default()
     }
 }
 
@@ -139,7 +139,7 @@ pub fn excess(rate: RateLimit, starts: &[(u64, u64)]) -> u64 {
 }
 
 /// Returns the highest number of tokens taken in any window of one period.
-pub fn most_in_a_period(rate: RateLimit, starts: &[(u64, u64)]) -> u64 {
+pub fn max_tokens_per_period(rate: RateLimit, starts: &[(u64, u64)]) -> u64 {
     let (mut first, mut sum, mut most) = (0, 0, 0);
     for (at, tokens) in starts {
         sum += tokens;
@@ -173,7 +173,7 @@ mod tests {
         // A burst of three, then one start every 100 ms, a pause, and another burst of three.
         let starts = single(&[0, 0, 0, 100, 200, 300, 400, 900, 900, 900, 1_000]);
         assert_eq!(excess(RATE, &starts), 0);
-        assert_eq!(most_in_a_period(RATE, &starts), 11);
+        assert_eq!(max_tokens_per_period(RATE, &starts), 11);
         let less = RateLimit { burst: 2, ..RATE };
         assert_eq!(excess(less, &starts), 1, "the burst is used in full");
     }
@@ -293,6 +293,6 @@ mod tests {
             starts.rated(&(LimitLevel::Cluster, "".into(), "".into())),
             [(20, 2), (30, 2), (40, 2)]
         );
-        assert_eq!(starts.most_at_once(&key), 2);
+        assert_eq!(starts.peak_concurrency(&key), 2);
     }
 }

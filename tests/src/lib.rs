@@ -22,7 +22,7 @@ mod wait;
 mod worker;
 mod working;
 
-pub use cli::{Ran, Running, muster};
+pub use cli::{CommandOutput, Running, muster};
 pub use clock::Clock;
 pub use cluster::{Cluster, Exit, NodePorts, RECORD_APPLIED, binary};
 pub use disk::SmallDisk;
@@ -33,6 +33,6 @@ pub use ports::free_ports;
 pub use provider::IdentityProvider;
 pub use seed::seed;
 pub use shim::{Syncs, sync_shim};
-pub use wait::{eventually, wait_for_ends};
+pub use wait::{eventually, wait_for_finished_jobs};
 pub use worker::RawWorker;
-pub use working::Working;
+pub use working::BackgroundWorker;

@@ -91,10 +91,10 @@ pub async fn states(client: &Client) -> Vec<(String, JobState)> {
 pub fn assert_same(found: &[(String, JobState)], ids: &BTreeSet<String>) {
     let seen: BTreeSet<_> = found.iter().map(|(id, _)| id.clone()).collect();
     let lost: Vec<_> = ids.difference(&seen).take(3).collect();
-    let strange: Vec<_> = seen.difference(ids).take(3).collect();
+    let unexpected: Vec<_> = seen.difference(ids).take(3).collect();
     assert!(
-        lost.is_empty() && strange.is_empty() && found.len() == ids.len(),
-        "{} acknowledged, {} listed, {} of them different; missing e.g. {lost:?}, not asked for e.g. {strange:?}",
+        lost.is_empty() && unexpected.is_empty() && found.len() == ids.len(),
+        "{} acknowledged, {} listed, {} of them different; missing e.g. {lost:?}, not asked for e.g. {unexpected:?}",
         ids.len(),
         found.len(),
         seen.len()

@@ -12,11 +12,11 @@ pub fn is_root() -> bool {
 
 /// Returns whether a program is installed, by running it with `-V`.
 pub fn is_installed(program: &str) -> bool {
-    starts(program, &["-V"]).is_some()
+    command_succeeds(program, &["-V"]).is_some()
 }
 
 /// Runs a command and returns whether it succeeded, or `None` if it could not be started.
-pub(crate) fn starts(program: &str, arguments: &[&str]) -> Option<bool> {
+pub(crate) fn command_succeeds(program: &str, arguments: &[&str]) -> Option<bool> {
     let mut command = Command::new(program);
     command
         .args(arguments)

@@ -20,11 +20,11 @@ const LINKS: [Link; 6] = [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)];
 /// The number of clients that initially connect to each node.
 const CLIENTS: usize = 2;
 /// The maximum time between two acknowledgements for the cluster to count as making progress.
-const GAP: Duration = Duration::from_secs(1);
+const MAX_GAP: Duration = Duration::from_secs(1);
 /// How long the cluster must make progress to count as recovered.
-const STEADY: Duration = Duration::from_secs(4);
+const STEADY_PERIOD: Duration = Duration::from_secs(4);
 /// How long to wait for the cluster to recover.
-const LIMIT: Duration = Duration::from_secs(30);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns every set of links whose failure leaves at least two nodes connected in both directions.
 pub fn survivable() -> Vec<Vec<Link>> {
@@ -32,8 +32,9 @@ pub fn survivable() -> Vec<Vec<Link>> {
         let cut = LINKS.iter().enumerate().filter(|(at, _)| set >> at & 1 == 1);
         cut.map(|(_, link)| *link).collect::<Vec<_>>()
     });
-    let whole = |cut: &[Link], (a, b): Link| !cut.contains(&(a, b)) && !cut.contains(&(b, a));
-    sets.filter(|cut| LINKS.iter().any(|link| whole(cut, *link))).collect()
+    let is_connected = |cut: &[Link], (a, b): Link| !cut.contains(&(a, b)) && !cut.contains(&(b, a));
+    sets.filter(|cut| LINKS.iter().any(|link| is_connected(cut, *link)))
+        .collect()
 }
 
 /// A three-node cluster with proxied links, and clients that enqueue continuously.
@@ -87,19 +88,23 @@ impl Links {
         let since = Instant::now();
         // The start of the current period without a gap.
         let mut steady = since;
-        while steady.elapsed() < STEADY && since.elapsed() < LIMIT {
+        while steady.elapsed() < STEADY_PERIOD && since.elapsed() < RECOVERY_TIMEOUT {
             tokio::time::sleep(Duration::from_millis(20)).await;
             let last = self.began + Duration::from_millis(self.last.load(Ordering::Relaxed));
-            if last.elapsed() > GAP {
+            if last.elapsed() > MAX_GAP {
                 steady = Instant::now();
             }
         }
-        let took = (steady.elapsed() >= STEADY).then(|| steady - since);
+        let took = (steady.elapsed() >= STEADY_PERIOD).then(|| steady - since);
         self.net.heal();
-        eventually("acknowledgements after the links are whole", LIMIT, || async {
-            let last = self.began + Duration::from_millis(self.last.load(Ordering::Relaxed));
-            (last.elapsed() < GAP).then_some(())
-        })
+        eventually(
+            "acknowledgements after the links are whole",
+            RECOVERY_TIMEOUT,
+            || async {
+                let last = self.began + Duration::from_millis(self.last.load(Ordering::Relaxed));
+                (last.elapsed() < MAX_GAP).then_some(())
+            },
+        )
         .await;
         took
     }

@@ -28,7 +28,7 @@ struct State {
     /// The number of requests for each path.
     calls: HashMap<String, usize>,
     /// The claims of the token that the next login or refresh returns.
-    person: Option<Value>,
+    approved_claims: Option<Value>,
     /// The PKCE challenge of the login in progress.
     challenge: String,
 }
@@ -36,8 +36,8 @@ struct State {
 impl State {
     fn sign(&self, issuer: &str, mut claims: Value) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let usual = json!({ "iss": issuer, "aud": "muster", "exp": (now + Duration::from_hours(1)).as_secs() });
-        for (name, value) in usual.as_object().into_iter().flatten() {
+        let defaults = json!({ "iss": issuer, "aud": "muster", "exp": (now + Duration::from_hours(1)).as_secs() });
+        for (name, value) in defaults.as_object().into_iter().flatten() {
             if claims.get(name).is_none() {
                 claims[name] = value.clone();
             }
@@ -103,7 +103,7 @@ impl State {
             }
             "/revoke" if form.starts_with("token=again&") => (200, json!({})),
             "/token" if form.contains("device_code=secret") || form.contains("refresh_token=again") => {
-                match self.person.take() {
+                match self.approved_claims.take() {
                     None if field("refresh_token").is_some() => (400, json!({ "error": "invalid_grant" })),
                     None => (400, json!({ "error": "authorization_pending" })),
                     Some(claims) => {
@@ -171,8 +171,8 @@ impl IdentityProvider {
     }
 
     /// Approves the next login or token refresh, which returns a token with these claims.
-    pub fn let_in(&self, claims: Value) {
-        self.with(|state| state.person = Some(claims));
+    pub fn approve(&self, claims: Value) {
+        self.with(|state| state.approved_claims = Some(claims));
     }
 }
 

@@ -20,14 +20,14 @@ pub struct RawWorker {
     pub node: u64,
     outgoing: mpsc::Sender<v1::WorkRequest>,
     incoming: Streaming<v1::WorkResponse>,
-    beats: JoinHandle<()>,
+    heartbeats: JoinHandle<()>,
     jobs: Vec<v1::LeasedJob>,
     acks: Vec<v1::ReportAck>,
 }
 
 impl RawWorker {
     /// Opens a session for one kind of job of `tenant`, or of all tenants if it is `*`. Sends heartbeats until
-    /// `fall_silent` is called.
+    /// `stop_heartbeats` is called.
     pub async fn open(address: &str, tenant: &str, kind: &str, ttl: Duration) -> Self {
         let opened = Self::try_open(address, tenant, kind, ttl).await;
         opened.expect("the session opens")
@@ -57,15 +57,15 @@ impl RawWorker {
             let tenant = MetadataValue::try_from(tenant).expect("a name");
             request.metadata_mut().insert("muster-tenant", tenant);
         }
-        let refused = |status: tonic::Status| status.to_string();
-        let mut incoming = service.work(request).await.map_err(refused)?.into_inner();
-        let first = incoming.message().await.map_err(refused)?;
+        let error_text = |status: tonic::Status| status.to_string();
+        let mut incoming = service.work(request).await.map_err(error_text)?.into_inner();
+        let first = incoming.message().await.map_err(error_text)?;
         let first = first.and_then(|response| response.frame);
         let Some(Response::Welcome(welcome)) = first else {
             return Err(format!("the first frame is not a welcome: {first:?}"));
         };
         let beat = outgoing.clone();
-        let beats = tokio::spawn(async move {
+        let heartbeats = tokio::spawn(async move {
             while beat.send(frame(v1::WorkerFrame::default())).await.is_ok() {
                 tokio::time::sleep(ttl / 4).await;
             }
@@ -75,7 +75,7 @@ impl RawWorker {
             node: welcome.node_id,
             outgoing,
             incoming,
-            beats,
+            heartbeats,
             jobs: Vec::new(),
             acks: Vec::new(),
         })
@@ -156,8 +156,8 @@ impl RawWorker {
     }
 
     /// Stops sending heartbeats but leaves the connection open, like a process that hangs.
-    pub fn fall_silent(&self) {
-        self.beats.abort();
+    pub fn stop_heartbeats(&self) {
+        self.heartbeats.abort();
     }
 
     async fn read(&mut self) -> Result<(), String> {
@@ -176,7 +176,7 @@ impl RawWorker {
 
 impl Drop for RawWorker {
     fn drop(&mut self) {
-        self.beats.abort();
+        self.heartbeats.abort();
     }
 }
 

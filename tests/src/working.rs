@@ -10,12 +10,12 @@ use tokio::task::JoinHandle;
 use crate::ledger::Ledger;
 
 /// A worker that runs in a background task until it is stopped.
-pub struct Working {
+pub struct BackgroundWorker {
     stop: oneshot::Sender<()>,
     task: JoinHandle<WorkerStats>,
 }
 
-impl Working {
+impl BackgroundWorker {
     /// Starts a worker whose jobs each take `length` and then succeed. Every execution is recorded in `ledger`.
     pub fn start(client: &Client, kind: &str, concurrency: u32, length: Duration, ledger: &Ledger) -> Self {
         let ledger = ledger.clone();

@@ -8,7 +8,7 @@ mod bugs;
 fn all_seeded_bugs_apply_to_core_source() {
     let repository = std::path::Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
     let sources = bugs::read(repository).and_then(|bugs| bugs::sources(&bugs, repository));
-    if let Err(fault) = sources {
-        panic!("{fault}");
+    if let Err(error) = sources {
+        panic!("{error}");
     }
 }

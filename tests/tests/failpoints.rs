@@ -3,12 +3,12 @@
 use muster_tests::chaos::failpoints::points;
 
 /// The minimum expected number of failpoints. A lower count means that the source scan is missing some.
-const LEAST: usize = 150;
+const MIN_FAILPOINTS: usize = 150;
 
 #[test]
 fn failpoint_names_are_well_formed_and_unique() {
     let points = points();
-    assert!(points.len() >= LEAST, "{} points", points.len());
+    assert!(points.len() >= MIN_FAILPOINTS, "{} points", points.len());
     for pair in points.windows(2) {
         let [one, other] = pair else {
             unreachable!("windows of two")

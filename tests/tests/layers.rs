@@ -163,7 +163,7 @@ const LAYERS: &[(&str, &[&str])] = &[
 const TESTS: &str = "muster-tests";
 
 /// Third-party crates, each with the only workspace crate that may depend on it.
-const FENCES: &[(&str, &str)] = &[
+const EXCLUSIVE_DEPENDENCIES: &[(&str, &str)] = &[
     ("bincode", "muster-encoding"),
     ("rocksdb", "muster-store"),
     ("openraft", "muster-raft"),
@@ -193,39 +193,39 @@ fn edge(from: &str, to: &str) -> Edge {
 }
 
 /// Returns a message for each violation of the dependency rules.
-fn faults(packages: &BTreeSet<String>, edges: &[Edge]) -> Vec<String> {
+fn violations(packages: &BTreeSet<String>, edges: &[Edge]) -> Vec<String> {
     let table: BTreeMap<&str, &[&str]> = LAYERS.iter().copied().collect();
-    let mut faults = Vec::new();
+    let mut violations = Vec::new();
     for package in packages {
         if package != TESTS && !table.contains_key(package.as_str()) {
-            faults.push(format!("{package} is not in the layer table"));
+            violations.push(format!("{package} is not in the layer table"));
         }
     }
     for Edge { from, to, dev } in edges {
-        if let Some((_, owner)) = FENCES.iter().find(|(name, _)| name == to)
+        if let Some((_, owner)) = EXCLUSIVE_DEPENDENCIES.iter().find(|(name, _)| name == to)
             && from != owner
             && from != TESTS
         {
-            faults.push(format!("{from} depends on {to}, which only {owner} may know"));
+            violations.push(format!("{from} depends on {to}, which only {owner} may know"));
         }
         if !packages.contains(to) || from == TESTS {
             continue;
         }
         // A crate's tests may depend on the crate itself, to enable more of its features.
         let allowed = if *dev {
-            from == to || below(&table, from).contains(to.as_str())
+            from == to || transitive_dependencies(&table, from).contains(to.as_str())
         } else {
             table.get(from.as_str()).is_some_and(|uses| uses.contains(&to.as_str()))
         };
         if !allowed {
-            faults.push(format!("{from} depends on {to}, which is not in the layer table"));
+            violations.push(format!("{from} depends on {to}, which is not in the layer table"));
         }
     }
-    faults
+    violations
 }
 
 /// Returns the transitive dependencies that the table permits for a crate. Its tests may use all of them.
-fn below<'a>(table: &BTreeMap<&'a str, &'a [&'a str]>, from: &str) -> BTreeSet<&'a str> {
+fn transitive_dependencies<'a>(table: &BTreeMap<&'a str, &'a [&'a str]>, from: &str) -> BTreeSet<&'a str> {
     let mut found = BTreeSet::new();
     let mut open: Vec<&str> = table.get(from).map(|uses| uses.to_vec()).unwrap_or_default();
     while let Some(next) = open.pop() {
@@ -284,8 +284,8 @@ fn workspace_dependencies_match_layer_table() {
             "{name} is in the layer table but not in the workspace"
         );
     }
-    let faults = faults(&packages, &edges);
-    assert!(faults.is_empty(), "{}", faults.join("\n"));
+    let violations = violations(&packages, &edges);
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 
 #[test]
@@ -303,11 +303,11 @@ fn core_has_no_io_dependencies() {
         "uuid",
         "xxhash-rust",
     ];
-    let strangers: Vec<_> = edges
+    let unexpected: Vec<_> = edges
         .iter()
         .filter(|edge| edge.from == "muster-core" && !edge.dev && !allowed.contains(&edge.to.as_str()))
         .collect();
-    assert!(strangers.is_empty(), "muster-core depends on {strangers:?}");
+    assert!(unexpected.is_empty(), "muster-core depends on {unexpected:?}");
 }
 
 #[test]
@@ -332,28 +332,31 @@ fn forbidden_dependencies_are_rejected() {
         .map(|(name, _)| (*name).to_owned())
         .chain([TESTS.into()])
         .collect();
-    let refused = |edge: Edge| !faults(&packages, &[edge]).is_empty();
+    let rejected = |edge: Edge| !violations(&packages, &[edge]).is_empty();
 
-    assert!(refused(edge("muster-core", "muster-store")), "upwards");
+    assert!(rejected(edge("muster-core", "muster-store")), "upwards");
     assert!(
-        refused(edge("muster-client", "muster-core")),
+        rejected(edge("muster-client", "muster-core")),
         "past the public interface"
     );
-    assert!(refused(edge("muster-cli", "muster-raft")), "past the public interface");
-    assert!(refused(edge("muster-node", "muster-tests")), "on the tests");
-    assert!(refused(edge("muster-raft", "rocksdb")), "past the fence of RocksDB");
-    assert!(refused(edge("muster-node", "openraft")), "past the fence of openraft");
-    assert!(refused(edge("muster-server", "ractor")), "past the fence of ractor");
-    assert!(refused(edge("muster-store", "fail")), "past the fence of failpoints");
+    assert!(rejected(edge("muster-cli", "muster-raft")), "past the public interface");
+    assert!(rejected(edge("muster-node", "muster-tests")), "on the tests");
+    assert!(rejected(edge("muster-raft", "rocksdb")), "past the fence of RocksDB");
+    assert!(rejected(edge("muster-node", "openraft")), "past the fence of openraft");
+    assert!(rejected(edge("muster-server", "ractor")), "past the fence of ractor");
+    assert!(rejected(edge("muster-store", "fail")), "past the fence of failpoints");
     let dev = |from, to| Edge {
         dev: true,
         ..edge(from, to)
     };
-    assert!(refused(dev("muster-client", "muster-server")), "tests that look up");
-    assert!(!refused(dev("muster-api", "muster-store")), "tests may look down");
-    assert!(!refused(edge("muster-tests", "muster-core")));
-    assert!(!refused(edge("muster-store", "rocksdb")));
+    assert!(rejected(dev("muster-client", "muster-server")), "tests that look up");
+    assert!(!rejected(dev("muster-api", "muster-store")), "tests may look down");
+    assert!(!rejected(edge("muster-tests", "muster-core")));
+    assert!(!rejected(edge("muster-store", "rocksdb")));
 
-    let stranger = packages.iter().cloned().chain(["muster-types".into()]).collect();
-    assert!(!faults(&stranger, &[]).is_empty(), "a crate without a layer");
+    let with_unlisted_crate = packages.iter().cloned().chain(["muster-types".into()]).collect();
+    assert!(
+        !violations(&with_unlisted_crate, &[]).is_empty(),
+        "a crate without a layer"
+    );
 }

@@ -103,9 +103,9 @@ fn all_links_resolve_to_files_and_headings() {
             } else {
                 resolve(page, file)
             };
-            let there = root().join(&target).exists()
+            let exists = root().join(&target).exists()
                 && (anchor.is_empty() || pages.get(&target).is_some_and(|text| anchors(text).contains(anchor)));
-            if !there {
+            if !exists {
                 broken.push(format!("{}: {link}", page.display()));
             }
             checked += 1;
@@ -134,13 +134,13 @@ fn pages_referenced_from_source_exist() {
                 .unwrap_or(rest.len());
             let page = rest[..end].trim_end_matches('.');
             // A decision record may be referenced by its number alone.
-            let there = root().join("docs").join(page).exists()
+            let exists = root().join("docs").join(page).exists()
                 || page.strip_prefix("internals/adr/").is_some_and(|number| {
                     let mut decisions = std::fs::read_dir(root().join("docs/internals/adr")).unwrap();
                     number.len() == 3
                         && decisions.any(|entry| entry.unwrap().file_name().to_string_lossy().starts_with(number))
                 });
-            if !there {
+            if !exists {
                 missing.push(format!("{}: docs/{page}", file.display()));
             }
             named += 1;

@@ -14,45 +14,45 @@ fn follow(issuer: &str) -> Provider {
         audiences: vec!["muster".to_owned()],
     };
     let provider = Provider::new(issuer, None).unwrap();
-    tokio::spawn(provider.clone().keep());
+    tokio::spawn(provider.clone().refresh_periodically());
     provider
 }
 
 #[tokio::test]
 async fn token_requires_valid_time_audience_issuer_and_signature() {
-    let company = IdentityProvider::start().await;
-    let provider = follow(&company.issuer);
-    assert!(provider.look_again().await, "the first keys are there");
+    let idp = IdentityProvider::start().await;
+    let provider = follow(&idp.issuer);
+    assert!(provider.refresh_keys().await, "the first keys are there");
 
-    let good = company.sign(json!({ "sub": "ada", "realm": { "roles": ["a", "b"] }, "https://a.b/c": "d" }));
+    let good = idp.sign(json!({ "sub": "ada", "realm": { "roles": ["a", "b"] }, "https://a.b/c": "d" }));
     for _ in 0..2 {
         let token = provider.check(&good).expect("a good token");
         assert_eq!(token.texts("realm.roles"), ["a", "b"]);
         assert_eq!(token.texts("https://a.b/c"), ["d"]);
         assert!(token.texts("realm").is_empty() && token.texts("none.at.all").is_empty());
     }
-    let refused = |claims| provider.check(&company.sign(claims)).expect_err("a bad token");
-    assert_eq!(refused(json!({ "exp": 1_700_000_000 })), Refusal::Expired);
-    assert!(matches!(refused(json!({ "exp": "soon" })), Refusal::Unsupported(why) if why.contains("exp")));
-    assert_eq!(refused(json!({ "nbf": 9_000_000_000_u64 })), Refusal::Early);
+    let rejection = |claims| provider.check(&idp.sign(claims)).expect_err("a bad token");
+    assert_eq!(rejection(json!({ "exp": 1_700_000_000 })), Refusal::Expired);
+    assert!(matches!(rejection(json!({ "exp": "soon" })), Refusal::Unsupported(why) if why.contains("exp")));
+    assert_eq!(rejection(json!({ "nbf": 9_000_000_000_u64 })), Refusal::Early);
     assert_eq!(
-        refused(json!({ "aud": ["web", "api"] })),
+        rejection(json!({ "aud": ["web", "api"] })),
         Refusal::OtherAudience("web, api".into())
     );
     assert_eq!(
-        refused(json!({ "iss": "https://b" })),
+        rejection(json!({ "iss": "https://b" })),
         Refusal::OtherIssuer("https://b".into())
     );
 
     // Reject forgeries: one token's claims with another's signature, and a change to any single character.
-    let admin = company.sign(json!({ "sub": "eve" }));
+    let admin = idp.sign(json!({ "sub": "eve" }));
     let (claims, signature) = (
         admin.rsplit_once('.').expect("parts").0,
         good.rsplit_once('.').expect("parts").1,
     );
     assert_eq!(
         provider.check(&format!("{claims}.{signature}")).err(),
-        Some(Refusal::Stranger)
+        Some(Refusal::Invalid)
     );
     for at in 0..good.len() - 1 {
         let mut forged = good.clone().into_bytes();
@@ -61,38 +61,38 @@ async fn token_requires_valid_time_audience_issuer_and_signature() {
         assert!(provider.check(&forged).is_err(), "{forged}");
     }
     for text in ["", "..", "a.b.c", "mst_7_secret"] {
-        assert_eq!(provider.check(text).err(), Some(Refusal::Stranger), "{text:?}");
+        assert_eq!(provider.check(text).err(), Some(Refusal::Invalid), "{text:?}");
     }
 }
 
 #[tokio::test]
 async fn new_keys_are_fetched_and_known_keys_survive_outage() {
-    let company = IdentityProvider::start().await;
-    let provider = follow(&company.issuer);
-    assert!(provider.look_again().await);
-    let old = company.sign(json!({}));
-    company.rotate();
-    let new = company.sign(json!({}));
+    let idp = IdentityProvider::start().await;
+    let provider = follow(&idp.issuer);
+    assert!(provider.refresh_keys().await);
+    let old = idp.sign(json!({}));
+    idp.rotate();
+    let new = idp.sign(json!({}));
     assert_eq!(provider.check(&new).err(), Some(Refusal::KeyUnknown));
-    assert!(provider.look_again().await);
+    assert!(provider.refresh_keys().await);
     assert!(provider.check(&new).is_ok() && provider.check(&old).is_ok());
 
-    company.set_down(true);
-    let asked = company.calls("/.well-known/openid-configuration");
-    assert!(provider.look_again().await, "the second within a minute");
-    assert!(!provider.look_again().await, "the third");
-    assert_eq!(company.calls("/.well-known/openid-configuration"), asked + 1);
+    idp.set_down(true);
+    let asked = idp.calls("/.well-known/openid-configuration");
+    assert!(provider.refresh_keys().await, "the second within a minute");
+    assert!(!provider.refresh_keys().await, "the third");
+    assert_eq!(idp.calls("/.well-known/openid-configuration"), asked + 1);
     assert!(provider.check(&new).is_ok(), "known keys go on to count");
 }
 
 #[tokio::test]
 async fn provider_with_mismatched_issuer_is_not_trusted() {
-    let company = IdentityProvider::start().await;
-    let provider = follow(&format!("{}/", company.issuer));
-    let is_asked = || async { (company.calls("/.well-known/openid-configuration") > 0).then_some(()) };
+    let idp = IdentityProvider::start().await;
+    let provider = follow(&format!("{}/", idp.issuer));
+    let is_asked = || async { (idp.calls("/.well-known/openid-configuration") > 0).then_some(()) };
     eventually("the provider is asked", Duration::from_secs(10), is_asked).await;
-    assert_eq!(company.calls("/keys"), 0);
-    let token = company.sign(json!({ "iss": format!("{}/", company.issuer) }));
+    assert_eq!(idp.calls("/keys"), 0);
+    let token = idp.sign(json!({ "iss": format!("{}/", idp.issuer) }));
     assert_eq!(provider.check(&token).err(), Some(Refusal::KeysUnavailable));
     for address in ["http://login.example.com", "ftp://a", "login.example.com", ""] {
         assert!(Provider::check_address(address).is_err(), "{address}");

@@ -15,11 +15,11 @@ impl Clock {
     /// Starts a clock whose first tick is due immediately. `rate` is in ticks per second and must not be 0.
     pub fn start(rate: u32) -> io::Result<Self> {
         let (ticks, receiver) = mpsc::channel(1_024);
-        let begun = Instant::now();
+        let started = Instant::now();
         // The thread exits at the first tick after the clock is dropped.
         std::thread::Builder::new().name("clock".to_owned()).spawn(move || {
             for number in 0.. {
-                let due = begun + Duration::from_nanos(number * 1_000_000_000 / u64::from(rate));
+                let due = started + Duration::from_nanos(number * 1_000_000_000 / u64::from(rate));
                 std::thread::sleep(due.saturating_duration_since(Instant::now()));
                 if ticks.blocking_send(due).is_err() {
                     return;

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tokio::time::Instant;
 
 /// The maximum time from starting the processes until a leader is elected.
-const START_TIME: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 const LOG_LINES: usize = 20;
 
 /// The configuration of a cluster's nodes.
@@ -89,7 +89,7 @@ impl Cluster {
         }
         match setup {
             Setup::Plain => {}
-            Setup::Upkeep => config.push_str(&crate::scenario::upkeep::tables(cluster.path())),
+            Setup::Upkeep => config.push_str(&crate::scenario::upkeep::config_tables(cluster.path())),
             Setup::Secure => {
                 config.push_str("\n[tls]\n[identity]\nrequired = true\n");
                 cluster.command("tls init")?;
@@ -135,14 +135,14 @@ impl Cluster {
         let mut command = Command::new(&self.server);
         let output = command.args(line.split(' ')).current_dir(self.path()).output();
         let output = output.with_context(|| format!("starting {}", self.server.display()))?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "muster {line}: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "muster {line}: {stderr}");
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
     /// Creates the first administrator key, retrying until a node responds.
     async fn first_key(&self) -> Result<String> {
-        let deadline = Instant::now() + START_TIME;
+        let deadline = Instant::now() + START_TIMEOUT;
         loop {
             let key = self.command("admin init --config cluster.toml");
             if key.is_ok() || Instant::now() >= deadline {
@@ -172,7 +172,7 @@ impl Cluster {
             .spawn()
             .with_context(|| format!("starting {}", self.server.display()))?;
         match self.nodes.get_mut(node) {
-            Some(place) => *place = child,
+            Some(slot) => *slot = child,
             None => self.nodes.push(child),
         }
         Ok(())
@@ -235,7 +235,7 @@ impl Cluster {
     }
 
     async fn wait_for_leader(&mut self) -> Result<()> {
-        let deadline = Instant::now() + START_TIME;
+        let deadline = Instant::now() + START_TIMEOUT;
         let client = self.client().deadline(Duration::from_secs(1)).connect_lazy()?;
         loop {
             for (id, node) in (1..).zip(&mut self.nodes) {
@@ -252,12 +252,12 @@ impl Cluster {
             match client.cluster_status().await {
                 Ok(status) if status.leader_id.is_some() => return Ok(()),
                 Err(error) if Instant::now() >= deadline => {
-                    return Err(error).context(format!("no leader within {START_TIME:?}"));
+                    return Err(error).context(format!("no leader within {START_TIMEOUT:?}"));
                 }
                 Ok(_) | Err(_) => {}
             }
             if Instant::now() >= deadline {
-                bail!("no leader within {START_TIME:?}");
+                bail!("no leader within {START_TIMEOUT:?}");
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

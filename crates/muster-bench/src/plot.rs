@@ -35,7 +35,7 @@ pub(crate) struct Plot {
 }
 
 impl Scale {
-    fn place(self, value: f64) -> f64 {
+    fn axis_position(self, value: f64) -> f64 {
         match self {
             Self::Linear(_) => value,
             Self::Log(_) => value.max(1e-3).log10(),
@@ -45,9 +45,9 @@ impl Scale {
 
     /// Returns the positions of the two ends of the axis.
     fn range(self, values: impl Iterator<Item = f64> + Clone) -> (f64, f64) {
-        let places = values.map(|value| self.place(value));
-        let most = places.clone().fold(f64::NEG_INFINITY, f64::max);
-        let least = places.fold(f64::INFINITY, f64::min);
+        let positions = values.map(|value| self.axis_position(value));
+        let most = positions.clone().fold(f64::NEG_INFINITY, f64::max);
+        let least = positions.fold(f64::INFINITY, f64::min);
         if !(least.is_finite() && most.is_finite()) {
             return (0.0, 1.0);
         }
@@ -71,9 +71,9 @@ impl Scale {
                 .map(|power| (f64::from(power), short(10_f64.powi(power))))
                 .collect(),
             Self::Nines => [0.0, 0.5, 0.9, 0.99, 0.999, 0.9999]
-                .map(|quantile| (self.place(quantile), quantile.to_string()))
+                .map(|quantile| (self.axis_position(quantile), quantile.to_string()))
                 .into_iter()
-                .filter(|(place, _)| *place <= most + 1e-9)
+                .filter(|(position, _)| *position <= most + 1e-9)
                 .collect(),
         }
     }
@@ -110,9 +110,9 @@ impl Plot {
             self.x.range(points().map(|point| point.0)),
             self.y.range(points().map(|point| point.1)),
         );
-        let part = |place: f64, (least, most): (f64, f64)| (place - least) / (most - least);
-        let across = |place: f64| LEFT + part(place, x_range) * (WIDTH - LEFT - RIGHT);
-        let down = |place: f64| HEIGHT - BOTTOM - part(place, y_range) * (HEIGHT - TOP - BOTTOM);
+        let part = |position: f64, (least, most): (f64, f64)| (position - least) / (most - least);
+        let across = |position: f64| LEFT + part(position, x_range) * (WIDTH - LEFT - RIGHT);
+        let down = |position: f64| HEIGHT - BOTTOM - part(position, y_range) * (HEIGHT - TOP - BOTTOM);
         let mut svg = format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" font-family=\"sans-serif\" font-size=\"12\">\n\
              <rect width=\"100%\" height=\"100%\" fill=\"#fff\"/>\n\
@@ -120,8 +120,8 @@ impl Plot {
             escape(&self.title)
         );
         // Writing to a string cannot fail.
-        for (place, text) in self.x.ticks(x_range) {
-            let (x, end, label) = (across(place), HEIGHT - BOTTOM, HEIGHT - BOTTOM + 18.0);
+        for (position, text) in self.x.ticks(x_range) {
+            let (x, end, label) = (across(position), HEIGHT - BOTTOM, HEIGHT - BOTTOM + 18.0);
             let _ = writeln!(
                 svg,
                 "<line x1=\"{x:.1}\" y1=\"{TOP}\" x2=\"{x:.1}\" y2=\"{end}\" stroke=\"#ddd\"/>"
@@ -131,8 +131,8 @@ impl Plot {
                 "<text x=\"{x:.1}\" y=\"{label}\" text-anchor=\"middle\">{text}</text>"
             );
         }
-        for (place, text) in self.y.ticks(y_range) {
-            let (y, end, label) = (down(place), WIDTH - RIGHT, LEFT - 8.0);
+        for (position, text) in self.y.ticks(y_range) {
+            let (y, end, label) = (down(position), WIDTH - RIGHT, LEFT - 8.0);
             let _ = writeln!(
                 svg,
                 "<line x1=\"{LEFT}\" y1=\"{y:.1}\" x2=\"{end}\" y2=\"{y:.1}\" stroke=\"#ddd\"/>"
@@ -156,7 +156,13 @@ impl Plot {
             let colour = COLOURS[at % COLOURS.len()];
             let path: Vec<_> = points
                 .iter()
-                .map(|(x, y)| format!("{:.1},{:.1}", across(self.x.place(*x)), down(self.y.place(*y))))
+                .map(|(x, y)| {
+                    format!(
+                        "{:.1},{:.1}",
+                        across(self.x.axis_position(*x)),
+                        down(self.y.axis_position(*y))
+                    )
+                })
                 .collect();
             let _ = writeln!(
                 svg,

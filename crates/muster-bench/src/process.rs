@@ -3,7 +3,7 @@
 use std::fs;
 
 /// Clock ticks per second in `/proc/<pid>/stat`: 100 on every Linux (`USER_HZ`).
-const TICKS: f64 = 100.0;
+const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Returns the total CPU time that the processes have used so far, in seconds, or `None` if that of any process cannot
 /// be read.
@@ -25,7 +25,7 @@ pub fn own_cpu_seconds() -> Option<f64> {
 }
 
 fn cpu_of(pid: &str) -> Option<f64> {
-    ticks(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?).map(|ticks| ticks / TICKS)
+    ticks(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?).map(|ticks| ticks / TICKS_PER_SECOND)
 }
 
 /// Returns `utime + stime`. The process name is in parentheses and can itself contain spaces and parentheses, so fields

@@ -135,9 +135,9 @@ impl Report {
             let ms = |quantiles: Option<Quantiles>, pick: fn(Quantiles) -> f64| number(quantiles.map(pick), 2);
             rows.push([
                 figures.name.clone(),
-                grouped(figures.rate),
-                grouped(figures.jobs as f64),
-                grouped(figures.errors as f64),
+                with_separators(figures.rate),
+                with_separators(figures.jobs as f64),
+                with_separators(figures.errors as f64),
                 ms(figures.acknowledged_ms, |q| q.p50),
                 ms(figures.acknowledged_ms, |q| q.p99),
                 ms(figures.acknowledged_ms, |q| q.p999),
@@ -149,7 +149,7 @@ impl Report {
                 number(figures.client_cpu_seconds_per_100k, 2),
                 figures
                     .server_written_bytes_per_job
-                    .map_or_else(|| number(None, 0), grouped),
+                    .map_or_else(|| number(None, 0), with_separators),
                 number(figures.server_memory_mib, 0),
             ]);
         }
@@ -161,7 +161,7 @@ impl Report {
             self.processors,
             self.payload_bytes,
             self.durability,
-            grouped(self.disk_syncs_per_second),
+            with_separators(self.disk_syncs_per_second),
             self.disk_probe_dir,
             self.load_average[0],
             self.load_average[1],
@@ -169,7 +169,7 @@ impl Report {
         if !self.operations.is_empty() {
             // Writing to a string cannot fail.
             let _ = match self.queued_jobs {
-                Some(jobs) => writeln!(text, "with {} jobs queued, medians:", grouped(jobs as f64)),
+                Some(jobs) => writeln!(text, "with {} jobs queued, medians:", with_separators(jobs as f64)),
                 None => writeln!(text, "medians:"),
             };
             for operation in &self.operations {
@@ -221,7 +221,7 @@ fn number(value: Option<f64>, digits: usize) -> String {
 }
 
 /// Formats a value as an integer with thousands separators.
-fn grouped(value: f64) -> String {
+fn with_separators(value: f64) -> String {
     let digits = format!("{value:.0}");
     let mut text = String::new();
     for (at, digit) in digits.chars().enumerate() {
@@ -239,9 +239,9 @@ mod tests {
 
     #[test]
     fn formats_thousands_separators() {
-        assert_eq!(grouped(0.4), "0");
-        assert_eq!(grouped(999.0), "999");
-        assert_eq!(grouped(1_234_567.0), "1,234,567");
+        assert_eq!(with_separators(0.4), "0");
+        assert_eq!(with_separators(999.0), "999");
+        assert_eq!(with_separators(1_234_567.0), "1,234,567");
     }
 
     #[test]

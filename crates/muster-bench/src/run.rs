@@ -48,7 +48,7 @@ pub async fn measure(args: BenchArgs) -> Result<Report> {
         .spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             let result = match runtime {
-                Ok(runtime) => runtime.block_on(on_this_thread(&args)),
+                Ok(runtime) => runtime.block_on(measure_on_current_thread(&args)),
                 Err(error) => Err(error).context("starting a runtime"),
             };
             // The send fails only if the caller's future was dropped.
@@ -66,8 +66,8 @@ async fn unless_interrupted<T>(work: impl Future<Output = Result<T>>) -> Result<
     }
 }
 
-async fn on_this_thread(args: &BenchArgs) -> Result<Report> {
-    let (mut bench, mut cluster, mut report) = unless_interrupted(begin(args)).await?;
+async fn measure_on_current_thread(args: &BenchArgs) -> Result<Report> {
+    let (mut bench, mut cluster, mut report) = unless_interrupted(set_up(args)).await?;
     let measured = unless_interrupted(scenarios(args, &mut bench, cluster.as_mut(), &mut report)).await;
     // A spawned cluster is deleted together with its jobs, so only an external cluster needs cleaning up.
     if measured.is_err() && cluster.is_none() {
@@ -81,7 +81,7 @@ async fn on_this_thread(args: &BenchArgs) -> Result<Report> {
 }
 
 /// Connects to the given cluster or spawns a new one, and creates an empty report.
-async fn begin(args: &BenchArgs) -> Result<(Bench, Option<Cluster>, Report)> {
+async fn set_up(args: &BenchArgs) -> Result<(Bench, Option<Cluster>, Report)> {
     let dir = args.dir.clone().unwrap_or_else(std::env::temp_dir);
     let disk_syncs_per_second = probe::syncs_per_second(&dir)?;
     let upkeep = args.scenarios().into_iter().any(Scenario::is_upkeep);

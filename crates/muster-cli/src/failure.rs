@@ -33,11 +33,12 @@ enum Cause {
         exit_code: u8,
     },
     /// The change was started but did not take effect.
-    Undone(String),
+    NotApplied(String),
 }
 
 /// The hint for nodes whose certificate authority is not trusted.
-const UNTRUSTED: &str = "pass the cluster's ca.pem with --ca FILE, or save it with muster context set NAME --ca FILE";
+const UNTRUSTED_CA_HINT: &str =
+    "pass the cluster's ca.pem with --ca FILE, or save it with muster context set NAME --ca FILE";
 
 impl Failure {
     pub(crate) fn new(action: impl Into<String>, error: Error) -> Self {
@@ -45,7 +46,7 @@ impl Failure {
     }
 
     /// Creates the failure of an idempotent change, which is safe to retry if its outcome is unknown.
-    pub(crate) fn repeatable(action: impl Into<String>, error: Error) -> Self {
+    pub(crate) fn idempotent(action: impl Into<String>, error: Error) -> Self {
         Self::new(action, error).if_unknown("it is safe to retry the command")
     }
 
@@ -60,8 +61,8 @@ impl Failure {
     }
 
     /// Creates the failure of a change that was started but did not take effect.
-    pub(crate) fn undone(action: impl Into<String>, message: impl Into<String>) -> Self {
-        Self::of(action, Cause::Undone(message.into()))
+    pub(crate) fn not_applied(action: impl Into<String>, message: impl Into<String>) -> Self {
+        Self::of(action, Cause::NotApplied(message.into()))
     }
 
     fn of(action: impl Into<String>, cause: Cause) -> Self {
@@ -76,19 +77,19 @@ impl Failure {
     }
 
     /// Sets the hint for any cause.
-    pub(crate) fn advise(mut self, hint: impl Into<String>) -> Self {
+    pub(crate) fn with_hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
     }
 
     /// Sets the reason that scripts see.
-    pub(crate) fn because(mut self, reason: &'static str) -> Self {
+    pub(crate) fn with_reason(mut self, reason: &'static str) -> Self {
         self.reason = Some(reason);
         self
     }
 
     /// Sets the job id for the JSON output. The id is omitted there if the job was definitely not created.
-    pub(crate) fn of_job(mut self, id: JobId) -> Self {
+    pub(crate) fn with_job(mut self, id: JobId) -> Self {
         self.job = Some(id);
         self
     }
@@ -96,13 +97,13 @@ impl Failure {
     /// Records that the job was accepted, regardless of the later failure.
     pub(crate) fn accepted(mut self, id: JobId) -> Self {
         self.accepted = true;
-        self.of_job(id)
+        self.with_job(id)
     }
 
     /// Sets the hint for an unreachable cluster, unless the cause is an untrusted certificate, which has its own hint.
     pub(crate) fn if_unreachable(mut self, hint: impl Into<String>) -> Self {
         let is_unreachable = self.call().and_then(Error::code) == Some(Code::Unavailable);
-        if is_unreachable && self.advice() != Some(UNTRUSTED) {
+        if is_unreachable && self.default_hint() != Some(UNTRUSTED_CA_HINT) {
             self.hint = Some(hint.into());
         }
         self
@@ -120,7 +121,7 @@ impl Failure {
     fn call(&self) -> Option<&Error> {
         match &self.cause {
             Cause::Call(error) => Some(error),
-            Cause::Usage(_) | Cause::Local { .. } | Cause::Undone(_) => None,
+            Cause::Usage(_) | Cause::Local { .. } | Cause::NotApplied(_) => None,
         }
     }
 
@@ -133,7 +134,7 @@ impl Failure {
             Some(Error::JobEnded { .. }) => exit::NOT_SUCCEEDED,
             Some(Error::StillLive { .. }) => exit::NOT_ENDED,
             _ if self.accepted => exit::NOT_ENDED,
-            None if matches!(self.cause, Cause::Undone(_)) => exit::FAILED,
+            None if matches!(self.cause, Cause::NotApplied(_)) => exit::FAILED,
             None | Some(Error::Invalid { .. } | Error::Encode { .. }) => exit::USAGE,
             Some(Error::Unknown(_)) => exit::UNKNOWN,
             Some(Error::NotDone(reason)) => match reason.code {
@@ -184,7 +185,7 @@ impl Failure {
                 Error::StillLive { state, .. } => format!("timed out while the job was still {state}"),
                 error => error.to_string(),
             },
-            Cause::Usage(message) | Cause::Local { message, .. } | Cause::Undone(message) => message.clone(),
+            Cause::Usage(message) | Cause::Local { message, .. } | Cause::NotApplied(message) => message.clone(),
         }
     }
 
@@ -198,11 +199,11 @@ impl Failure {
                  muster job explain {id}"
             ));
         }
-        self.advice().map(str::to_owned)
+        self.default_hint().map(str::to_owned)
     }
 
     /// Returns the default hint for the cause.
-    fn advice(&self) -> Option<&'static str> {
+    fn default_hint(&self) -> Option<&'static str> {
         let error = self.call()?;
         if error.is_unknown() {
             return Some("the operation may have succeeded; check before you retry");
@@ -228,7 +229,7 @@ impl Failure {
             .reason()
             .is_some_and(|reason| reason.message.contains("not trusted here"))
         {
-            return Some(UNTRUSTED);
+            return Some(UNTRUSTED_CA_HINT);
         }
         if error.reason().is_some_and(|reason| reason.reason == "NODE_NOT_FOUND") {
             return Some("see muster cluster status");
@@ -368,9 +369,14 @@ mod tests {
              muster job wait 0190a5d2-0000-7000-8000-000000000001; to see why it is not running: \
              muster job explain 0190a5d2-0000-7000-8000-000000000001)"
         );
-        let told = &live.json()["error"];
+        let reported = &live.json()["error"];
         assert_eq!(
-            (&told["outcome"], &told["reason"], &told["state"], &told["exit_code"]),
+            (
+                &reported["outcome"],
+                &reported["reason"],
+                &reported["state"],
+                &reported["exit_code"]
+            ),
             (
                 &json!("accepted"),
                 &json!("JOB_NOT_ENDED"),
@@ -378,7 +384,7 @@ mod tests {
                 &json!(7)
             )
         );
-        assert_eq!(told["id"], id.to_string());
+        assert_eq!(reported["id"], id.to_string());
 
         // An error while waiting for the job does not change the fact that it was accepted.
         let gone = muster_client::Client::builder().connect_lazy().unwrap_err();

@@ -34,7 +34,7 @@ fn values(bytes: &[u8]) {
         return;
     };
     let Ok(text) = std::str::from_utf8(rest) else { return };
-    let refusal = match choice % 5 {
+    let error_message = match choice % 5 {
         0 => parse::duration(text).err(),
         1 => parse::instant(text).err(),
         2 => parse::rate(text).err(),
@@ -42,7 +42,7 @@ fn values(bytes: &[u8]) {
         _ => parse::size(text).err(),
     };
     // Every parse error must include an example of a valid value.
-    assert!(refusal.is_none_or(|said| said.contains("like") || said.contains("such as")));
+    assert!(error_message.is_none_or(|message| message.contains("like") || message.contains("such as")));
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ pub use crate::commands::{
     QueueArgs, TenantArgs, TlsArgs, WorkerArgs,
 };
 pub use crate::failure::report_usage;
-pub use crate::input::global::{Global, refuse_empty};
+pub use crate::input::global::{Global, reject_empty_values};
 
 /// Runs a command and returns the process exit code ([`exit`]).
 ///

@@ -169,7 +169,7 @@ impl Client {
             page_size: search.page_size,
             after: search.after,
         };
-        let response = self.ask(rpc!(AuditServiceClient::list_audit), message).await?;
+        let response = self.query(rpc!(AuditServiceClient::list_audit), message).await?;
         Ok(AuditPage {
             records: response.records.into_iter().map(Into::into).collect(),
             next: response.next,
@@ -183,7 +183,7 @@ impl Client {
             number: checked.map_or(0, |checked| checked.number),
             hash: checked.map(|checked| checked.hash.clone()).unwrap_or_default(),
         };
-        let response = self.ask(rpc!(AuditServiceClient::verify_audit), message).await?;
+        let response = self.query(rpc!(AuditServiceClient::verify_audit), message).await?;
         Ok(AuditChecked {
             number: response.number,
             hash: response.hash,
@@ -195,7 +195,7 @@ impl Client {
     /// Returns the range of stored audit records and the retention settings.
     pub async fn audit_log(&self) -> Result<AuditInfo> {
         let response = self
-            .ask(rpc!(AuditServiceClient::get_audit), v1::GetAuditRequest {})
+            .query(rpc!(AuditServiceClient::get_audit), v1::GetAuditRequest {})
             .await?;
         Ok(response.audit.unwrap_or_default().into())
     }

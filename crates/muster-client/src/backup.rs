@@ -7,7 +7,7 @@ use muster_proto::v1::backup_service_client::BackupServiceClient;
 
 use crate::client::Client;
 use crate::connection::rpc::rpc;
-use crate::error::{Attempt, Result, settle};
+use crate::error::{Attempt, Result, final_error};
 use crate::jobs::views::time;
 
 /// The progress of a backup.
@@ -104,18 +104,18 @@ impl Client {
     /// The call has no timeout. Dropping the future stops the backup and leaves no partial backup behind.
     pub async fn create_backup(&self, mut progress: impl FnMut(BackupProgress)) -> Result<BackupInfo> {
         use v1::create_backup_response::Answer;
-        let mut answers = self
+        let mut responses = self
             .open(rpc!(BackupServiceClient::create_backup), v1::CreateBackupRequest {})
             .await?;
         loop {
-            let answer = match answers.message().await {
+            let answer = match responses.message().await {
                 Ok(Some(response)) => response.answer,
-                Ok(None) => return Err(cut()),
+                Ok(None) => return Err(connection_lost()),
                 Err(status) => {
                     return Err(match Attempt::from_status(&status) {
-                        Attempt::Refused(reason) => settle(reason, false),
-                        Attempt::Retry(reason) | Attempt::Unanswered(reason) | Attempt::Strange(reason) => {
-                            settle(reason, true)
+                        Attempt::Rejected(reason) => final_error(reason, false),
+                        Attempt::Retry(reason) | Attempt::Unanswered(reason) | Attempt::Foreign(reason) => {
+                            final_error(reason, true)
                         }
                     });
                 }
@@ -133,7 +133,7 @@ impl Client {
     /// Returns the backup status known to the responding node, which is the leader if the leader is reachable.
     pub async fn backup_status(&self) -> Result<BackupStatus> {
         let response = self
-            .ask(
+            .query(
                 rpc!(BackupServiceClient::get_backup_status),
                 v1::GetBackupStatusRequest {},
             )
@@ -143,20 +143,20 @@ impl Client {
 }
 
 /// Returns the error for a stream that closed before reporting the backup's outcome.
-fn cut() -> crate::Error {
+fn connection_lost() -> crate::Error {
     let reason = crate::error::local(
         crate::Code::Unavailable,
         "CONNECTION_LOST",
         "the connection to the node was lost during the backup",
     );
-    settle(reason, true)
+    final_error(reason, true)
 }
 
-fn length(duration: Option<prost_types::Duration>) -> Option<Duration> {
+fn duration_from_proto(duration: Option<prost_types::Duration>) -> Option<Duration> {
     duration.and_then(|duration| duration.try_into().ok())
 }
 
-fn text(text: String) -> Option<String> {
+fn non_empty(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }
 
@@ -171,8 +171,8 @@ impl From<v1::Backup> for BackupInfo {
             new_files: backup.new_files,
             new_bytes: backup.new_bytes,
             live_jobs: backup.live_jobs,
-            took: length(backup.took).unwrap_or_default(),
-            signed_by: text(backup.signed_by),
+            took: duration_from_proto(backup.took).unwrap_or_default(),
+            signed_by: non_empty(backup.signed_by),
         }
     }
 }
@@ -181,26 +181,26 @@ impl From<v1::GetBackupStatusResponse> for BackupStatus {
     fn from(status: v1::GetBackupStatusResponse) -> Self {
         Self {
             node_id: status.node_id,
-            location: text(status.location),
-            signed_by: text(status.signed_by),
-            encrypted_to: text(status.encrypted_to),
+            location: non_empty(status.location),
+            signed_by: non_empty(status.signed_by),
+            encrypted_to: non_empty(status.encrypted_to),
             running: status.running,
-            last_id: text(status.last_id),
+            last_id: non_empty(status.last_id),
             last_finished: time(status.last_finished),
             last_log_index: status.last_log_index,
             last_bytes: status.last_bytes,
             last_new_bytes: status.last_new_bytes,
-            last_took: length(status.last_took),
-            error: text(status.error),
-            interval: length(status.interval),
+            last_took: duration_from_proto(status.last_took),
+            error: non_empty(status.error),
+            interval: duration_from_proto(status.interval),
             archive: status.archive.map(|archive| ArchiveInfo {
                 active: archive.active,
                 archived_index: archive.archived_index,
                 lag_entries: archive.lag_entries,
-                lag: length(archive.lag).unwrap_or_default(),
+                lag: duration_from_proto(archive.lag).unwrap_or_default(),
                 last_sent: time(archive.last_sent),
                 gaps: archive.gaps,
-                error: text(archive.error),
+                error: non_empty(archive.error),
             }),
         }
     }

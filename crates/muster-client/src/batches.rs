@@ -18,8 +18,8 @@ use crate::jobs::views::{rfc3339, time};
 /// Number of batches per page.
 const PAGE: usize = 500;
 /// Initial and maximum polling interval while waiting for a batch.
-const LOOK_MIN: Duration = Duration::from_millis(20);
-const LOOK_MAX: Duration = Duration::from_secs(1);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// The definition of a new batch. Pass it to [`Client::open_batch`].
 ///
@@ -225,7 +225,7 @@ impl Client {
     pub async fn open_batch(&self, batch: Batch) -> Result<JobId> {
         let id = batch.id.to_string();
         let callback = |job: Option<Box<NewJob>>| {
-            job.map(|job| job.sealed_in(self.codec(), self.tenant(), &id).map(Box::new))
+            job.map(|job| job.into_sealed_spec(self.codec(), self.tenant(), &id).map(Box::new))
                 .transpose()
         };
         let message = v1::OpenBatchRequest {
@@ -252,20 +252,20 @@ impl Client {
     /// Returns an active or recently finished batch. Use [`JobSearch::batch`](crate::JobSearch) to find its jobs.
     pub async fn batch(&self, id: JobId) -> Result<BatchInfo> {
         let message = v1::GetBatchRequest { id: id.to_string() };
-        let response = self.ask(rpc!(BatchServiceClient::get_batch), message).await?;
+        let response = self.query(rpc!(BatchServiceClient::get_batch), message).await?;
         Ok(response.batch.unwrap_or_default().into())
     }
 
     /// Waits for a batch to finish and returns it. If `timeout` elapses first, returns the batch in its current state.
     pub async fn wait_batch(&self, id: JobId, timeout: Duration) -> Result<BatchInfo> {
-        let (end, mut pause) = (after(Instant::now(), timeout), LOOK_MIN);
+        let (end, mut pause) = (after(Instant::now(), timeout), POLL_INTERVAL_MIN);
         loop {
             let batch = self.batch(id).await?;
             if batch.ended_at.is_some() || Instant::now() >= end {
                 return Ok(batch);
             }
             tokio::time::sleep_until(end.min(Instant::now() + pause)).await;
-            pause = LOOK_MAX.min(2 * pause);
+            pause = POLL_INTERVAL_MAX.min(2 * pause);
         }
     }
 
@@ -278,7 +278,7 @@ impl Client {
                 after: batches.last().map(|last| last.id.clone()).unwrap_or_default(),
                 parent: id_text(within),
             };
-            let response = self.ask(rpc!(BatchServiceClient::list_batches), message).await?;
+            let response = self.query(rpc!(BatchServiceClient::list_batches), message).await?;
             batches.extend(response.batches.into_iter().map(BatchInfo::from));
             if !response.more {
                 break;

@@ -17,7 +17,7 @@ use crate::connection::interceptor::Interceptor;
 use crate::connection::members::{Members, Timing};
 use crate::connection::metadata::{Caller, Key};
 use crate::connection::tls::Tls;
-use crate::duration::{EVER, after};
+use crate::duration::{FOREVER, after};
 use crate::encryption::codec::Codec;
 use crate::encryption::keyring::Keyring;
 use crate::error::{Error, Result, local};
@@ -29,7 +29,7 @@ pub const DEFAULT_DEADLINE: Duration = Duration::from_secs(30);
 pub const DEFAULT_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The default time for which [`ClientBuilder::connect`] tries to reach a node.
-const FIRST_ANSWER: Duration = Duration::from_secs(5);
+const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A client for a Muster cluster.
 ///
@@ -130,7 +130,7 @@ impl Client {
     /// Returns the producer that batches enqueues for the current runtime.
     pub(crate) fn producer(&self) -> Producer {
         let start = || Producer::start(Arc::clone(&self.shared.members), self.shared.caller.clone());
-        self.shared.producers.lock().of_this_runtime(start)
+        self.shared.producers.lock().for_current_runtime(start)
     }
 
     /// Waits until every enqueue in progress has received a response or reached its deadline.
@@ -144,8 +144,8 @@ impl Client {
         }
     }
 
-    pub(crate) fn deadline_of(&self, of_call: Option<Duration>) -> Instant {
-        after(Instant::now(), of_call.unwrap_or(self.shared.deadline))
+    pub(crate) fn deadline_for_call(&self, call_timeout: Option<Duration>) -> Instant {
+        after(Instant::now(), call_timeout.unwrap_or(self.shared.deadline))
     }
 }
 
@@ -285,14 +285,14 @@ impl ClientBuilder {
         F: Fn(Endpoint) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = std::result::Result<Channel, tonic::transport::Error>> + Send + 'static,
     {
-        self.connector = Some(Connector::own(connect));
+        self.connector = Some(Connector::custom(connect));
         self
     }
 
     /// Builds the connector and validates its settings as far as possible without connecting.
     fn connector_to(&self, seeds: &[String]) -> std::result::Result<Connector, String> {
-        if let Some(own) = &self.connector {
-            return Ok(own.clone());
+        if let Some(custom) = &self.connector {
+            return Ok(custom.clone());
         }
         if !seeds.iter().any(|seed| address::is_encrypted(seed)) {
             return Ok(Connector::default());
@@ -330,13 +330,16 @@ impl ClientBuilder {
             .map_err(|message| Error::Invalid { field: "tls", message })?;
         let key = self
             .key
-            .or_else(|| Key::of_environment().filter(|_| self.reads_key_variable))
+            .or_else(|| Key::from_environment().filter(|_| self.reads_key_variable))
             .transpose();
         let key = key.map_err(|message| Error::Invalid { field: "key", message })?;
-        if let Some(address) = seeds.iter().find(|seed| key.is_some() && address::is_exposed(seed)) {
+        if let Some(address) = seeds
+            .iter()
+            .find(|seed| key.is_some() && address::is_remote_plaintext(seed))
+        {
             tracing::warn!(address, "the key goes over the network in plain text; use https://");
         }
-        let caller = Caller::new(self.tenant.as_deref(), key.clone())?.certified(self.tls.is_certified());
+        let caller = Caller::new(self.tenant.as_deref(), key.clone())?.with_certificate(self.tls.has_certificate());
         let codec = Codec::new(self.keyring);
         if codec.encrypts() && caller.leaves_tenant_open() {
             return Err(Error::Invalid {
@@ -345,8 +348,8 @@ impl ClientBuilder {
             });
         }
         let timing = Timing {
-            connect: self.connect.min(EVER),
-            attempt: self.attempt.min(EVER),
+            connect: self.connect.min(FOREVER),
+            attempt: self.attempt.min(FOREVER),
         };
         let shared = Shared {
             members: Arc::new(Members::new(seeds, timing, connector, key).with_discovery(self.discovery)),
@@ -366,11 +369,11 @@ impl ClientBuilder {
     /// The addresses are tried in turn for 5 seconds, or for the time set with [`Self::deadline`]. The call fails
     /// immediately if every address responds but none is a Muster node.
     pub async fn connect(self) -> Result<Client> {
-        let deadline = after(Instant::now(), self.deadline.unwrap_or(FIRST_ANSWER));
+        let deadline = after(Instant::now(), self.deadline.unwrap_or(FIRST_RESPONSE_TIMEOUT));
         let client = self.connect_lazy()?;
         let members = Arc::clone(client.members());
         let mut last = local(Code::Unavailable, "NO_NODE_REACHABLE", "timed out before trying a node");
-        let mut is_told = false;
+        let mut has_node_error = false;
         loop {
             let pick = members.pick();
             if Instant::now() + pick.wait >= deadline {
@@ -379,18 +382,18 @@ impl ClientBuilder {
             tokio::time::sleep(pick.wait).await;
             match tokio::time::timeout_at(deadline, members.refresh(&pick.address)).await {
                 Ok(Ok(_)) => return Ok(client),
-                Ok(Err(reason)) if reason.is_about_caller() => return Err(Error::NotDone(Box::new(reason))),
-                Ok(Err(reason)) => (last, is_told) = (reason, true),
+                Ok(Err(reason)) if reason.is_auth_error() => return Err(Error::NotDone(Box::new(reason))),
+                Ok(Err(reason)) => (last, has_node_error) = (reason, true),
                 Err(_) => {
                     // An earlier error is more informative than the timeout, so it is not replaced.
-                    if !is_told {
+                    if !has_node_error {
                         let message = format!("{} did not respond in time", pick.address);
                         last = local(Code::Unavailable, "NO_NODE_REACHABLE", message);
                     }
                 }
             }
             members.failed(&pick.address, true, Duration::ZERO, &last);
-            if members.knows_strangers_only() {
+            if members.are_all_foreign() {
                 return Err(Error::NotDone(Box::new(last)));
             }
         }

@@ -58,7 +58,9 @@ impl Client {
         let message = v1::ListDeadGroupsRequest {
             consistency: Consistency::Linearizable.to_proto(),
         };
-        let response = self.ask(rpc!(DeadJobServiceClient::list_dead_groups), message).await?;
+        let response = self
+            .query(rpc!(DeadJobServiceClient::list_dead_groups), message)
+            .await?;
         Ok(DeadGroups {
             groups: response
                 .groups
@@ -196,7 +198,7 @@ impl Client {
     /// Lists the tenant's active and recently finished bulk redrives, oldest first.
     pub async fn redrives(&self) -> Result<Vec<RedriveInfo>> {
         let response = self
-            .ask(rpc!(DeadJobServiceClient::list_redrives), v1::ListRedrivesRequest {})
+            .query(rpc!(DeadJobServiceClient::list_redrives), v1::ListRedrivesRequest {})
             .await?;
         let skipped = |skipped: v1::SkippedJobs| SkippedJobs {
             reason: skipped.reason,
@@ -204,7 +206,7 @@ impl Client {
             job_id: skipped.job_id,
             message: skipped.message,
         };
-        let shown = |redrive: v1::Redrive| RedriveInfo {
+        let to_info = |redrive: v1::Redrive| RedriveInfo {
             id: redrive.id,
             revived: redrive.revived,
             not_revived: redrive.not_revived,
@@ -217,7 +219,7 @@ impl Client {
             group: redrive.jobs.map(|jobs| jobs.group).filter(|group| !group.is_empty()),
             rate: redrive.rate.as_ref().map(RateLimit::from_proto),
         };
-        Ok(response.redrives.into_iter().map(shown).collect())
+        Ok(response.redrives.into_iter().map(to_info).collect())
     }
 
     /// Stops a bulk redrive before it is complete. Jobs that have already been redriven are not affected.

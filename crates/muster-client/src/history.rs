@@ -178,11 +178,11 @@ impl JobSearch {
 
     /// Converts the query to a filter for live jobs, rejecting conditions that such a filter cannot express.
     pub(crate) fn to_filter(&self) -> Result<v1::JobFilter> {
-        not_given("ended_from", self.ended_from.is_some())?;
-        not_given("ended_before", self.ended_before.is_some())?;
-        not_given("group", self.group.is_some())?;
-        not_given("not_redriven", self.not_redriven)?;
-        not_given("suspected_stuck", self.suspected_stuck)?;
+        reject_if_set("ended_from", self.ended_from.is_some())?;
+        reject_if_set("ended_before", self.ended_before.is_some())?;
+        reject_if_set("group", self.group.is_some())?;
+        reject_if_set("not_redriven", self.not_redriven)?;
+        reject_if_set("suspected_stuck", self.suspected_stuck)?;
         Ok(v1::JobFilter {
             queue: text("queue", self.queue.clone())?,
             kind: text("kind", self.kind.clone())?,
@@ -196,7 +196,7 @@ impl JobSearch {
     }
 
     pub(crate) fn ended(&self) -> Result<v1::EndedJobs> {
-        not_given("suspected_stuck", self.suspected_stuck)?;
+        reject_if_set("suspected_stuck", self.suspected_stuck)?;
         Ok(v1::EndedJobs {
             queue: text("queue", self.queue.clone())?,
             kind: text("kind", self.kind.clone())?,
@@ -216,8 +216,8 @@ impl JobSearch {
 }
 
 /// Rejects a condition that the call cannot send. Ignoring it would select more jobs than the caller intended.
-fn not_given(field: &'static str, given: bool) -> Result<()> {
-    if !given {
+fn reject_if_set(field: &'static str, is_set: bool) -> Result<()> {
+    if !is_set {
         return Ok(());
     }
     Err(Error::Invalid {
@@ -250,19 +250,19 @@ impl Client {
 
     /// Counts the finished jobs that match a query.
     pub async fn count_history(&self, jobs: &JobSearch) -> Result<u64> {
-        Ok(self.count_ended(jobs, false).await?.0)
+        Ok(self.count_finished(jobs, false).await?.0)
     }
 
     /// Counts the jobs that [`Client::purge_history`] would delete, which excludes dead jobs that are blocking an
     /// ordering key.
     pub async fn count_purgeable(&self, jobs: &JobSearch) -> Result<u64> {
-        Ok(self.count_ended(jobs, true).await?.0)
+        Ok(self.count_finished(jobs, true).await?.0)
     }
 
     /// Like [`Client::purge_history`], but counts the jobs first, deletes only those, and returns their number. Until the cluster is upgraded
     /// to release 0.3, jobs that finish during the count are deleted too.
     pub async fn count_and_purge(&self, jobs: &JobSearch) -> Result<u64> {
-        let (count, as_of) = self.count_ended(jobs, true).await?;
+        let (count, as_of) = self.count_finished(jobs, true).await?;
         let jobs = Some(v1::EndedJobs { as_of, ..jobs.ended()? });
         let message = v1::PurgeHistoryRequest { jobs };
         self.change(rpc!(HistoryServiceClient::purge_history), message).await?;
@@ -270,7 +270,7 @@ impl Client {
     }
 
     /// Returns the number of matching finished jobs, and the log position as of which they were counted.
-    pub(crate) async fn count_ended(&self, jobs: &JobSearch, purgeable: bool) -> Result<(u64, u64)> {
+    pub(crate) async fn count_finished(&self, jobs: &JobSearch, purgeable: bool) -> Result<(u64, u64)> {
         let mut message = v1::CountHistoryRequest {
             jobs: Some(jobs.ended()?),
             page_token: String::new(),
@@ -279,7 +279,7 @@ impl Client {
         let mut count = 0;
         loop {
             let response = self
-                .ask(rpc!(HistoryServiceClient::count_history), message.clone())
+                .query(rpc!(HistoryServiceClient::count_history), message.clone())
                 .await?;
             count += response.jobs;
             if response.next_page_token.is_empty() {
@@ -293,7 +293,7 @@ impl Client {
     /// Returns the retention settings and the disk usage of the history.
     pub async fn history(&self) -> Result<HistoryInfo> {
         let response = self
-            .ask(rpc!(HistoryServiceClient::get_history), v1::GetHistoryRequest {})
+            .query(rpc!(HistoryServiceClient::get_history), v1::GetHistoryRequest {})
             .await?;
         Ok(response.history.unwrap_or_default().into())
     }

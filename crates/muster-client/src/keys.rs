@@ -121,7 +121,7 @@ impl Client {
     /// Returns the tenant to which the cluster applies this client's calls. If no tenant is configured, the API key or
     /// certificate selects it.
     pub async fn chosen_tenant(&self) -> Result<String> {
-        let caller = self.ask(rpc!(KeyServiceClient::get_caller), v1::GetCallerRequest::default());
+        let caller = self.query(rpc!(KeyServiceClient::get_caller), v1::GetCallerRequest::default());
         Ok(caller.await?.tenant)
     }
 
@@ -155,7 +155,7 @@ impl Client {
                 page_size: 1_000,
                 after: keys.last().map(|key| key.id.clone()).unwrap_or_default(),
             };
-            let response = self.ask(rpc!(KeyServiceClient::list_keys), message).await?;
+            let response = self.query(rpc!(KeyServiceClient::list_keys), message).await?;
             keys.extend(response.keys.into_iter().map(KeyInfo::from));
             if !response.more {
                 return Ok(keys);

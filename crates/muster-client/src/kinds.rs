@@ -98,7 +98,7 @@ impl Client {
                 after: all.last().map(|last| last.name.clone()).unwrap_or_default(),
                 ..v1::ListKindsRequest::default()
             };
-            let page = self.ask(rpc!(KindServiceClient::list_kinds), message).await?;
+            let page = self.query(rpc!(KindServiceClient::list_kinds), message).await?;
             all.extend(page.kinds.into_iter().map(kind));
             if !page.more {
                 return Ok(all);
@@ -137,7 +137,7 @@ impl Client {
     /// receive it. A cluster of release 0.3 reports no such problems.
     pub async fn unroutable_with_routing(&self) -> Result<Vec<(UnroutableJobs, Option<v1::RoutingProblem>)>> {
         let response = self
-            .ask(
+            .query(
                 rpc!(JobServiceClient::list_unroutable),
                 v1::ListUnroutableRequest::default(),
             )

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::Client;
 use crate::connection::rpc::rpc;
-use crate::duration::length;
+use crate::duration::duration_to_proto;
 use crate::error::{Error, Result};
 use crate::jobs::views::time;
 
@@ -40,7 +40,7 @@ impl RateLimit {
     pub(crate) fn to_proto(self) -> Result<v1::RateLimit> {
         Ok(v1::RateLimit {
             count: self.count,
-            period: Some(length("rate.period", self.period)?),
+            period: Some(duration_to_proto("rate.period", self.period)?),
             burst: self.burst,
         })
     }
@@ -354,7 +354,7 @@ impl Client {
     /// Lists the limit rules that apply to the client's tenant or, with `all_tenants`, all rules.
     pub async fn limits(&self, all_tenants: bool) -> Result<Vec<LimitInfo>> {
         let response = self
-            .ask(
+            .query(
                 rpc!(LimitServiceClient::list_limits),
                 v1::ListLimitsRequest { all_tenants },
             )
@@ -379,7 +379,7 @@ impl Client {
             level: level.to_proto(),
             name: name.to_owned(),
         };
-        let response = self.ask(rpc!(LimitServiceClient::explain_limit), message).await?;
+        let response = self.query(rpc!(LimitServiceClient::explain_limit), message).await?;
         Ok(response.into())
     }
 
@@ -400,7 +400,7 @@ impl Client {
                 page_size: 1_000,
                 after: all.last().map(|last| last.ordering_key.clone()).unwrap_or_default(),
             };
-            let page = self.ask(rpc!(QueueServiceClient::list_held_orders), message).await?;
+            let page = self.query(rpc!(QueueServiceClient::list_held_orders), message).await?;
             all.extend(page.orders.into_iter().map(|order| HeldOrder {
                 ordering_key: order.ordering_key,
                 held_by: order.held_by,

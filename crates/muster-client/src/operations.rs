@@ -32,33 +32,33 @@ macro_rules! methods {
 
 methods! {
     /// Returns the current depth and the activity during a period, grouped by tenant, queue or kind.
-    ask MonitoringServiceClient::query_stats(QueryStatsRequest) -> QueryStatsResponse;
+    query MonitoringServiceClient::query_stats(QueryStatsRequest) -> QueryStatsResponse;
     /// Returns the number of workers needed to keep the wait time of a queue or kind below a target.
-    ask MonitoringServiceClient::get_scaling_advice(GetScalingAdviceRequest) -> GetScalingAdviceResponse;
+    query MonitoringServiceClient::get_scaling_advice(GetScalingAdviceRequest) -> GetScalingAdviceResponse;
     /// Lists who paused the tenant's queues, kinds and schedules, and when.
-    ask MonitoringServiceClient::list_pauses(ListPausesRequest) -> ListPausesResponse;
+    query MonitoringServiceClient::list_pauses(ListPausesRequest) -> ListPausesResponse;
     /// Turns on debug mode for a live job, or for a kind for a limited time.
     change MonitoringServiceClient::set_debug(SetDebugRequest) -> SetDebugResponse;
     /// Lists the tenant's kinds that are in debug mode.
-    ask MonitoringServiceClient::list_debug_kinds(ListDebugKindsRequest) -> ListDebugKindsResponse;
+    query MonitoringServiceClient::list_debug_kinds(ListDebugKindsRequest) -> ListDebugKindsResponse;
     /// Creates or replaces an alert rule.
     change AlertServiceClient::set_alert_rule(SetAlertRuleRequest) -> SetAlertRuleResponse;
     /// Deletes an alert rule and its alerts.
     change AlertServiceClient::delete_alert_rule(DeleteAlertRuleRequest) -> DeleteAlertRuleResponse;
     /// Lists alert rules and their firing alerts.
-    ask AlertServiceClient::list_alerts(ListAlertsRequest) -> ListAlertsResponse;
+    query AlertServiceClient::list_alerts(ListAlertsRequest) -> ListAlertsResponse;
     /// Suppresses new alerts from a rule for a period. A duration of 0 ends the silence.
     change AlertServiceClient::silence_alert_rule(SilenceAlertRuleRequest) -> SilenceAlertRuleResponse;
     /// Sends a test notification to each destination of an alert rule.
     change AlertServiceClient::test_alert_rule(TestAlertRuleRequest) -> TestAlertRuleResponse;
     /// Returns one page of usage with its cost, and the sources of waste.
-    ask UsageServiceClient::get_usage(GetUsageRequest) -> GetUsageResponse;
+    query UsageServiceClient::get_usage(GetUsageRequest) -> GetUsageResponse;
     /// Returns the prices that are used in usage reports.
-    ask UsageServiceClient::get_prices(GetPricesRequest) -> GetPricesResponse;
+    query UsageServiceClient::get_prices(GetPricesRequest) -> GetPricesResponse;
     /// Changes the prices that are set in the request.
     change UsageServiceClient::set_prices(SetPricesRequest) -> SetPricesResponse;
     /// Returns the tenant's history quota.
-    ask UsageServiceClient::get_history_quota(GetHistoryQuotaRequest) -> GetHistoryQuotaResponse;
+    query UsageServiceClient::get_history_quota(GetHistoryQuotaRequest) -> GetHistoryQuotaResponse;
     /// Limits the total size of a tenant's finished jobs.
     change UsageServiceClient::set_history_quota(SetHistoryQuotaRequest) -> SetHistoryQuotaResponse;
     /// Starts a rollout, or changes the active one.
@@ -70,11 +70,11 @@ methods! {
     /// Deletes a rollout, so that workers receive its jobs regardless of their build.
     change RolloutServiceClient::delete_rollout(DeleteRolloutRequest) -> DeleteRolloutResponse;
     /// Lists rollouts with the results of each build.
-    ask RolloutServiceClient::list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse;
+    query RolloutServiceClient::list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse;
     /// Runs up to 100 finished jobs again, each as a new job.
     change ReplayServiceClient::replay_jobs(ReplayJobsRequest) -> ReplayJobsResponse;
     /// Creates a token with which a browser can watch one job, batch or workflow.
-    ask WatchTokenServiceClient::create_watch_token(CreateWatchTokenRequest) -> CreateWatchTokenResponse;
+    query WatchTokenServiceClient::create_watch_token(CreateWatchTokenRequest) -> CreateWatchTokenResponse;
 }
 
 impl StaleReads<'_> {
@@ -120,7 +120,7 @@ impl Client {
             id_suffix: text("id_suffix", keys.id_suffix.clone())?,
             list: Some(search.to_proto(Consistency::Linearizable)?),
         };
-        let response = self.ask(rpc!(MonitoringServiceClient::find_jobs), request).await?;
+        let response = self.query(rpc!(MonitoringServiceClient::find_jobs), request).await?;
         Ok(JobPage {
             jobs: response.jobs.into_iter().map(|job| self.job_info(job)).collect(),
             next: (!response.next_page_token.is_empty()).then_some(response.next_page_token),
@@ -133,7 +133,7 @@ impl Client {
         if search.states.is_empty() {
             search.states.push(JobState::Succeeded);
         }
-        let (jobs, as_of) = self.count_ended(&search, false).await?;
+        let (jobs, as_of) = self.count_finished(&search, false).await?;
         let selection = v1::EndedJobs {
             as_of,
             ..search.ended()?

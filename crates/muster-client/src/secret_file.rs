@@ -10,7 +10,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, String> {
     let shown = path.display();
     let failed = |error: std::io::Error| format!("{shown}: {error}");
     let mut file = File::open(path).map_err(failed)?;
-    if is_open_to_all(&file.metadata().map_err(failed)?) {
+    if is_world_accessible(&file.metadata().map_err(failed)?) {
         return Err(format!("{shown} is accessible to all users; run chmod o-rwx {shown}"));
     }
     let mut bytes = Vec::new();
@@ -30,13 +30,13 @@ pub(crate) fn utf8(text: &[u8]) -> Vec<u8> {
 }
 
 #[cfg(unix)]
-fn is_open_to_all(metadata: &std::fs::Metadata) -> bool {
+fn is_world_accessible(metadata: &std::fs::Metadata) -> bool {
     use std::os::unix::fs::PermissionsExt;
     metadata.permissions().mode() & 0o007 != 0
 }
 
 #[cfg(not(unix))]
-fn is_open_to_all(_: &std::fs::Metadata) -> bool {
+fn is_world_accessible(_: &std::fs::Metadata) -> bool {
     false
 }
 

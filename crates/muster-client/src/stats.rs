@@ -9,7 +9,7 @@ use crate::client::Client;
 use crate::connection::rpc::rpc;
 use crate::duration;
 use crate::error::Result;
-use crate::jobs::stale_reads::{Answer, Consistency, Stale, StaleReads};
+use crate::jobs::stale_reads::{Consistency, Stale, StaleReads, WithFreshness};
 use crate::jobs::views::time;
 
 /// A time series of recent job activity.
@@ -77,7 +77,12 @@ impl Client {
         Ok(self.read_stats(since, all_tenants, Consistency::Linearizable).await?.0)
     }
 
-    async fn read_stats(&self, since: Duration, all_tenants: bool, consistency: Consistency) -> Result<Answer<Stats>> {
+    async fn read_stats(
+        &self,
+        since: Duration,
+        all_tenants: bool,
+        consistency: Consistency,
+    ) -> Result<WithFreshness<Stats>> {
         let message = v1::GetStatsRequest {
             since: duration::optional("since", Some(since))?,
             all_tenants,

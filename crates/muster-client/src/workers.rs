@@ -10,7 +10,7 @@ use serde::Serialize;
 use crate::client::Client;
 use crate::connection::rpc::rpc;
 use crate::error::Result;
-use crate::jobs::stale_reads::{Answer, Consistency};
+use crate::jobs::stale_reads::{Consistency, WithFreshness};
 use crate::jobs::views::{rfc3339, time};
 
 /// A connected worker.
@@ -75,7 +75,7 @@ impl Client {
         Ok(self.read_workers(Consistency::Linearizable).await?.0)
     }
 
-    pub(crate) async fn read_workers(&self, consistency: Consistency) -> Result<Answer<Vec<WorkerInfo>>> {
+    pub(crate) async fn read_workers(&self, consistency: Consistency) -> Result<WithFreshness<Vec<WorkerInfo>>> {
         let message = v1::ListWorkersRequest {
             consistency: consistency.to_proto(),
         };

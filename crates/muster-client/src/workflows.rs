@@ -298,7 +298,7 @@ impl ParentResult {
     }
 
     #[cfg(feature = "worker")]
-    pub(crate) fn opened(parent: v1::ParentResult, tenant: &str, codec: &Codec) -> Self {
+    pub(crate) fn decrypt_from_proto(parent: v1::ParentResult, tenant: &str, codec: &Codec) -> Self {
         let mut job = v1::Job {
             tenant: tenant.to_owned(),
             kind: parent.kind,
@@ -347,7 +347,7 @@ impl Client {
     /// finished workflows.
     pub async fn workflow(&self, id: JobId) -> Result<WorkflowInfo> {
         let message = v1::GetWorkflowRequest { id: id.to_string() };
-        let response = self.ask(rpc!(WorkflowServiceClient::get_workflow), message).await?;
+        let response = self.query(rpc!(WorkflowServiceClient::get_workflow), message).await?;
         let mut workflow = response.workflow.unwrap_or_default();
         for member in &mut workflow.members {
             let mut job = v1::Job {
@@ -374,7 +374,7 @@ impl Client {
                 page_size: PAGE.min(u32::try_from(left).unwrap_or(PAGE)),
                 after: workflows.last().map(|last| last.id.clone()).unwrap_or_default(),
             };
-            let response = self.ask(rpc!(WorkflowServiceClient::list_workflows), message).await?;
+            let response = self.query(rpc!(WorkflowServiceClient::list_workflows), message).await?;
             workflows.extend(response.workflows.into_iter().map(WorkflowInfo::from));
             if !response.more {
                 return Ok(workflows);

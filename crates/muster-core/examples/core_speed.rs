@@ -104,7 +104,7 @@ impl Load {
                 self.next += 0x9_e377_9b97_f4a7_c15f;
                 let number = (self.next >> 3) as usize;
                 let tenant = &self.tenants[number % self.tenants.len()];
-                let own = self.named.then(|| Name::from(format!("name-{number}")));
+                let job_key = self.named.then(|| Name::from(format!("name-{number}")));
                 let key = (!self.keys.is_empty()).then(|| LimitKey {
                     key: Arc::from(&*self.keys[number % self.keys.len()]),
                     cost: 1,
@@ -123,7 +123,7 @@ impl Load {
                     },
                     priority: Priority::Normal,
                     available_at: 0,
-                    idempotency_key: own.clone(),
+                    idempotency_key: job_key.clone(),
                     options: JobOptions {
                         limits: JobLimits {
                             keys: key.into_iter().collect(),
@@ -132,7 +132,7 @@ impl Load {
                         ..JobOptions::default()
                     }
                     .into(),
-                    ordering: own.map(|key| {
+                    ordering: job_key.map(|key| {
                         Box::new(OrderingKey {
                             key,
                             policy: OrderingPolicy::SkipDead,
@@ -230,9 +230,9 @@ fn new_class(load: &mut Load) -> Duration {
     let session = SessionId(8);
     let both = [load.open(session.0, 9_999), Command::CloseSession { session }];
     let times = both.map(|command| {
-        let begun = Instant::now();
+        let start = Instant::now();
         load.apply(vec![command]);
-        begun.elapsed()
+        start.elapsed()
     });
     times[0].max(times[1])
 }
@@ -244,9 +244,9 @@ fn measure(backlog: usize, tenants: usize, keys: usize, named: usize) {
     let mut longest = Duration::ZERO;
     for round in 0..backlog / BATCH {
         let jobs = load.jobs();
-        let begun = Instant::now();
+        let start = Instant::now();
         load.apply(jobs);
-        longest = longest.max(begun.elapsed());
+        longest = longest.max(start.elapsed());
         if round % 50 == 0 {
             load.core.take_changes();
         }
@@ -264,10 +264,10 @@ fn measure(backlog: usize, tenants: usize, keys: usize, named: usize) {
         load.apply(jobs);
         let accepted = thread_time();
         load.apply(reports);
-        let ended = thread_time();
+        let finished = thread_time();
         if round >= 50 {
             accepting += accepted.saturating_sub(from);
-            running += ended.saturating_sub(accepted);
+            running += finished.saturating_sub(accepted);
         }
         if round % 50 == 0 {
             load.core.take_changes();

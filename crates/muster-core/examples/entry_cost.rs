@@ -221,7 +221,7 @@ impl Log {
     /// Applies `entries` entries that each handle one plain job, and returns the mean CPU time per entry.
     fn turn(&mut self, entries: u32) -> Duration {
         self.core.take_changes();
-        let begun = thread_time();
+        let start_time = thread_time();
         for _ in 0..entries {
             let mut job = self.job(0);
             job.queue = "plain".into();
@@ -229,7 +229,7 @@ impl Log {
             self.running = self.apply(vec![finished, Command::Enqueue(job.into())]);
             assert!(self.running.is_some(), "the plain job starts in its entry");
         }
-        thread_time().saturating_sub(begun) / entries
+        thread_time().saturating_sub(start_time) / entries
     }
 }
 

@@ -42,7 +42,7 @@ struct Log {
     ids: u128,
     running: Vec<Assignment>,
     credits: u64,
-    ended: u64,
+    finished: u64,
     unwritten: u64,
     spent: Duration,
 }
@@ -109,7 +109,7 @@ impl Log {
         for event in applied.events {
             match event {
                 Event::Assigned(assignment) => self.running.push(*assignment),
-                Event::JobEnded(_) => self.ended += 1,
+                Event::JobEnded(_) => self.finished += 1,
                 _ => {}
             }
         }
@@ -195,7 +195,7 @@ impl Log {
         self.spent = Duration::ZERO;
     }
 
-    fn bring(&mut self, source: Source, jobs: usize) {
+    fn create_jobs(&mut self, source: Source, jobs: usize) {
         self.now += PERIOD;
         match source {
             Source::Plain | Source::Parent => self.apply_each(jobs, |log| Command::Enqueue(log.job().into())),
@@ -318,12 +318,12 @@ impl Log {
 fn measure(source: Source, backlog: usize, jobs: usize) -> f64 {
     let mut log = Log::new();
     log.prepare(source, backlog);
-    while log.ended < jobs as u64 {
-        log.bring(source, backlog);
+    while log.finished < jobs as u64 {
+        log.create_jobs(source, backlog);
         assert_eq!(log.core.live().total(), backlog as u64);
         log.work(if source == Source::Parent { 9 * backlog } else { 0 });
     }
-    log.spent.as_nanos() as f64 / log.ended as f64
+    log.spent.as_nanos() as f64 / log.finished as f64
 }
 
 /// Returns the minimum, median and maximum.

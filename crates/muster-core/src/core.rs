@@ -141,7 +141,7 @@ pub(crate) struct Entry {
     pub(crate) freed_schedules: Vec<ScheduleId>,
     /// Whether a job for which a gate is shut may have become unable to start, so that the shut gates must be checked
     /// again.
-    pub(crate) may_stick: bool,
+    pub(crate) recheck_shut_gates: bool,
     /// Whether the current command is a duplicate of an earlier command.
     pub(crate) repeat: bool,
     /// The positions of the duplicate commands in this entry.
@@ -260,7 +260,7 @@ impl Core {
 
     /// Returns the earliest replicated time at which a `Tick` would have an effect.
     pub fn next_due(&self) -> Option<Timestamp> {
-        if self.dispatch.has_work() || self.batches.are_swept() {
+        if self.dispatch.has_work() || self.batches.has_pending_sweep() {
             return Some(self.meta.now);
         }
         let others = self.dispatch.first_timer().into_iter().chain(self.unique.first_end());

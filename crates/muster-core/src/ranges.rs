@@ -46,9 +46,9 @@ pub const SLOTS: RangeInclusive<u32> = 1..=256;
 /// The number of rate tokens that a start consumes.
 pub const COST: RangeInclusive<u32> = 1..=1_000_000;
 /// A finite retention period for finished jobs: up to 3,650 days.
-pub const KEPT: RangeInclusive<Millis> = 1..=3_650 * 24 * 3_600_000;
+pub const RETENTION: RangeInclusive<Millis> = 1..=3_650 * 24 * 3_600_000;
 /// The maximum number of retention rules of a tenant or of the cluster.
-pub const KEEP_RULES_MAX: usize = 64;
+pub const RETENTION_RULES_MAX: usize = 64;
 /// The maximum number of jobs in one cancel command.
 pub const CANCELS_MAX: usize = 1_000;
 /// The grace period of a running job after cancellation is requested.
@@ -64,7 +64,7 @@ pub const GRACES_MAX: usize = 1_000;
 /// The maximum number of queues per tenant that have defaults. The same limit applies separately to kinds.
 pub const DEFAULTS_MAX: usize = 1_000;
 /// The retention period of audit records: 1 to 3,650 days.
-pub const AUDIT_KEPT: RangeInclusive<Millis> = 24 * 3_600_000..=3_650 * 24 * 3_600_000;
+pub const AUDIT_RETENTION: RangeInclusive<Millis> = 24 * 3_600_000..=3_650 * 24 * 3_600_000;
 /// The size limit of the audit log: 1 MiB to 1 TiB.
 pub const AUDIT_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 40;
 /// The percentage of the file system that the history may use.
@@ -104,13 +104,13 @@ pub const BATCH_DEPTH_MAX: usize = 8;
 /// The maximum number of event rules per tenant.
 pub const EVENT_RULES_MAX: usize = 1_000;
 /// The maximum number of event rules for one event name.
-pub const RULES_OF_EVENT_MAX: usize = 100;
+pub const RULES_PER_EVENT_MAX: usize = 100;
 /// The maximum number of jobs that wait for one event name and key.
 pub const WAITERS_MAX: usize = 10_000;
 /// The maximum size of an event's payload multiplied by the number of jobs that receive it.
 pub const EVENT_BYTES_MAX: usize = 64 << 20;
 /// The maximum time for which an event is retained for jobs that are enqueued later.
-pub const EVENT_KEPT_MAX: Millis = 24 * 3_600_000;
+pub const EVENT_RETENTION_MAX: Millis = 24 * 3_600_000;
 
 /// The smallest quota on a tenant's history, in bytes.
 pub const HISTORY_QUOTA_MIN: u64 = 64 << 10;
@@ -169,11 +169,11 @@ impl OutOfRange {
 }
 
 impl From<OutOfRange> for Refusal {
-    fn from(fault: OutOfRange) -> Self {
+    fn from(error: OutOfRange) -> Self {
         Self::OutOfRange {
-            field: fault.field.into(),
-            value: fault.value.into(),
-            allowed: fault.allowed.into(),
+            field: error.field.into(),
+            value: error.value.into(),
+            allowed: error.allowed.into(),
         }
     }
 }
@@ -195,9 +195,9 @@ fn check_if_any(field: &str, value: u32, range: &RangeInclusive<u32>) -> Result<
     if value == 0 {
         return Ok(());
     }
-    check(field, value, range).map_err(|fault| OutOfRange {
-        allowed: format!("{}, or 0 for none", fault.allowed),
-        ..fault
+    check(field, value, range).map_err(|error| OutOfRange {
+        allowed: format!("{}, or 0 for none", error.allowed),
+        ..error
     })
 }
 
@@ -227,7 +227,7 @@ impl TenantSettings {
         check_if_any("quota.schedules_max", self.quota.schedules_max, &SCHEDULES)?;
         let rate = self.quota.enqueue_rate.as_ref();
         rate.map_or(Ok(()), RateLimit::check)
-            .map_err(|fault| fault.within("quota.enqueue_rate"))
+            .map_err(|error| error.within("quota.enqueue_rate"))
     }
 }
 
@@ -240,10 +240,10 @@ impl SetHistory {
 }
 
 fn check_retention(rules: &[Keep]) -> Result<(), OutOfRange> {
-    if rules.len() > KEEP_RULES_MAX {
+    if rules.len() > RETENTION_RULES_MAX {
         let (given, allowed) = (
             format!("a list of {}", rules.len()),
-            format!("at most {KEEP_RULES_MAX}"),
+            format!("at most {RETENTION_RULES_MAX}"),
         );
         return Err(OutOfRange::new("retention.rules", given, &allowed));
     }
@@ -253,7 +253,7 @@ fn check_retention(rules: &[Keep]) -> Result<(), OutOfRange> {
             let given = format!("{state:?}").to_lowercase();
             return Err(OutOfRange::new("state", given, "a final state").within(&path));
         }
-        if rule.time != 0 && !KEPT.contains(&rule.time) {
+        if rule.time != 0 && !RETENTION.contains(&rule.time) {
             return Err(
                 OutOfRange::new("time", rule.time, "1 ms to 3650 days, or no value to keep jobs forever").within(&path),
             );
@@ -298,7 +298,7 @@ impl LimitRule {
         check_if_any("concurrency", self.concurrency, &CONCURRENCY)?;
         let rate = self.rate.as_ref();
         rate.map_or(Ok(()), RateLimit::check)
-            .map_err(|fault| fault.within("rate"))
+            .map_err(|error| error.within("rate"))
     }
 }
 
@@ -358,7 +358,7 @@ impl ScheduleSpec {
                 "no value; use a delay to start the job after its tick",
             ));
         }
-        self.job.check_template().map_err(|fault| fault.within("job"))
+        self.job.check_template().map_err(|error| error.within("job"))
     }
 }
 

@@ -381,7 +381,7 @@ impl Harness {
     pub(crate) fn redrive(&mut self, old: &JobRow, id: u128) -> Reply {
         self.one(Command::Redrive {
             from: old.spec.id,
-            spec: Box::new(old.revived(JobId(id), 1, u64::MAX, self.core.level())),
+            spec: Box::new(old.redriven(JobId(id), 1, u64::MAX, self.core.level())),
             by: 0,
         })
     }

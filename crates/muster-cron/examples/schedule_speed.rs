@@ -18,7 +18,7 @@ use muster_core::{
 };
 
 /// The number of schedules in one of the leader's commands, as in `muster-node`.
-const TOGETHER: usize = 500;
+const SCHEDULES_PER_COMMAND: usize = 500;
 const BEGIN: Timestamp = 1_767_225_600_000;
 
 fn spec() -> ScheduleSpec {
@@ -85,20 +85,20 @@ impl Log {
 
     /// Advances all due schedules, as the leader does. Returns the time spent computing ticks, the time spent in
     /// `apply`, and the number of schedules.
-    fn look(&mut self) -> (Duration, Duration, usize) {
+    fn advance_due(&mut self) -> (Duration, Duration, usize) {
         let (mut found, mut applied, mut count) = (Duration::ZERO, Duration::ZERO, 0);
         loop {
-            let begun = Instant::now();
-            let due = self.core.due_schedules(self.now, TOGETHER);
+            let started = Instant::now();
+            let due = self.core.due_schedules(self.now, SCHEDULES_PER_COMMAND);
             if due.is_empty() {
                 return (found, applied, count);
             }
             let command = ScheduleCommand::Advance(due.iter().map(|due| muster_cron::advance(due, self.now)).collect());
-            found += begun.elapsed();
+            found += started.elapsed();
             count += due.len();
-            let begun = Instant::now();
+            let started = Instant::now();
             self.apply(vec![command.into()]);
-            applied += begun.elapsed();
+            applied += started.elapsed();
         }
     }
 }
@@ -137,13 +137,13 @@ fn main() {
     }
     let each = |bytes: u64| bytes / number;
     println!("{number} schedules: {} bytes each", each(resident() - before));
-    let told = |what: &str, (found, applied, count): (Duration, Duration, usize)| {
+    let report = |what: &str, (found, applied, count): (Duration, Duration, usize)| {
         println!("{what}: {count} schedules, instants {found:?}, apply {applied:?}");
     };
-    told("first look", log.look());
+    report("first look", log.advance_due());
     log.now = log.core.next_schedule().unwrap();
     assert!(log.now > BEGIN && log.now != NEVER);
-    told("all tick at once", log.look());
+    report("all tick at once", log.advance_due());
     println!(
         "{} jobs live, {} bytes each in all",
         log.core.live().total(),

@@ -6,7 +6,7 @@ use crate::times::Times;
 
 /// The maximum number of ticks within [`LATE`] at one tick per second, plus one more to detect whether earlier ticks
 /// exist.
-const IN_TIME: usize = (LATE / 1_000) as usize + 2;
+const ON_TIME_TICKS_MAX: usize = (LATE / 1_000) as usize + 2;
 
 /// Determines which ticks of a schedule must run at the wall-clock time `now`, which were missed, and when the next
 /// tick is due.
@@ -42,31 +42,31 @@ pub fn advance(due: &DueSchedule, now: Timestamp) -> Advance {
         CatchUp::Last { .. } => 1,
         CatchUp::All { max } => max as usize,
     };
-    let most = IN_TIME + catch_up + (row.spec.jitter / 1_000) as usize;
-    let mut come: Vec<Timestamp> = times.latest(due.done, now, most).into();
+    let most = ON_TIME_TICKS_MAX + catch_up + (row.spec.jitter / 1_000) as usize;
+    let mut due_ticks: Vec<Timestamp> = times.latest(due.done, now, most).into();
     // The stored next tick was computed with the cluster's active zone rules, so it applies even if this version has
     // older rules.
-    if come.len() < most && come.first().is_none_or(|earliest| *earliest > first) {
-        come.insert(0, first);
+    if due_ticks.len() < most && due_ticks.first().is_none_or(|earliest| *earliest > first) {
+        due_ticks.insert(0, first);
     }
     // Ticks run in order, so a tick that jitter delays also delays the later ticks.
-    if let Some(first) = come.iter().position(|instant| row.due(*instant) > now) {
-        come.truncate(first);
+    if let Some(first) = due_ticks.iter().position(|instant| row.due(*instant) > now) {
+        due_ticks.truncate(first);
     }
-    let last = come.last().copied().unwrap_or(first);
+    let last = due_ticks.last().copied().unwrap_or(first);
     // Only the leading ticks can be late, so a tick does not become late by waiting behind a delayed one.
     let is_late = |instant: &&Timestamp| row.due(**instant).saturating_add(LATE) < now;
-    let late = come.iter().take_while(is_late).count();
+    let late = due_ticks.iter().take_while(is_late).count();
     let runs_late = match row.spec.catch_up {
         CatchUp::None => 0,
         CatchUp::Last { within } => {
-            let recent = late > 0 && row.due(come[late - 1]).saturating_add(within) >= now;
-            usize::from(late == come.len() && recent)
+            let recent = late > 0 && row.due(due_ticks[late - 1]).saturating_add(within) >= now;
+            usize::from(late == due_ticks.len() && recent)
         }
         CatchUp::All { max } => late.min(max as usize),
     };
-    let run = come.split_off(late - runs_late);
-    found.missed = come.last().map(|last| (first, *last));
+    let run = due_ticks.split_off(late - runs_late);
+    found.missed = due_ticks.last().map(|last| (first, *last));
     found.run = run;
     found.next = times.after(last).unwrap_or(NEVER);
     found

@@ -212,8 +212,8 @@ fn patterns_support_names_seconds_and_month_positions() {
         ("", "UTC", "cron"),
         ("0 2 * * *", "Europe/Berlim", "zone"),
     ] {
-        let refused = Times::of(&cron(pattern, zone), vec![]).expect_err(pattern);
-        assert_eq!(refused.field, field, "{pattern:?} in {zone}");
+        let error = Times::of(&cron(pattern, zone), vec![]).expect_err(pattern);
+        assert_eq!(error.field, field, "{pattern:?} in {zone}");
     }
     let never = Times::of(&cron("0 * 30 2 *", "Europe/Berlin"), vec![]).expect("it reads well");
     assert_eq!(never.after(0), None);

@@ -41,11 +41,11 @@ impl Times {
     /// # Errors
     /// Fails if the pattern or the time zone is invalid. The error names the field.
     pub fn of(spec: &ScheduleSpec, except: Vec<Arc<[Day]>>) -> Result<Self, OutOfRange> {
-        let unknown = || fault("zone", &spec.zone, "an IANA time zone such as Europe/Berlin, or UTC");
+        let unknown = || out_of_range("zone", &spec.zone, "an IANA time zone such as Europe/Berlin, or UTC");
         Ok(Self {
             pattern: match &spec.timing {
                 Timing::Every { period } => Pattern::Every((*period).max(1)),
-                Timing::Cron { pattern, rule_by_times } => read(pattern, *rule_by_times)?,
+                Timing::Cron { pattern, rule_by_times } => parse_pattern(pattern, *rule_by_times)?,
             },
             zone: zone(&spec.zone).ok_or_else(unknown)?,
             starts_at: spec.starts_at,
@@ -62,7 +62,7 @@ impl Times {
             if self.ends_at != 0 && found >= self.ends_at {
                 return None;
             }
-            let Some(next_day) = self.left_out(found) else {
+            let Some(next_day) = self.skip_excluded_day(found) else {
                 return Some(found);
             };
             after = next_day?.max(found + 1) - 1;
@@ -96,7 +96,7 @@ impl Times {
         clippy::option_option,
         reason = "a day that is not left out, and one that nothing follows"
     )]
-    fn left_out(&self, at: Timestamp) -> Option<Option<Timestamp>> {
+    fn skip_excluded_day(&self, at: Timestamp) -> Option<Option<Timestamp>> {
         if self.except.is_empty() {
             return None;
         }
@@ -121,10 +121,10 @@ impl Times {
     /// Returns the next tick of a `Fixed` pattern. Wall-clock times have the same order as their first occurrences, so
     /// the first match after `after` is the next tick.
     fn fixed(&self, cron: &Cron, after: Instant) -> Option<Instant> {
-        let mut shown = self.zone.to_datetime(after);
+        let mut wall_clock = self.zone.to_datetime(after);
         loop {
-            shown = cron.find_next_occurrence(&shown, false).ok()?;
-            let found = first_instant(&self.zone, shown)?;
+            wall_clock = cron.find_next_occurrence(&wall_clock, false).ok()?;
+            let found = first_instant(&self.zone, wall_clock)?;
             if found > after {
                 return Some(found);
             }
@@ -138,8 +138,8 @@ impl Times {
         loop {
             let offset = self.zone.to_offset(from);
             let change = self.zone.following(from).next().map(|change| change.timestamp());
-            let shown = cron.find_next_occurrence(&offset.to_datetime(from), inclusive).ok()?;
-            let found = offset.to_timestamp(shown).ok()?;
+            let wall_clock = cron.find_next_occurrence(&offset.to_datetime(from), inclusive).ok()?;
+            let found = offset.to_timestamp(wall_clock).ok()?;
             match change {
                 Some(change) if change <= found => (from, inclusive) = (change, true),
                 _ => return Some(found),
@@ -148,8 +148,8 @@ impl Times {
     }
 }
 
-fn read(text: &str, rule_by_times: bool) -> Result<Pattern, OutOfRange> {
-    let cron = parse(text).map_err(|allowed| fault("cron", text, &allowed))?;
+fn parse_pattern(text: &str, rule_by_times: bool) -> Result<Pattern, OutOfRange> {
+    let cron = parse(text).map_err(|allowed| out_of_range("cron", text, &allowed))?;
     let follows_elapsed_time = if rule_by_times {
         let fields = &cron.pattern;
         fields.hours.values().len() == 24 || fields.minutes.values().len() > 1 || fields.seconds.values().len() > 1
@@ -166,7 +166,7 @@ fn read(text: &str, rule_by_times: bool) -> Result<Pattern, OutOfRange> {
     })
 }
 
-fn fault(field: &str, value: &str, allowed: &str) -> OutOfRange {
+fn out_of_range(field: &str, value: &str, allowed: &str) -> OutOfRange {
     OutOfRange {
         field: field.to_owned(),
         value: format!("{value:?}"),
@@ -180,7 +180,7 @@ fn fault(field: &str, value: &str, allowed: &str) -> OutOfRange {
 /// # Errors
 /// Fails if the jitter is too large or the pattern is invalid.
 pub fn check_jitter(spec: &ScheduleSpec) -> Result<(), OutOfRange> {
-    const LOOKED_AT: usize = 100;
+    const TICKS_CHECKED: usize = 100;
     if spec.jitter == 0 {
         return Ok(());
     }
@@ -191,11 +191,11 @@ pub fn check_jitter(spec: &ScheduleSpec) -> Result<(), OutOfRange> {
         ..Times::of(spec, Vec::new())?
     };
     let instants = std::iter::successors(times.after(0), |last| times.after(*last));
-    let instants: Vec<Timestamp> = instants.take(LOOKED_AT).collect();
+    let instants: Vec<Timestamp> = instants.take(TICKS_CHECKED).collect();
     match instants.windows(2).map(|pair| pair[1] - pair[0]).min() {
         Some(gap) if spec.jitter > gap => {
             let allowed = format!("at most {gap} ms, the shortest interval between two ticks");
-            Err(fault("jitter", &format!("{} ms", spec.jitter), &allowed))
+            Err(out_of_range("jitter", &format!("{} ms", spec.jitter), &allowed))
         }
         _ => Ok(()),
     }

@@ -15,33 +15,33 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 pub(crate) struct File {
-    kind: &'static str,
+    content_type: &'static str,
     plain: Bytes,
     /// The content in gzip format, compressed on first use. Empty if compression failed.
-    packed: OnceLock<Bytes>,
+    gzipped: OnceLock<Bytes>,
     /// A hash of the content, used in the `ETag` so that browsers can revalidate a cached copy.
     tag: String,
 }
 
 impl File {
-    pub(crate) fn new(kind: &'static str, content: &'static [u8]) -> Arc<Self> {
+    pub(crate) fn new(content_type: &'static str, content: &'static [u8]) -> Arc<Self> {
         Arc::new(Self {
-            kind,
+            content_type,
             plain: Bytes::from_static(content),
-            packed: OnceLock::new(),
+            gzipped: OnceLock::new(),
             tag: blake3::hash(content).to_hex()[..16].to_owned(),
         })
     }
 
-    pub(crate) fn answer(&self, asked: &HeaderMap) -> Response<Body> {
+    pub(crate) fn respond(&self, request_headers: &HeaderMap) -> Response<Body> {
         let has = |name, part: &str| {
-            let mut values = asked.get_all(name).iter();
+            let mut values = request_headers.get_all(name).iter();
             values.any(|value| value.to_str().is_ok_and(|value| value.contains(part)))
         };
-        let gzip = self.packed.get_or_init(|| pack(&self.plain).unwrap_or_default());
-        let packed = !gzip.is_empty() && has(header::ACCEPT_ENCODING, "gzip");
-        let form = if packed { "gzip" } else { "plain" };
-        let answer = Response::builder()
+        let gzip = self.gzipped.get_or_init(|| compress(&self.plain).unwrap_or_default());
+        let use_gzip = !gzip.is_empty() && has(header::ACCEPT_ENCODING, "gzip");
+        let form = if use_gzip { "gzip" } else { "plain" };
+        let response = Response::builder()
             .header(header::ETAG, format!("\"{}-{form}\"", self.tag))
             // The next version of Muster serves different files at the same URLs.
             .header(header::CACHE_CONTROL, "no-cache")
@@ -51,23 +51,23 @@ impl File {
             .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
             .header(header::REFERRER_POLICY, "no-referrer");
         if has(header::IF_NONE_MATCH, &self.tag) {
-            return finish(answer.status(StatusCode::NOT_MODIFIED), Body::empty());
+            return finish(response.status(StatusCode::NOT_MODIFIED), Body::empty());
         }
-        let answer = answer.header(header::CONTENT_TYPE, self.kind);
-        if packed {
-            let answer = answer.header(header::CONTENT_ENCODING, "gzip");
-            return finish(answer, gzip.clone().into());
+        let response = response.header(header::CONTENT_TYPE, self.content_type);
+        if use_gzip {
+            let response = response.header(header::CONTENT_ENCODING, "gzip");
+            return finish(response, gzip.clone().into());
         }
-        finish(answer, self.plain.clone().into())
+        finish(response, self.plain.clone().into())
     }
 }
 
 /// Builds the response. The builder fails only on invalid headers, and all headers set here are valid.
-fn finish(answer: Builder, body: Body) -> Response<Body> {
-    answer.body(body).unwrap_or_default()
+fn finish(response: Builder, body: Body) -> Response<Body> {
+    response.body(body).unwrap_or_default()
 }
 
-fn pack(content: &[u8]) -> std::io::Result<Bytes> {
+fn compress(content: &[u8]) -> std::io::Result<Bytes> {
     let mut packer = GzEncoder::new(Vec::new(), Compression::best());
     packer.write_all(content)?;
     Ok(packer.finish()?.into())

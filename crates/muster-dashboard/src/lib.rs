@@ -75,6 +75,6 @@ fn add(router: Router, path: &str, file: &Arc<File>) -> Router {
     let file = Arc::clone(file);
     router.route(
         path,
-        get(move |headers: HeaderMap| std::future::ready(file.answer(&headers))),
+        get(move |headers: HeaderMap| std::future::ready(file.respond(&headers))),
     )
 }

@@ -10,31 +10,31 @@ use tower::ServiceExt as _;
 
 use super::{PAGES, router};
 
-async fn get(path: &str, asked: &[(&str, &str)]) -> Response<Body> {
+async fn get(path: &str, headers: &[(&str, &str)]) -> Response<Body> {
     let mut request = Request::get(path);
-    for (name, value) in asked {
+    for (name, value) in headers {
         request = request.header(*name, *value);
     }
     let request = request.body(Body::empty()).expect("a request");
-    let Ok(answer) = router().oneshot(request).await;
-    answer
+    let Ok(response) = router().oneshot(request).await;
+    response
 }
 
-async fn bytes(answer: Response<Body>) -> Vec<u8> {
-    answer.into_body().collect().await.expect("a body").to_bytes().into()
+async fn bytes(response: Response<Body>) -> Vec<u8> {
+    response.into_body().collect().await.expect("a body").to_bytes().into()
 }
 
 #[tokio::test]
 async fn every_page_serves_the_same_document() {
     for path in PAGES {
-        let answer = get(path, &[]).await;
-        assert_eq!(answer.status(), StatusCode::OK, "{path}");
+        let response = get(path, &[]).await;
+        assert_eq!(response.status(), StatusCode::OK, "{path}");
         assert!(
-            answer.headers()[header::CONTENT_SECURITY_POLICY]
+            response.headers()[header::CONTENT_SECURITY_POLICY]
                 .to_str()
                 .is_ok_and(|policy| policy.starts_with("default-src 'none'; script-src 'self';")),
         );
-        assert_eq!(bytes(answer).await, include_bytes!("../built/index.html"), "{path}");
+        assert_eq!(bytes(response).await, include_bytes!("../built/index.html"), "{path}");
     }
     assert_eq!(get("/elsewhere", &[]).await.status(), StatusCode::NOT_FOUND);
 }
@@ -43,10 +43,10 @@ async fn every_page_serves_the_same_document() {
 async fn first_page_load_is_small_and_cacheable() {
     let mut all = 0;
     for path in ["/", "/assets/app.js", "/assets/app.css", "/assets/icon.svg"] {
-        let answer = get(path, &[("accept-encoding", "gzip, br")]).await;
-        assert_eq!(answer.headers()[header::CONTENT_ENCODING], "gzip", "{path}");
-        let tag = answer.headers()[header::ETAG].to_str().expect("a tag").to_owned();
-        all += bytes(answer).await.len();
+        let response = get(path, &[("accept-encoding", "gzip, br")]).await;
+        assert_eq!(response.headers()[header::CONTENT_ENCODING], "gzip", "{path}");
+        let tag = response.headers()[header::ETAG].to_str().expect("a tag").to_owned();
+        all += bytes(response).await.len();
         let again = get(path, &[("accept-encoding", "gzip, br"), ("if-none-match", &tag)]).await;
         assert_eq!(again.status(), StatusCode::NOT_MODIFIED, "{path}");
         assert!(bytes(again).await.is_empty(), "{path}");

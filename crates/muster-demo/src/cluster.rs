@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 /// Maximum time from starting the processes to the first leader, sized for a slow machine. A process that exits is
 /// detected immediately.
-const START_TIME: Duration = Duration::from_mins(2);
+const STARTUP_TIMEOUT: Duration = Duration::from_mins(2);
 const LOG_LINES: usize = 20;
 
 /// The running nodes. Dropping this value kills each node by its process id.
@@ -125,7 +125,7 @@ impl Cluster {
 
     /// Waits for the first leader.
     pub async fn leader(&mut self, client: &Client) -> Result<u64> {
-        let deadline = Instant::now() + START_TIME;
+        let deadline = Instant::now() + STARTUP_TIMEOUT;
         loop {
             self.check()?;
             if let Ok(status) = client.cluster_status().await
@@ -134,7 +134,7 @@ impl Cluster {
                 return Ok(leader);
             }
             if Instant::now() >= deadline {
-                bail!("no leader was elected within {START_TIME:?}");
+                bail!("no leader was elected within {STARTUP_TIMEOUT:?}");
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

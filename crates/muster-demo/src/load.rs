@@ -29,7 +29,7 @@ const PULSES_AT_ONCE: usize = 1_000;
 pub struct Load {
     pub client: Client,
     pub record: Record,
-    pub patience: RunTimeout,
+    pub run_timeout: RunTimeout,
     /// The number of files whose result has arrived.
     pub results: Arc<AtomicU64>,
 }
@@ -43,30 +43,30 @@ pub struct Results {
 }
 
 impl Load {
-    fn left(&self) -> Duration {
-        self.patience.left(self.client.tenant() == PULSES)
+    fn time_left(&self) -> Duration {
+        self.run_timeout.time_left(self.client.tenant() == PULSES)
     }
 
     /// Retries a call while its outcome is unknown or the cluster is unavailable, until the run times out. The call
     /// must use the same id each time.
-    async fn until_answered<T, F: Future<Output = Result<T, Error>>>(&self, call: impl Fn() -> F) -> Result<T, Error> {
+    async fn with_retries<T, F: Future<Output = Result<T, Error>>>(&self, call: impl Fn() -> F) -> Result<T, Error> {
         loop {
             match call().await {
-                Err(Error::Unknown(_)) if !self.left().is_zero() => {}
+                Err(Error::Unknown(_)) if !self.time_left().is_zero() => {}
                 Err(Error::NotDone(reason))
-                    if reason.code == muster_client::Code::Unavailable && !self.left().is_zero() => {}
+                    if reason.code == muster_client::Code::Unavailable && !self.time_left().is_zero() => {}
                 answer => return answer,
             }
-            self.record.repeated();
+            self.record.record_retry();
         }
     }
 
     async fn wait<J: Job>(&self, id: JobId) -> Result<J::Output> {
         loop {
-            match self.client.wait_output::<J>(id, self.left()).await {
+            match self.client.wait_output::<J>(id, self.time_left()).await {
                 // Other jobs have made progress in the meantime, so keep waiting.
-                Err(Error::StillLive { .. }) if !self.left().is_zero() => {}
-                Err(error @ Error::StillLive { .. }) => return Err(error).context(self.patience.why_over()),
+                Err(Error::StillLive { .. }) if !self.time_left().is_zero() => {}
+                Err(error @ Error::StillLive { .. }) => return Err(error).context(self.run_timeout.expiry_reason()),
                 ended => return ended.with_context(|| format!("waiting for job {id} of kind {}", J::KIND)),
             }
         }
@@ -85,11 +85,11 @@ impl Load {
         for at in 0..group.files.len() {
             workflow = workflow.after(format!("file-{at}"), Need::Succeeded);
         }
-        let run = self.until_answered(|| self.client.run_workflow(workflow.clone())).await;
+        let run = self.with_retries(|| self.client.run_workflow(workflow.clone())).await;
         let id = run
             .with_context(|| format!("running the workflow of {}", group.name))?
             .id;
-        let members = self.until_answered(|| self.client.workflow(id)).await?.members;
+        let members = self.with_retries(|| self.client.workflow(id)).await?.members;
         let mut jobs = members
             .iter()
             .map(|member| member.job.parse())
@@ -141,7 +141,7 @@ impl Load {
             .map(|number| async move {
                 let pulse = Pulse { number };
                 let id = JobId::new();
-                let enqueued = self.until_answered(|| self.client.enqueue_with(pulse.clone(), Enqueue::new().id(id)));
+                let enqueued = self.with_retries(|| self.client.enqueue_with(pulse.clone(), Enqueue::new().id(id)));
                 enqueued.await.context("enqueueing a pulse")?;
                 self.record.acknowledged(id, self.client.tenant());
                 anyhow::Ok(u64::from(self.wait::<Pulse>(id).await? != pulse.answer()))

@@ -24,12 +24,12 @@ use clap::Parser;
 #[tokio::main]
 async fn main() -> ExitCode {
     let args = args::Args::parse();
-    let ended = tokio::select! {
-        ended = run::run(args) => ended,
+    let result = tokio::select! {
+        result = run::run(args) => result,
         // Returning from this function kills the nodes and removes their data.
         () = muster_client::shutdown_signal() => Err(anyhow::anyhow!("interrupted")),
     };
-    match ended {
+    match result {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {

@@ -14,7 +14,7 @@ pub fn longest_gap(acknowledged: &[Acknowledged]) -> (Duration, Duration) {
 }
 
 /// Returns the largest number of timestamps that fall within any one-second window.
-pub fn most_in_a_second(times_ms: &[u64]) -> usize {
+pub fn peak_per_second(times_ms: &[u64]) -> usize {
     let mut times = times_ms.to_vec();
     times.sort_unstable();
     let mut first = 0;
@@ -29,7 +29,7 @@ pub fn most_in_a_second(times_ms: &[u64]) -> usize {
 }
 
 /// Counts the jobs that ran more than once.
-pub fn run_again(executions: &[Execution]) -> usize {
+pub fn count_reruns(executions: &[Execution]) -> usize {
     let mut runs: HashMap<_, u32> = HashMap::new();
     for execution in executions {
         *runs.entry(execution.job).or_default() += 1;
@@ -144,9 +144,9 @@ mod tests {
 
     #[test]
     fn one_second_window_excludes_its_end() {
-        assert_eq!(most_in_a_second(&[0, 999, 1_000]), 2);
-        assert_eq!(most_in_a_second(&[5, 5, 5, 2_000]), 3);
-        assert_eq!(most_in_a_second(&[]), 0);
+        assert_eq!(peak_per_second(&[0, 999, 1_000]), 2);
+        assert_eq!(peak_per_second(&[5, 5, 5, 2_000]), 3);
+        assert_eq!(peak_per_second(&[]), 0);
     }
 
     #[test]
@@ -158,7 +158,7 @@ mod tests {
             execution(a, "t", 2, 3),
             execution(a, "t", 4, 5),
         ];
-        assert_eq!(run_again(&list), 1);
+        assert_eq!(count_reruns(&list), 1);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::tenants::PULSES;
 #[derive(Clone)]
 pub struct Record {
     /// The origin of all recorded times.
-    begun: Instant,
+    started: Instant,
     events: Arc<Mutex<Events>>,
 }
 
@@ -22,15 +22,15 @@ pub struct Events {
     pub executions: Vec<Execution>,
     /// The number of calls that the demo retried with the same id, because their outcome was unknown or no node
     /// responded.
-    pub repeats: u64,
+    pub retries: u64,
     /// The time of the last acknowledgement, execution start or execution end: first for pulses, then for all other
     /// jobs.
-    moved: [Duration; 2],
+    last_progress: [Duration; 2],
 }
 
 impl Events {
-    fn moves(&mut self, tenant: &str, at: Duration) {
-        self.moved[usize::from(tenant != PULSES)] = at;
+    fn note_progress(&mut self, tenant: &str, at: Duration) {
+        self.last_progress[usize::from(tenant != PULSES)] = at;
     }
 }
 
@@ -55,19 +55,19 @@ pub struct Execution {
 impl Record {
     pub fn new(begun: Instant) -> Self {
         Self {
-            begun,
+            started: begun,
             events: Arc::default(),
         }
     }
 
     pub fn now(&self) -> Duration {
-        self.begun.elapsed()
+        self.started.elapsed()
     }
 
     pub fn acknowledged(&self, job: JobId, tenant: &str) {
         let at = self.now();
         let mut events = self.lock();
-        events.moves(tenant, at);
+        events.note_progress(tenant, at);
         events.acknowledged.push(Acknowledged {
             job,
             tenant: tenant.to_owned(),
@@ -75,15 +75,15 @@ impl Record {
         });
     }
 
-    pub fn repeated(&self) {
-        self.lock().repeats += 1;
+    pub fn record_retry(&self) {
+        self.lock().retries += 1;
     }
 
-    /// Records the start of an execution and returns its number for [`Self::ran`].
-    pub fn runs(&self, context: &Context) -> usize {
+    /// Records the start of an execution and returns its number for [`Self::record_end`].
+    pub fn record_start(&self, context: &Context) -> usize {
         let from = self.now();
         let mut events = self.lock();
-        events.moves(context.tenant(), from);
+        events.note_progress(context.tenant(), from);
         events.executions.push(Execution {
             job: context.job_id(),
             tenant: context.tenant().to_owned(),
@@ -93,20 +93,20 @@ impl Record {
         events.executions.len() - 1
     }
 
-    pub fn ran(&self, number: usize) {
+    pub fn record_end(&self, number: usize) {
         let to = self.now();
         let mut events = self.lock();
         if let Some(execution) = events.executions.get_mut(number) {
             execution.to = Some(to);
             let tenant = execution.tenant.clone();
-            events.moves(&tenant, to);
+            events.note_progress(&tenant, to);
         }
     }
 
     /// Returns the time since the last acknowledgement, execution start or execution end. Pulses count only if
     /// `with_pulses` is set.
-    pub fn still_for(&self, with_pulses: bool) -> Duration {
-        let [pulses, work] = self.lock().moved;
+    pub fn time_since_progress(&self, with_pulses: bool) -> Duration {
+        let [pulses, work] = self.lock().last_progress;
         let last = if with_pulses { pulses.max(work) } else { work };
         self.now().saturating_sub(last)
     }

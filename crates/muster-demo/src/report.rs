@@ -10,7 +10,7 @@ struct Line {
     /// The expected value, or a remark.
     expected: String,
     /// Whether the check passed, or `None` for an informational line.
-    good: Option<bool>,
+    passed: Option<bool>,
 }
 
 /// The table of measurements and check results.
@@ -21,34 +21,34 @@ pub struct Report {
 
 impl Report {
     /// Adds an informational line.
-    pub fn tell(&mut self, what: impl Into<String>, value: impl Into<String>, remark: impl Into<String>) {
+    pub fn add_info(&mut self, what: impl Into<String>, value: impl Into<String>, remark: impl Into<String>) {
         self.lines.push(Line {
             what: what.into(),
             value: value.into(),
             expected: remark.into(),
-            good: None,
+            passed: None,
         });
     }
 
     /// Adds the result of a check, with the expected value.
-    pub fn judge(
+    pub fn add_check(
         &mut self,
         what: impl Into<String>,
         value: impl Into<String>,
         expected: impl Into<String>,
-        good: bool,
+        passed: bool,
     ) {
         self.lines.push(Line {
             what: what.into(),
             value: value.into(),
             expected: expected.into(),
-            good: Some(good),
+            passed: Some(passed),
         });
     }
 
     /// Returns true if every check passed.
-    pub fn is_good(&self) -> bool {
-        self.lines.iter().all(|line| line.good != Some(false))
+    pub fn all_passed(&self) -> bool {
+        self.lines.iter().all(|line| line.passed != Some(false))
     }
 }
 
@@ -63,7 +63,7 @@ impl fmt::Display for Report {
         };
         let (what, value) = (width(|line| &line.what), width(|line| &line.value));
         for line in &self.lines {
-            let verdict = match line.good {
+            let verdict = match line.passed {
                 Some(true) => "ok  ",
                 Some(false) => "FAIL",
                 None => "    ",
@@ -85,11 +85,11 @@ mod tests {
     #[test]
     fn one_failed_check_fails_the_report() {
         let mut report = Report::default();
-        report.tell("files", "12", "");
-        report.judge("lost", "0", "must be 0", true);
-        assert!(report.is_good());
-        report.judge("wrong results", "1", "must be 0", false);
-        assert!(!report.is_good());
+        report.add_info("files", "12", "");
+        report.add_check("lost", "0", "must be 0", true);
+        assert!(report.all_passed());
+        report.add_check("wrong results", "1", "must be 0", false);
+        assert!(!report.all_passed());
         assert_eq!(
             report.to_string(),
             "        files          12\n  ok    lost            0  must be 0\n  FAIL  wrong results   1  must be 0\n"

@@ -25,18 +25,18 @@ use crate::{corpus, measure};
 /// The leader is killed when this percentage of the files has been indexed.
 const KILL_AT_PERCENT: u64 = 30;
 /// The time from killing the node to restarting it.
-const AWAY: Duration = Duration::from_secs(3);
+const DOWNTIME: Duration = Duration::from_secs(3);
 /// How long to wait for the restarted node to reduce its lag before giving up.
 const CATCH_UP: Duration = Duration::from_secs(20);
 /// Maximum difference between a measured share and the share implied by the weights, in percentage points.
 const SHARE_TOLERANCE: f64 = 10.0;
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs the demo. Returns false if a check failed.
 pub async fn run(args: Args) -> Result<bool> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let stage = |text: String| {
-        muster_print::line(format_args!("[{:5.1} s] {text}", begun.elapsed().as_secs_f64()));
+        muster_print::line(format_args!("[{:5.1} s] {text}", started.elapsed().as_secs_f64()));
     };
 
     let root = args.directory.clone().unwrap_or_else(corpus::default_root);
@@ -62,20 +62,20 @@ pub async fn run(args: Args) -> Result<bool> {
         pids.join(", ")
     ));
 
-    let ended = drive(&args, &mut cluster, &client, groups, stage).await;
+    let result = drive(&args, &mut cluster, &client, groups, stage).await;
     let nodes_fine = cluster.check();
-    let ended = match (ended, nodes_fine) {
+    let result = match (result, nodes_fine) {
         (Err(error), Err(node)) => Err(error.context(node)),
         (Ok(_), Err(node)) => Err(node),
-        (ended, Ok(())) => ended,
+        (result, Ok(())) => result,
     };
-    let good = matches!(&ended, Ok(report) if report.is_good());
+    let good = matches!(&result, Ok(report) if report.all_passed());
     if (args.keep || !good)
         && let Some(kept) = cluster.keep()
     {
         muster_print::line(format_args!("node data and logs: {}", kept.display()));
     }
-    let report = ended?;
+    let report = result?;
     muster_print::line(format_args!("\n{report}"));
     muster_print::line(if good {
         "All checks passed."
@@ -93,19 +93,19 @@ async fn drive(
     stage: impl Fn(String) + Copy,
 ) -> Result<Report> {
     tenants::create(client, args.limit).await?;
-    let begun = Instant::now();
+    let started = Instant::now();
     let files: u64 = groups.iter().map(|group| group.files.len() as u64).sum();
     let merges = groups.len() as u64;
-    let record = Record::new(begun);
+    let record = Record::new(started);
     let results = Arc::new(AtomicU64::new(0));
-    let end = args.max_time.map(|seconds| begun + Duration::from_secs(seconds));
-    let patience = RunTimeout::new(record.clone(), end);
+    let end = args.max_time.map(|seconds| started + Duration::from_secs(seconds));
+    let run_timeout = RunTimeout::new(record.clone(), end);
     let load = |tenant: &str| -> Result<Load> {
         let (record, results) = (record.clone(), Arc::clone(&results));
         Ok(Load {
             client: client.with_tenant(tenant)?,
             record,
-            patience: patience.clone(),
+            run_timeout: run_timeout.clone(),
             results,
         })
     };
@@ -117,7 +117,7 @@ async fn drive(
         tenants::BURST,
     ));
 
-    let (library_groups, docs_groups) = tenants::deal(groups);
+    let (library_groups, docs_groups) = tenants::split_groups(groups);
     let (library, docs, pulse) = (load(LIBRARY)?, load(DOCS)?, load(PULSES)?);
     let stop_pulses = CancellationToken::new();
     let pulses = {
@@ -134,7 +134,7 @@ async fn drive(
         &record,
         &results,
         files * KILL_AT_PERCENT / 100,
-        &patience,
+        &run_timeout,
         stage,
     );
     let indexing = async {
@@ -152,8 +152,8 @@ async fn drive(
 
     let events = record.events();
     let counted = count(client, &events).await?;
-    let nodes = agree(cluster, client).await?;
-    let limited = starts_of_limited(client).await?;
+    let nodes = wait_for_convergence(cluster, client).await?;
+    let limited = peak_start_rate(client).await?;
     stage("all results received; recomputing them in a single thread for comparison".to_owned());
     let again = Instant::now();
     let (verdict, indexed) = tokio::task::spawn_blocking(move || {
@@ -190,11 +190,11 @@ async fn kill_leader(
     record: &Record,
     results: &AtomicU64,
     at_results: u64,
-    patience: &RunTimeout,
+    run_timeout: &RunTimeout,
     stage: impl Fn(String),
 ) -> Result<()> {
     until(
-        patience,
+        run_timeout,
         "the first results",
         || results.load(Ordering::Relaxed) >= at_results,
         cluster,
@@ -211,25 +211,30 @@ async fn kill_leader(
     stage(format!(
         "killed the leader, node {victim}, with SIGKILL; {done} results received so far"
     ));
-    let goes_on = || record.last_acknowledged().is_some_and(|at| at > killed);
-    until(patience, "the cluster to acknowledge jobs again", goes_on, cluster).await?;
+    let resumed = || record.last_acknowledged().is_some_and(|at| at > killed);
+    until(run_timeout, "the cluster to acknowledge jobs again", resumed, cluster).await?;
     stage(format!(
         "the cluster is acknowledging jobs again, {:.2} s after the kill",
         record.now().saturating_sub(killed).as_secs_f64()
     ));
-    sleep((killed + AWAY).saturating_sub(record.now())).await;
+    sleep((killed + DOWNTIME).saturating_sub(record.now())).await;
     cluster.start_node(victim)?;
     stage(format!("restarted node {victim}"));
     Ok(())
 }
 
-async fn until(patience: &RunTimeout, what: &str, mut come: impl FnMut() -> bool, cluster: &mut Cluster) -> Result<()> {
-    while !come() {
-        if patience.left(false).is_zero() {
-            bail!("{} while waiting for {what}", patience.why_over());
+async fn until(
+    run_timeout: &RunTimeout,
+    what: &str,
+    mut condition: impl FnMut() -> bool,
+    cluster: &mut Cluster,
+) -> Result<()> {
+    while !condition() {
+        if run_timeout.time_left(false).is_zero() {
+            bail!("{} while waiting for {what}", run_timeout.expiry_reason());
         }
         cluster.check()?;
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
@@ -287,19 +292,19 @@ async fn list(client: &Client) -> Result<Vec<muster_client::JobInfo>> {
 
 /// Returns the rate-limited tenant's peak number of starts in one second, by the cluster's clock. For a job that ran
 /// more than once, only the last start counts.
-async fn starts_of_limited(client: &Client) -> Result<usize> {
+async fn peak_start_rate(client: &Client) -> Result<usize> {
     let jobs = list(&client.with_tenant(DOCS)?).await?;
     let times: Vec<u64> = jobs
         .iter()
         .filter_map(|job| job.started_at?.duration_since(UNIX_EPOCH).ok())
         .map(|since| since.as_millis() as u64)
         .collect();
-    Ok(measure::most_in_a_second(&times))
+    Ok(measure::peak_per_second(&times))
 }
 
 /// Waits until all nodes report the same applied index and state hash, and returns both. Returns `None` if the nodes
 /// stop converging.
-async fn agree(cluster: &mut Cluster, client: &Client) -> Result<Option<(u64, u64)>> {
+async fn wait_for_convergence(cluster: &mut Cluster, client: &Client) -> Result<Option<(u64, u64)>> {
     let (mut deadline, mut least) = (Instant::now() + CATCH_UP, u64::MAX);
     let ids: Vec<u64> = cluster.pids().iter().map(|(id, _)| *id).collect();
     loop {
@@ -330,7 +335,7 @@ async fn agree(cluster: &mut Cluster, client: &Client) -> Result<Option<(u64, u6
         if Instant::now() >= deadline {
             return Ok(None);
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -355,40 +360,40 @@ fn table(args: &Args, events: &Events, facts: &Facts) -> Report {
     let pulses = acknowledged - events.acknowledged.iter().filter(|job| job.tenant != PULSES).count() as u64;
     let counted = &facts.counted;
 
-    report.tell(
+    report.add_info(
         "jobs acknowledged",
         acknowledged.to_string(),
         format!("{} files, {} merges, {pulses} pulses", facts.files, facts.merges),
     );
-    report.judge(
+    report.add_check(
         "jobs succeeded",
         counted.succeeded.to_string(),
         "as counted by the cluster",
         counted.succeeded == acknowledged,
     );
-    report.judge(
+    report.add_check(
         "jobs lost",
         counted.lost.to_string(),
         "acknowledged but did not succeed",
         counted.lost == 0,
     );
     let others = counted.live + counted.ended_otherwise;
-    report.judge("jobs unfinished or unsuccessful", others.to_string(), "", others == 0);
-    let again = measure::run_again(&events.executions);
-    report.tell(
+    report.add_check("jobs unfinished or unsuccessful", others.to_string(), "", others == 0);
+    let again = measure::count_reruns(&events.executions);
+    report.add_info(
         "jobs run more than once",
         again.to_string(),
         "allowed: delivery is at least once",
     );
-    report.tell(
+    report.add_info(
         "enqueues retried by the demo",
-        events.repeats.to_string(),
+        events.retries.to_string(),
         "with the same id",
     );
 
     let (indexed, merged) = facts.indexed;
     let complete = indexed == facts.files && merged == facts.merges;
-    report.judge(
+    report.add_check(
         "results",
         (indexed + merged).to_string(),
         "one per file and per group",
@@ -401,7 +406,7 @@ fn table(args: &Args, events: &Events, facts: &Facts) -> Report {
         .as_ref()
         .map(|path| format!(", e.g. {}", path.display()))
         .unwrap_or_default();
-    report.judge(
+    report.add_check(
         "wrong results",
         wrong.to_string(),
         format!("compared with a single-threaded run{example}"),
@@ -417,13 +422,13 @@ fn table(args: &Args, events: &Events, facts: &Facts) -> Report {
     );
     let value = format!("{is:.1} : {:.1}", 100.0 - is);
     if shares.span < Duration::from_secs(1) {
-        report.tell(
+        report.add_info(
             format!("worker time {LIBRARY} : {DOCS}"),
             value,
             format!("{text}; too short to evaluate"),
         );
     } else {
-        report.judge(
+        report.add_check(
             format!("worker time {LIBRARY} : {DOCS}"),
             value,
             text,
@@ -433,7 +438,7 @@ fn table(args: &Args, events: &Events, facts: &Facts) -> Report {
     let most = args.limit + tenants::BURST;
     let within = facts.limited <= most as usize;
     let text = format!("limit {} + burst {}", args.limit, tenants::BURST);
-    report.judge(
+    report.add_check(
         format!("peak starts per second of {DOCS}"),
         facts.limited.to_string(),
         text,
@@ -445,7 +450,7 @@ fn table(args: &Args, events: &Events, facts: &Facts) -> Report {
         "longest time without an acknowledgement, starting at {:.1} s",
         at.as_secs_f64()
     );
-    report.tell(
+    report.add_info(
         "gap when the leader was killed",
         format!("{:.2} s", gap.as_secs_f64()),
         text,
@@ -457,9 +462,9 @@ fn table(args: &Args, events: &Events, facts: &Facts) -> Report {
             format!("no convergence for {} s", CATCH_UP.as_secs()),
         ),
     };
-    report.judge("state of the three nodes", value, text, facts.nodes.is_some());
+    report.add_check("state of the three nodes", value, text, facts.nodes.is_some());
     let rate = acknowledged as f64 / facts.took.as_secs_f64();
-    report.tell(
+    report.add_info(
         "time",
         format!("{:.1} s", facts.took.as_secs_f64()),
         format!(

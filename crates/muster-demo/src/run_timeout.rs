@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::record::Record;
 
 /// The demo gives up after this long without progress.
-const STANDSTILL: Duration = Duration::from_mins(1);
+const STALL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Tracks how much time the demo has left.
 #[derive(Clone)]
@@ -22,8 +22,8 @@ impl RunTimeout {
 
     /// Returns the time left if there is no further progress. Pulses run continuously, so they count as progress only
     /// for a caller that waits for a pulse and sets `with_pulses`.
-    pub fn left(&self, with_pulses: bool) -> Duration {
-        let still = STANDSTILL.saturating_sub(self.record.still_for(with_pulses));
+    pub fn time_left(&self, with_pulses: bool) -> Duration {
+        let still = STALL_TIMEOUT.saturating_sub(self.record.time_since_progress(with_pulses));
         match self.end {
             Some(end) => still.min(end.saturating_duration_since(Instant::now())),
             None => still,
@@ -31,11 +31,11 @@ impl RunTimeout {
     }
 
     /// Describes why the run timed out.
-    pub fn why_over(&self) -> String {
+    pub fn expiry_reason(&self) -> String {
         if self.end.is_some_and(|end| end <= Instant::now()) {
             "the --max-time limit was reached".to_owned()
         } else {
-            format!("no progress for {} s", STANDSTILL.as_secs())
+            format!("no progress for {} s", STALL_TIMEOUT.as_secs())
         }
     }
 }
@@ -49,15 +49,17 @@ mod tests {
 
     #[test]
     fn run_continues_while_jobs_make_progress() {
-        let begun = Instant::now().checked_sub(STANDSTILL + Duration::from_secs(5)).unwrap();
+        let begun = Instant::now()
+            .checked_sub(STALL_TIMEOUT + Duration::from_secs(5))
+            .unwrap();
         let record = Record::new(begun);
-        let patience = RunTimeout::new(record.clone(), None);
-        assert!(patience.left(true).is_zero());
+        let run_timeout = RunTimeout::new(record.clone(), None);
+        assert!(run_timeout.time_left(true).is_zero());
         record.acknowledged(JobId::new(), PULSES);
-        assert!(patience.left(false).is_zero() && !patience.left(true).is_zero());
+        assert!(run_timeout.time_left(false).is_zero() && !run_timeout.time_left(true).is_zero());
         record.acknowledged(JobId::new(), DOCS);
-        assert!(patience.left(false) > STANDSTILL / 2);
-        assert!(RunTimeout::new(record, Some(begun)).left(true).is_zero());
+        assert!(run_timeout.time_left(false) > STALL_TIMEOUT / 2);
+        assert!(RunTimeout::new(record, Some(begun)).time_left(true).is_zero());
     }
 
     #[test]

@@ -59,7 +59,7 @@ pub async fn create(client: &Client, limit: u32) -> Result<()> {
 
 /// Splits the groups between the tenants, giving each group to the tenant that is further below its portion of the
 /// files.
-pub fn deal(groups: Vec<Group>) -> (Vec<Group>, Vec<Group>) {
+pub fn split_groups(groups: Vec<Group>) -> (Vec<Group>, Vec<Group>) {
     let (mut library, mut docs) = (Vec::new(), Vec::new());
     let (mut of_library, mut of_docs) = (0, 0);
     for group in groups {
@@ -87,7 +87,7 @@ mod tests {
                 files: vec!["x".into(); 10],
             })
             .collect();
-        let (library, docs) = deal(groups);
+        let (library, docs) = split_groups(groups);
         assert_eq!((library.len(), docs.len()), (60, 40));
     }
 }

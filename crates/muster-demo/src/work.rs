@@ -71,10 +71,10 @@ fn recorded<T, W>(
 where
     W: Future<Output = Result<T, JobError>> + Send,
 {
-    let number = record.runs(context);
+    let number = record.record_start(context);
     async move {
         let result = work.await;
-        record.ran(number);
+        record.record_end(number);
         result
     }
 }

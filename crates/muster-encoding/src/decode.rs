@@ -47,7 +47,7 @@ struct Decoder<'a> {
     absent: bool,
     depth: u32,
     /// The remainder of the [`ELEMENTS_MAX`] budget.
-    room: usize,
+    memory_budget: usize,
 }
 
 impl<'a> Decoder<'a> {
@@ -57,7 +57,7 @@ impl<'a> Decoder<'a> {
             counts,
             absent: false,
             depth: 0,
-            room: ELEMENTS_MAX,
+            memory_budget: ELEMENTS_MAX,
         }
     }
 
@@ -351,8 +351,9 @@ impl Elements<'_, '_> {
             return Ok(false);
         }
         self.left -= 1;
-        let room = self.decoder.room.checked_sub(size);
-        self.decoder.room = room.ok_or_else(|| Error::other(format!("its lists exceed {ELEMENTS_MAX} bytes")))?;
+        let room = self.decoder.memory_budget.checked_sub(size);
+        self.decoder.memory_budget =
+            room.ok_or_else(|| Error::other(format!("its lists exceed {ELEMENTS_MAX} bytes")))?;
         Ok(true)
     }
 }

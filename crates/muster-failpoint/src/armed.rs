@@ -10,7 +10,7 @@ use std::time::Duration;
 /// The environment variable that names the failpoint file; see [`arm`].
 const FILE: &str = "MUSTER_FAILPOINTS";
 /// The interval at which the failpoint file is polled.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The duration of the `pause` action: longer than a heartbeat interval, but shorter than an election timeout.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -30,24 +30,24 @@ pub fn arm() {
         return;
     };
     let mut known = BTreeMap::new();
-    follow(&file, &mut known);
+    sync_with_file(&file, &mut known);
     std::thread::spawn(move || {
         loop {
-            std::thread::sleep(LOOK);
-            follow(&file, &mut known);
+            std::thread::sleep(POLL_INTERVAL);
+            sync_with_file(&file, &mut known);
         }
     });
 }
 
 /// Updates the armed points to match the file. A missing file is treated as empty.
-fn follow(file: &Path, known: &mut BTreeMap<String, String>) {
+fn sync_with_file(file: &Path, known: &mut BTreeMap<String, String>) {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     let lines = text.lines().filter(|line| !line.trim().is_empty());
     let mut wanted = BTreeMap::new();
     for line in lines {
         match line.split_once('=') {
             Some((name, actions)) => drop(wanted.insert(name.trim().to_owned(), actions.trim().to_owned())),
-            None => say(&format!("{}: {line:?} is not NAME=ACTIONS", file.display())),
+            None => print_line(&format!("{}: {line:?} is not NAME=ACTIONS", file.display())),
         }
     }
     if wanted == *known {
@@ -60,7 +60,7 @@ fn follow(file: &Path, known: &mut BTreeMap<String, String>) {
         if known.get(name) != Some(actions)
             && let Err(reason) = fail::cfg(name, actions)
         {
-            say(&format!("{name}={actions}: {reason}"));
+            print_line(&format!("{name}={actions}: {reason}"));
         }
     }
     *known = wanted;
@@ -68,8 +68,8 @@ fn follow(file: &Path, known: &mut BTreeMap<String, String>) {
 
 /// Performs the action that the point is armed with. Returns true if the caller must return an error.
 pub(crate) fn act(name: &'static str) -> bool {
-    let Some(action) = asked(name) else { return false };
-    say(&format!("{name}: {action}"));
+    let Some(action) = armed_action(name) else { return false };
+    print_line(&format!("{name}: {action}"));
     match action.as_str() {
         "die" => std::process::abort(),
         "pause" => std::thread::sleep(PAUSE),
@@ -86,13 +86,13 @@ pub(crate) fn misused(name: &'static str) -> ! {
 
 /// Evaluates the point and returns the argument of `return(…)`, if it is armed with that action. The `fail` crate
 /// performs its other actions inside this call.
-fn asked(name: &str) -> Option<String> {
+fn armed_action(name: &str) -> Option<String> {
     fail::fail_point!(name, |argument: Option<String>| Some(argument.unwrap_or_default()));
     None
 }
 
 /// Prints a line to standard error with a single write, so that it is not interleaved with the output of other threads.
-fn say(what: &str) {
+fn print_line(what: &str) {
     // A failed write means that the reader is gone.
     let _ = std::io::stderr().write_all(format!("failpoint {what}\n").as_bytes());
 }
@@ -108,7 +108,7 @@ mod tests {
         let mut known = BTreeMap::new();
         let mut read = |text: &str| {
             std::fs::write(&file, text).unwrap();
-            follow(&file, &mut known);
+            sync_with_file(&file, &mut known);
         };
         read("test.one=return(error)\n\ntest.two=2*return(error)\n");
         assert_eq!(injected("test.one"), Some(Injected("test.one")));
@@ -120,7 +120,7 @@ mod tests {
         failpoint!("test.three");
         assert!(begun.elapsed() >= PAUSE);
         std::fs::remove_file(&file).unwrap();
-        follow(&file, &mut known);
+        sync_with_file(&file, &mut known);
         assert!(known.is_empty());
     }
 

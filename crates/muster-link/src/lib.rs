@@ -22,64 +22,64 @@ use tonic::transport::server::Connected;
 pub const NEVER: Duration = Duration::from_hours(24 * 365);
 
 /// With at least this many bytes written since the last progress, a stall may be caused by a slow link.
-const MUCH: usize = 64 << 10;
+const SLOW_LINK_BYTES: usize = 64 << 10;
 /// The maximum stall timeout for a slow link.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 /// A connection that fails when it makes no progress for too long. The user must keep an idle connection active, for
 /// example by sending keep-alive pings.
 #[derive(Debug)]
 pub struct Watched<S> {
     stream: S,
-    patience: Duration,
+    timeout: Duration,
     /// The time of the last progress.
-    moved: Instant,
+    last_progress: Instant,
     /// The number of bytes written since the last progress.
     unanswered: usize,
     /// True if the last write found the socket's send buffer full.
     full: bool,
-    alarm: Pin<Box<Sleep>>,
+    timer: Pin<Box<Sleep>>,
     /// The link to notify if the connection times out.
     link: Option<Arc<Link>>,
 }
 
 impl<S> Watched<S> {
     /// Wraps `stream` so that it fails after `timeout` without progress.
-    pub fn new(stream: S, patience: Duration) -> Self {
+    pub fn new(stream: S, timeout: Duration) -> Self {
         Self {
             stream,
-            patience,
-            moved: Instant::now(),
+            timeout,
+            last_progress: Instant::now(),
             unanswered: 0,
             full: false,
-            alarm: Box::pin(tokio::time::sleep(patience)),
+            timer: Box::pin(tokio::time::sleep(timeout)),
             link: None,
         }
     }
 
     /// Changes the stall timeout.
-    pub fn wait_for(&mut self, patience: Duration) {
-        self.patience = patience;
+    pub fn set_stall_timeout(&mut self, timeout: Duration) {
+        self.timeout = timeout;
     }
 
-    fn moves(&mut self) {
-        self.moved = Instant::now();
+    fn note_progress(&mut self) {
+        self.last_progress = Instant::now();
         self.unanswered = 0;
     }
 
     /// Checks for a stall after a read or write has returned `Pending`. Returns an error once the timeout has passed.
-    fn judge(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
+    fn poll_stalled(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
         loop {
-            ready!(self.alarm.as_mut().poll(cx));
-            let due = self.moved + self.patience;
+            ready!(self.timer.as_mut().poll(cx));
+            let due = self.last_progress + self.timeout;
             if Instant::now() >= due {
                 if let Some(link) = self.link.take() {
-                    link.cut(self.full || self.unanswered >= MUCH);
+                    link.cut(self.full || self.unanswered >= SLOW_LINK_BYTES);
                 }
-                let text = format!("the connection made no progress for {:?}", self.patience);
+                let text = format!("the connection made no progress for {:?}", self.timeout);
                 return Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, text));
             }
-            self.alarm.as_mut().reset(due);
+            self.timer.as_mut().reset(due);
         }
     }
 
@@ -88,7 +88,7 @@ impl<S> Watched<S> {
             Poll::Ready(Ok(bytes)) => {
                 // A write only reaches the local buffer, so it counts as progress only if that buffer was full before.
                 if std::mem::take(&mut self.full) {
-                    self.moves();
+                    self.note_progress();
                 }
                 self.unanswered = self.unanswered.saturating_add(bytes);
                 Poll::Ready(Ok(bytes))
@@ -96,7 +96,7 @@ impl<S> Watched<S> {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
             Poll::Pending => {
                 self.full = true;
-                self.judge(cx).map(Err)
+                self.poll_stalled(cx).map(Err)
             }
         }
     }
@@ -107,10 +107,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
         let this = self.get_mut();
         let before = buf.filled().len();
         let Poll::Ready(read) = Pin::new(&mut this.stream).poll_read(cx, buf) else {
-            return this.judge(cx).map(Err);
+            return this.poll_stalled(cx).map(Err);
         };
         if buf.filled().len() > before {
-            this.moves();
+            this.note_progress();
         }
         Poll::Ready(read)
     }
@@ -162,12 +162,12 @@ impl<S: Connected> Connected for Watched<S> {
 #[derive(Debug)]
 pub struct Link {
     least: Duration,
-    known: Mutex<LinkState>,
+    state: Mutex<LinkState>,
 }
 
 #[derive(Debug)]
 struct LinkState {
-    patience: Duration,
+    timeout: Duration,
     /// True if the last connection timed out with a lot of data in flight.
     cut: bool,
     /// The number of connection attempts since the last successful one.
@@ -179,8 +179,8 @@ impl Link {
     pub fn new(least: Duration) -> Self {
         Self {
             least,
-            known: Mutex::new(LinkState {
-                patience: least,
+            state: Mutex::new(LinkState {
+                timeout: least,
                 cut: false,
                 tries: 0,
             }),
@@ -189,34 +189,34 @@ impl Link {
 
     /// Opens a connection with `dial` and watches it for stalls.
     pub async fn connect<S>(self: Arc<Self>, dial: impl Future<Output = io::Result<S>>) -> io::Result<Watched<S>> {
-        self.try_again();
+        self.note_attempt();
         let stream = dial.await?;
-        let patience = self.made();
+        let timeout = self.note_connected();
         Ok(Watched {
             link: Some(self),
-            ..Watched::new(stream, patience)
+            ..Watched::new(stream, timeout)
         })
     }
 
     /// Counts a connection attempt.
-    fn try_again(&self) {
-        self.known.lock().tries += 1;
+    fn note_attempt(&self) {
+        self.state.lock().tries += 1;
     }
 
     /// Records that a connection was established, and returns its stall timeout.
-    fn made(&self) -> Duration {
-        let mut known = self.known.lock();
-        let (cut, tries) = (std::mem::take(&mut known.cut), std::mem::take(&mut known.tries));
+    fn note_connected(&self) -> Duration {
+        let mut state = self.state.lock();
+        let (cut, tries) = (std::mem::take(&mut state.cut), std::mem::take(&mut state.tries));
         if tries > 1 {
-            known.patience = self.least;
+            state.timeout = self.least;
         } else if cut {
-            known.patience = (2 * known.patience).min(SILENCE_MAX);
+            state.timeout = (2 * state.timeout).min(STALL_TIMEOUT_MAX);
         }
-        known.patience
+        state.timeout
     }
 
-    fn cut(&self, with_much: bool) {
-        self.known.lock().cut = with_much;
+    fn cut(&self, much_in_flight: bool) {
+        self.state.lock().cut = much_in_flight;
     }
 }
 
@@ -227,22 +227,22 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_millis(200);
+    const TIMEOUT: Duration = Duration::from_millis(200);
 
     #[tokio::test]
     async fn connection_times_out_only_without_incoming_bytes() {
         let (near, mut far) = duplex(64);
-        let mut near = Watched::new(near, PATIENCE);
-        let begun = Instant::now();
+        let mut near = Watched::new(near, TIMEOUT);
+        let started = Instant::now();
         let mut byte = [0];
         for _ in 0..4 {
             let (read, ()) = tokio::join!(near.read_exact(&mut byte), async {
-                tokio::time::sleep(PATIENCE / 2).await;
+                tokio::time::sleep(TIMEOUT / 2).await;
                 far.write_all(b"x").await.unwrap();
             });
             read.unwrap();
         }
-        assert!(begun.elapsed() >= 2 * PATIENCE);
+        assert!(started.elapsed() >= 2 * TIMEOUT);
         let silent = near.read(&mut byte).await.unwrap_err();
         assert_eq!(silent.kind(), io::ErrorKind::TimedOut, "{silent}");
     }
@@ -250,16 +250,16 @@ mod tests {
     #[tokio::test]
     async fn large_write_survives_slow_reader_but_not_dead_one() {
         let (near, mut far) = duplex(64);
-        let mut near = Watched::new(near, PATIENCE);
-        let begun = Instant::now();
+        let mut near = Watched::new(near, TIMEOUT);
+        let started = Instant::now();
         let (sent, ()) = tokio::join!(near.write_all(&[7; 64 * 5]), async {
             for _ in 0..4 {
-                tokio::time::sleep(PATIENCE / 2).await;
+                tokio::time::sleep(TIMEOUT / 2).await;
                 far.read_exact(&mut [0; 64]).await.unwrap();
             }
         });
         sent.unwrap();
-        assert!(begun.elapsed() >= 2 * PATIENCE, "nothing was ever said back");
+        assert!(started.elapsed() >= 2 * TIMEOUT, "nothing was ever said back");
         let dead = near.write_all(&[7; 64]).await.unwrap_err();
         assert_eq!(dead.kind(), io::ErrorKind::TimedOut, "{dead}");
     }
@@ -269,8 +269,8 @@ mod tests {
         let seconds = Duration::from_secs;
         let link = Link::new(seconds(4));
         let made = |tries: u32| {
-            (0..tries).for_each(|_| link.try_again());
-            link.made().as_secs()
+            (0..tries).for_each(|_| link.note_attempt());
+            link.note_connected().as_secs()
         };
         assert_eq!(made(1), 4);
         link.cut(true);

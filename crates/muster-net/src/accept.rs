@@ -22,8 +22,8 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use crate::connection::Connection;
 use crate::files;
-use crate::greeting::{ServerTls, greet};
-use crate::refusal::refuse;
+use crate::greeting::{ServerTls, handshake};
+use crate::refusal::reject;
 
 /// Maximum number of calls on one connection that the client has cancelled before the server accepted them. Exceeding
 /// it closes the connection with all its calls, so the limit is well above the number of calls that a legitimate client
@@ -31,12 +31,12 @@ use crate::refusal::refuse;
 pub const CANCELLED_MAX: usize = 10_000;
 
 /// The delay after `accept` fails because a resource is temporarily exhausted.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Minimum interval between two log messages about the same problem.
-const REMIND: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of rejected connections that are being sent the reason concurrently. Any others are closed without a
 /// response.
-const REFUSALS_MAX: usize = 32;
+const REJECTIONS_MAX: usize = 32;
 
 /// The settings of a listener.
 #[derive(Clone)]
@@ -57,25 +57,25 @@ pub struct Port {
 /// Returns a stream of accepted connections. The stream never yields an error and never ends: a failed `accept` is
 /// retried.
 pub fn incoming(listener: TcpListener, port: Port) -> impl Stream<Item = io::Result<Connection>> + Send + 'static {
-    let door = Acceptor::new(listener, port);
-    futures::stream::unfold(door, |mut door| async move {
-        let accepted = door.next().await;
-        Some((Ok(accepted), door))
+    let acceptor = Acceptor::new(listener, port);
+    futures::stream::unfold(acceptor, |mut acceptor| async move {
+        let accepted = acceptor.next().await;
+        Some((Ok(accepted), acceptor))
     })
 }
 
 struct Acceptor {
     listener: TcpListener,
     port: Port,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     open: Gauge,
     refused: Counter,
-    refusals: Arc<Semaphore>,
+    rejections: Arc<Semaphore>,
     /// TLS handshakes in progress. Each holds a connection permit, which bounds their number.
-    greeted: JoinSet<io::Result<Option<Connection>>>,
-    told_full: Option<Instant>,
-    told_failed: Option<Instant>,
-    told_strange: Option<Instant>,
+    handshakes: JoinSet<io::Result<Option<Connection>>>,
+    limit_logged_at: Option<Instant>,
+    accept_error_logged_at: Option<Instant>,
+    handshake_error_logged_at: Option<Instant>,
 }
 
 impl Acceptor {
@@ -85,14 +85,14 @@ impl Acceptor {
         let refused = metrics::counter!("muster_connections_refused_total", "port" => port.key);
         refused.increment(0);
         Self {
-            places: Arc::new(Semaphore::new(connections_max)),
+            permits: Arc::new(Semaphore::new(connections_max)),
             open: metrics::gauge!("muster_connections", "port" => port.key),
             refused,
-            refusals: Arc::new(Semaphore::new(REFUSALS_MAX)),
-            greeted: JoinSet::new(),
-            told_full: None,
-            told_failed: None,
-            told_strange: None,
+            rejections: Arc::new(Semaphore::new(REJECTIONS_MAX)),
+            handshakes: JoinSet::new(),
+            limit_logged_at: None,
+            accept_error_logged_at: None,
+            handshake_error_logged_at: None,
             listener,
             port,
         }
@@ -102,10 +102,10 @@ impl Acceptor {
         loop {
             let accepted = tokio::select! {
                 accepted = self.listener.accept() => accepted,
-                Some(greeted) = self.greeted.join_next() => match greeted {
+                Some(handshake) = self.handshakes.join_next() => match handshake {
                     Ok(Ok(Some(connection))) => return connection,
                     Ok(Err(error)) => {
-                        self.strange(&error);
+                        self.log_handshake_error(&error);
                         continue;
                     }
                     // The caller did not attempt TLS and has been dealt with, or the task panicked and the panic is
@@ -120,8 +120,8 @@ impl Acceptor {
                     continue;
                 }
             };
-            let Ok(permit) = Arc::clone(&self.places).try_acquire_owned() else {
-                self.refuse(stream);
+            let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
+                self.reject(stream);
                 continue;
             };
             // Nagle's algorithm would delay small frames by 40 ms. This call fails only if the connection is already
@@ -137,33 +137,33 @@ impl Acceptor {
             let (silence, age_max) = (self.port.silence, self.port.age_max);
             match &self.port.tls {
                 None => return Connection::plain(Watched::new(accepted, silence), age_max),
-                Some(tls) => drop(self.greeted.spawn(greet(accepted, silence, age_max, tls()))),
+                Some(tls) => drop(self.handshakes.spawn(handshake(accepted, silence, age_max, tls()))),
             }
         }
     }
 
     /// Logs a failed TLS handshake. The usual cause is a wrong certificate on either side.
-    fn strange(&mut self, error: &io::Error) {
-        if is_due(&mut self.told_strange) {
+    fn log_handshake_error(&mut self, error: &io::Error) {
+        if should_log(&mut self.handshake_error_logged_at) {
             tracing::warn!(port = self.port.key, %error, "TLS handshake failed");
         }
     }
 
-    fn refuse(&mut self, stream: TcpStream) {
+    fn reject(&mut self, stream: TcpStream) {
         self.refused.increment(1);
         let (key, max) = (self.port.key, self.port.connections_max);
-        if is_due(&mut self.told_full) {
+        if should_log(&mut self.limit_logged_at) {
             tracing::warn!(
                 port = key,
                 connections_max = max,
                 "connection limit reached; rejecting new connections"
             );
         }
-        if let Ok(turn) = Arc::clone(&self.refusals).try_acquire_owned() {
+        if let Ok(turn) = Arc::clone(&self.rejections).try_acquire_owned() {
             tokio::spawn(async move {
                 let why =
                     format!("this node has reached its limit of {max} connections on the {key} port; try another node");
-                refuse(stream, &why).await;
+                reject(stream, &why).await;
                 drop(turn);
             });
         }
@@ -175,19 +175,19 @@ impl Acceptor {
         if matches!(error.kind(), ConnectionAborted | ConnectionReset | Interrupted) {
             return;
         }
-        if is_due(&mut self.told_failed) {
+        if should_log(&mut self.accept_error_logged_at) {
             let advice = if files::is_used_up(error) { files::ADVICE } else { "" };
             tracing::warn!(port = self.port.key, %error, advice, "could not accept a connection; retrying");
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
     }
 }
 
 /// Returns whether a rate-limited message should be logged now, and if so records the time.
-pub(crate) fn is_due(told: &mut Option<Instant>) -> bool {
-    let due = told.is_none_or(|at| at.elapsed() >= REMIND);
+pub(crate) fn should_log(logged_at: &mut Option<Instant>) -> bool {
+    let due = logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
     if due {
-        *told = Some(Instant::now());
+        *logged_at = Some(Instant::now());
     }
     due
 }

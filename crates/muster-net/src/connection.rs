@@ -18,7 +18,7 @@ use crate::accept::Incoming;
 const HTTP_2: &[u8] = b"PRI";
 /// The stall timeout for HTTP/1.1 callers. A request can wait ten minutes for a job to finish, and unlike HTTP/2,
 /// HTTP/1.1 has no keep-alive pings.
-const QUIET_MAX: Duration = Duration::from_mins(11);
+const HTTP_1_STALL_TIMEOUT: Duration = Duration::from_mins(11);
 
 /// A plaintext or TLS connection. Every request on it carries `info` in its extensions.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub struct Connection<I = TcpConnectInfo> {
     /// Fires when the connection reaches its maximum age.
     end: Option<Pin<Box<Sleep>>>,
     /// True once the first bytes have been read.
-    begun: bool,
+    has_read: bool,
     info: I,
 }
 
@@ -42,7 +42,7 @@ impl Connection {
         Self {
             info: stream.connect_info(),
             end: end(age_max),
-            begun: false,
+            has_read: false,
             stream: Stream::Plain(stream),
         }
     }
@@ -51,7 +51,7 @@ impl Connection {
         Self {
             info: stream.get_ref().0.connect_info(),
             end: end(age_max),
-            begun: false,
+            has_read: false,
             stream: Stream::Encrypted(Box::new(stream)),
         }
     }
@@ -61,8 +61,8 @@ impl Connection {
         match &self.stream {
             Stream::Plain(_) => None,
             Stream::Encrypted(stream) => {
-                let shown = stream.get_ref().1.peer_certificates()?;
-                shown.first().map(|certificate| certificate.clone().into_owned())
+                let chain = stream.get_ref().1.peer_certificates()?;
+                chain.first().map(|certificate| certificate.clone().into_owned())
             }
         }
     }
@@ -72,7 +72,7 @@ impl Connection {
         Connection {
             stream: self.stream,
             end: self.end,
-            begun: self.begun,
+            has_read: self.has_read,
             info,
         }
     }
@@ -91,10 +91,10 @@ impl<I: Clone + Send + Sync + 'static> Connected for Connection<I> {
 }
 
 impl Stream {
-    fn wait_for(&mut self, patience: Duration) {
+    fn set_stall_timeout(&mut self, timeout: Duration) {
         match self {
-            Self::Plain(stream) => stream.wait_for(patience),
-            Self::Encrypted(stream) => stream.get_mut().0.wait_for(patience),
+            Self::Plain(stream) => stream.set_stall_timeout(timeout),
+            Self::Encrypted(stream) => stream.get_mut().0.set_stall_timeout(timeout),
         }
     }
 
@@ -117,10 +117,10 @@ impl<I: Unpin> AsyncRead for Connection<I> {
         let before = buf.filled().len();
         let read = this.stream.any().poll_read(cx, buf);
         let first = &buf.filled()[before..];
-        if !this.begun && !first.is_empty() {
-            this.begun = true;
+        if !this.has_read && !first.is_empty() {
+            this.has_read = true;
             if !first.iter().zip(HTTP_2).all(|(read, expected)| read == expected) {
-                this.stream.wait_for(QUIET_MAX);
+                this.stream.set_stall_timeout(HTTP_1_STALL_TIMEOUT);
             }
         }
         if let (Poll::Pending, Some(end)) = (&read, &mut this.end)

@@ -15,12 +15,12 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-use crate::accept::is_due;
+use crate::accept::should_log;
 
 /// The interval between keep-alive pings on an idle connection.
-const ASK: Duration = Duration::from_secs(1);
+const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// The stall timeout, unless the link has proved to be slow.
-const SILENCE: Duration = Duration::from_secs(4);
+const STALL_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Returns the current TLS client configuration, and the name that the server's certificate must contain.
 pub type ClientTls = Arc<dyn Fn() -> io::Result<(Arc<ClientConfig>, ServerName<'static>)> + Send + Sync>;
@@ -42,9 +42,9 @@ where
 
 /// Like `connect_lazy`, but with TLS. The endpoint must still use `http://`, because encryption happens below tonic.
 pub fn connect_tls_lazy(endpoint: &Endpoint, tls: ClientTls) -> Channel {
-    let told = Arc::new(Mutex::new(None));
+    let logged_at = Arc::new(Mutex::new(None));
     lazy(endpoint, move |to, link| {
-        let (tls, told) = (Arc::clone(&tls), Arc::clone(&told));
+        let (tls, logged_at) = (Arc::clone(&tls), Arc::clone(&logged_at));
         async move {
             let place = to.to_string();
             let (config, name) = tls()?;
@@ -52,7 +52,7 @@ pub fn connect_tls_lazy(endpoint: &Endpoint, tls: ClientTls) -> Channel {
             let encrypted = TlsConnector::from(config).connect(name, stream).await;
             // Log the cause here, because callers retry and report only that the node is unreachable.
             encrypted.inspect_err(|error| {
-                if is_due(&mut told.lock()) {
+                if should_log(&mut logged_at.lock()) {
                     tracing::warn!(%place, %error, "could not establish a TLS connection to another node");
                 }
             })
@@ -66,14 +66,14 @@ where
     F: Future<Output = io::Result<S>> + Send + 'static,
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let link = Arc::new(Link::new(SILENCE));
+    let link = Arc::new(Link::new(STALL_TIMEOUT));
     let connector = tower::service_fn(move |to: Uri| {
         let dialled = dial(to, Arc::clone(&link));
         async move { Ok::<_, io::Error>(TokioIo::new(dialled.await?)) }
     });
     endpoint
         .clone()
-        .http2_keep_alive_interval(ASK)
+        .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(NEVER)
         .keep_alive_while_idle(true)
         .connect_with_connector_lazy(connector)

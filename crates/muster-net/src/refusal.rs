@@ -6,33 +6,33 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// How long the caller is given to send its request, and again to read the response.
-const HEAR: Duration = Duration::from_secs(1);
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The HTTP/2 error code for excessive load.
-const TOO_MUCH: u32 = 0xb;
+const ENHANCE_YOUR_CALM: u32 = 0xb;
 /// The HTTP/2 error code for a connection that does not meet the security requirements.
-const NOT_SECURE: u32 = 0xc;
+const INADEQUATE_SECURITY: u32 = 0xc;
 
 /// Sends the reason and closes the connection. An HTTP/2 client then knows that none of its calls was started, and some
 /// clients display the reason.
-pub(crate) async fn refuse(stream: TcpStream, why: &str) {
-    say(stream, &farewell(TOO_MUCH, why)).await;
+pub(crate) async fn reject(stream: TcpStream, why: &str) {
+    send_and_close(stream, &goaway(ENHANCE_YOUR_CALM, why)).await;
 }
 
 /// Rejects a caller that sent plaintext to a TLS port. `prefix` holds the bytes that were already read.
-pub(crate) async fn refuse_plain(stream: &mut TcpStream, begun: &[u8]) {
+pub(crate) async fn reject_plaintext(stream: &mut TcpStream, prefix: &[u8]) {
     const WHY: &str = "This port requires TLS: use https://";
-    if begun.starts_with(b"PRI") {
+    if prefix.starts_with(b"PRI") {
         // Wait for the first call: a client that receives GOAWAY before it starts a call reports only a closed
         // connection.
-        let _silent = tokio::time::timeout(HEAR, first_call(stream, begun.len())).await;
-        return say(stream, &farewell(NOT_SECURE, WHY)).await;
+        let _silent = tokio::time::timeout(REJECTION_TIMEOUT, first_call(stream, prefix.len())).await;
+        return send_and_close(stream, &goaway(INADEQUATE_SECURITY, WHY)).await;
     }
-    let answer = format!(
+    let response = format!(
         "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{WHY}\n",
         WHY.len() + 1
     );
-    say(stream, answer.as_bytes()).await;
+    send_and_close(stream, response.as_bytes()).await;
 }
 
 /// Consumes HTTP/2 frames until the first HEADERS frame, which starts a call. `read` is the number of bytes already
@@ -52,8 +52,8 @@ async fn first_call(stream: &mut TcpStream, read: usize) -> std::io::Result<()> 
     }
 }
 
-async fn say(mut stream: impl AsyncRead + AsyncWrite + Unpin, text: &[u8]) {
-    let said = async {
+async fn send_and_close(mut stream: impl AsyncRead + AsyncWrite + Unpin, text: &[u8]) {
+    let send = async {
         stream.write_all(text).await?;
         stream.shutdown().await?;
         // Drain the input: closing with unread data would reset the connection and discard the response.
@@ -62,11 +62,11 @@ async fn say(mut stream: impl AsyncRead + AsyncWrite + Unpin, text: &[u8]) {
         std::io::Result::Ok(())
     };
     // The connection is closed even if the caller does not read the response.
-    let _unheard = tokio::time::timeout(HEAR, said).await;
+    let _timed_out = tokio::time::timeout(REJECTION_TIMEOUT, send).await;
 }
 
 /// Builds the server's initial SETTINGS frame, followed by a GOAWAY frame with the error code and reason.
-fn farewell(error: u32, why: &str) -> Vec<u8> {
+fn goaway(error: u32, why: &str) -> Vec<u8> {
     let mut bytes = frame(4, &[]);
     let mut body = 0_u32.to_be_bytes().to_vec();
     body.extend_from_slice(&error.to_be_bytes());

@@ -33,13 +33,13 @@ async fn listen_with(connections_max: usize, silence: Duration) -> (Connections,
 }
 
 /// Reads from `caller` until EOF while polling the listener, which must not accept any connection.
-async fn hear(connections: &mut Connections, caller: &mut TcpStream) -> Vec<u8> {
-    let mut heard = Vec::new();
+async fn read_rejection(connections: &mut Connections, caller: &mut TcpStream) -> Vec<u8> {
+    let mut received = Vec::new();
     tokio::select! {
         _ = connections.next() => panic!("there was no place"),
-        read = caller.read_to_end(&mut heard) => drop(read.unwrap()),
+        read = caller.read_to_end(&mut received) => drop(read.unwrap()),
     }
-    heard
+    received
 }
 
 #[tokio::test]
@@ -52,12 +52,12 @@ async fn full_port_rejects_with_reason_and_recovers() {
     let first = connections.next().await.unwrap().unwrap();
     let _second = connections.next().await.unwrap().unwrap();
     let mut third = TcpStream::connect(address).await.unwrap();
-    let heard = hear(&mut connections, &mut third).await;
+    let received = read_rejection(&mut connections, &mut third).await;
     // SETTINGS, then GOAWAY with the error ENHANCE_YOUR_CALM.
-    assert_eq!(heard[..9], [0, 0, 0, 4, 0, 0, 0, 0, 0]);
-    assert_eq!((heard[12], heard[25]), (7, 0xb));
-    let why = String::from_utf8_lossy(&heard[26..]).into_owned();
-    assert_eq!(usize::from(heard[11]), 8 + why.len());
+    assert_eq!(received[..9], [0, 0, 0, 4, 0, 0, 0, 0, 0]);
+    assert_eq!((received[12], received[25]), (7, 0xb));
+    let why = String::from_utf8_lossy(&received[26..]).into_owned();
+    assert_eq!(usize::from(received[11]), 8 + why.len());
     assert!(why.contains("2 connections on the api port"), "{why}");
     drop(first);
     let _fourth = TcpStream::connect(address).await.unwrap();
@@ -92,9 +92,9 @@ async fn http_1_callers_get_longer_stall_timeout() {
         caller.write_all(words).await.unwrap();
         callers.push(caller);
         let mut connection = connections.next().await.unwrap().unwrap();
-        let mut heard = [0; 14];
-        connection.read_exact(&mut heard).await.unwrap();
-        assert_eq!(heard, *words);
+        let mut received = [0; 14];
+        connection.read_exact(&mut received).await.unwrap();
+        assert_eq!(received, *words);
         opened.push(connection);
     }
     let cut = tokio::time::timeout(LONG, opened[1].read_u8()).await.unwrap();

@@ -15,9 +15,9 @@ use crate::task::OwnedTask;
 
 /// Memory growth from new jobs that cuts a pause short. A checkpoint needs several times as much memory as it writes,
 /// and would otherwise cover an entire burst of large jobs.
-const GROWN_MAX: u64 = 16 << 20;
+const MEMORY_GROWTH_MAX: u64 = 16 << 20;
 /// Minimum interval between two checks of the memory growth.
-const LOOK_MIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 /// Messages to the checkpointer.
 #[derive(Debug)]
@@ -55,7 +55,7 @@ impl Actor for Checkpointer {
             pause,
             task: None,
         };
-        state.rest(myself);
+        state.pause_until_due(myself);
         Ok(state)
     }
 
@@ -75,7 +75,7 @@ impl Actor for Checkpointer {
             }
             CheckpointerMsg::Written(Ok(checkpointed)) => {
                 state.pause = next_pause(&state.context.options.checkpoint, state.pause, checkpointed);
-                state.rest(myself);
+                state.pause_until_due(myself);
             }
             // The state on disk is now unknown, so restarting the actor would not help.
             CheckpointerMsg::Written(Err(reason)) => state.context.fail(format!("writing a checkpoint: {reason}")),
@@ -87,10 +87,10 @@ impl Actor for Checkpointer {
 }
 
 impl CheckpointerState {
-    fn rest(&mut self, myself: ActorRef<CheckpointerMsg>) {
+    fn pause_until_due(&mut self, myself: ActorRef<CheckpointerMsg>) {
         let (context, pause) = (Arc::clone(&self.context), self.pause);
         self.task = Some(OwnedTask::spawn(async move {
-            rest(&context, pause).await;
+            pause_until_due(&context, pause).await;
             let _ = myself.cast(CheckpointerMsg::Due);
         }));
     }
@@ -98,19 +98,19 @@ impl CheckpointerState {
 
 /// Waits until there are changes to write, and then until the pause is over or new jobs have increased memory use too
 /// much.
-async fn rest(context: &Context, pause: Duration) {
-    let taken = || read(context.consensus.as_ref(), Core::memory).unwrap_or(0);
+async fn pause_until_due(context: &Context, pause: Duration) {
+    let memory_used = || read(context.consensus.as_ref(), Core::memory).unwrap_or(0);
     let mut applied = context.consensus.applied();
     applied.mark_unchanged();
-    let before = taken();
+    let before = memory_used();
     if is_idle(context) {
         let _ended = applied.changed().await;
     }
     let end = Instant::now() + pause;
     loop {
         let left = end.saturating_duration_since(Instant::now());
-        tokio::time::sleep(left.min(context.options.checkpoint.pause_min.max(LOOK_MIN))).await;
-        if Instant::now() >= end || taken().saturating_sub(before) > GROWN_MAX {
+        tokio::time::sleep(left.min(context.options.checkpoint.pause_min.max(POLL_INTERVAL_MIN))).await;
+        if Instant::now() >= end || memory_used().saturating_sub(before) > MEMORY_GROWTH_MAX {
             return;
         }
     }

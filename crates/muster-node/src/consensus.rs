@@ -27,7 +27,7 @@ pub(crate) trait Consensus: Send + Sync + 'static {
     /// Returns approximately the timestamp that a new entry would get now.
     fn clock(&self) -> Timestamp;
     /// Returns whether there is capacity for more jobs.
-    fn takes_jobs(&self) -> bool;
+    fn accepts_jobs(&self) -> bool;
     /// See [`Raft::available_since`].
     fn available_since(&self) -> Option<Instant>;
     /// Returns whether this node is in contact with a leader that has a quorum.
@@ -37,14 +37,14 @@ pub(crate) trait Consensus: Send + Sync + 'static {
     /// See [`Raft::received_before_start`].
     fn received_before_start(&self) -> LogIndex;
     /// Calls `visit` once with this node's applied state.
-    fn look(&self, look: &mut dyn FnMut(&Core));
+    fn with_core(&self, visit: &mut dyn FnMut(&Core));
 }
 
 /// Calls `f` with this node's applied state and returns its result.
 pub(crate) fn read<R>(consensus: &dyn Consensus, f: impl FnOnce(&Core) -> R) -> Option<R> {
     let mut f = Some(f);
     let mut result = None;
-    consensus.look(&mut |core| result = f.take().map(|f| f(core)));
+    consensus.with_core(&mut |core| result = f.take().map(|f| f(core)));
     result
 }
 
@@ -76,8 +76,8 @@ impl Consensus for Raft {
         Raft::clock(self)
     }
 
-    fn takes_jobs(&self) -> bool {
-        Raft::takes_jobs(self)
+    fn accepts_jobs(&self) -> bool {
+        Raft::accepts_jobs(self)
     }
 
     fn available_since(&self) -> Option<Instant> {
@@ -96,8 +96,8 @@ impl Consensus for Raft {
         Raft::received_before_start(self)
     }
 
-    fn look(&self, look: &mut dyn FnMut(&Core)) {
-        Raft::read(self, look);
+    fn with_core(&self, visit: &mut dyn FnMut(&Core)) {
+        Raft::read(self, visit);
     }
 }
 

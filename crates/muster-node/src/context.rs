@@ -50,7 +50,7 @@ impl Context {
     }
 
     /// Copies this node's drained flag from the state to the hub. Called at startup and after the state is replaced.
-    pub(crate) fn look_for_drain(&self) {
+    pub(crate) fn refresh_drained(&self) {
         let own = self.options.node;
         let drained = read(self.consensus.as_ref(), |core| {
             core.node(own).is_some_and(|row| row.drained)

@@ -18,7 +18,7 @@ const BYTES_MAX: usize = 8 << 20;
 /// The approximate size of a finished job, excluding its payload and result.
 const ROW_BYTES: usize = 1 << 10;
 /// Maximum number of changes returned at once.
-const TAKEN_MAX: usize = 500;
+const BATCH_MAX: usize = 500;
 
 /// A change to one job.
 #[derive(Clone, Debug)]
@@ -82,14 +82,14 @@ impl JobFeeds {
         self.open.load(Ordering::Acquire) == 0
     }
 
-    pub(crate) fn hear(&self, applied: &AppliedEntry) {
+    pub(crate) fn on_applied(&self, applied: &AppliedEntry) {
         if !self.is_idle() {
-            self.feeds.lock().iter().for_each(|feed| feed.hear(applied));
+            self.feeds.lock().iter().for_each(|feed| feed.on_applied(applied));
         }
     }
 
     /// Reports a gap to every feed. Called when the state is replaced, because the individual changes are then unknown.
-    pub(crate) fn look_again(&self) {
+    pub(crate) fn notify_restored(&self) {
         for feed in self.feeds.lock().iter() {
             feed.queue.lock().missed = true;
             feed.ready.notify_one();
@@ -106,7 +106,7 @@ impl JobFeeds {
 }
 
 impl Feed {
-    fn hear(&self, applied: &AppliedEntry) {
+    fn on_applied(&self, applied: &AppliedEntry) {
         let mut queue = self.queue.lock();
         let before = (queue.changes.len(), queue.missed);
         for job in &applied.accepted {
@@ -169,7 +169,7 @@ impl JobFeed {
             {
                 let mut queue = self.feed.queue.lock();
                 if !queue.changes.is_empty() || queue.missed {
-                    let count = queue.changes.len().min(TAKEN_MAX);
+                    let count = queue.changes.len().min(BATCH_MAX);
                     let jobs = queue.changes.drain(..count).collect();
                     if queue.changes.is_empty() {
                         queue.bytes = 0;
@@ -213,16 +213,16 @@ mod tests {
         let feeds = Arc::new(JobFeeds::default());
         assert!(feeds.is_idle());
         let mut feed = feeds.follow(TenantId(1), JobFilter::default());
-        feeds.hear(&entry(0..2));
+        feeds.on_applied(&entry(0..2));
         let changes = feed.next().await.unwrap();
         assert_eq!((changes.jobs.len(), changes.missed), (3, false));
         for _ in 0..3 {
-            feeds.hear(&entry(0..CHANGES_MAX as u128 / 2));
+            feeds.on_applied(&entry(0..CHANGES_MAX as u128 / 2));
         }
         let (mut count, mut missed) = (0, 0);
         feeds.close();
         while let Some(changes) = feed.next().await {
-            assert!(changes.jobs.len() <= TAKEN_MAX);
+            assert!(changes.jobs.len() <= BATCH_MAX);
             count += changes.jobs.len();
             missed += usize::from(changes.missed);
         }

@@ -36,7 +36,7 @@ pub struct NodeHub {
     pub(crate) stopping: CancellationToken,
     payloads: OnceLock<PayloadSource>,
     traces: OnceLock<TraceQueue>,
-    pub(crate) desk: SchedulerSignals,
+    pub(crate) signals: SchedulerSignals,
     pub(crate) scheduler: Mailbox<SchedulerMsg>,
     pub(crate) sessions: Mailbox<SessionsMsg>,
 }
@@ -62,7 +62,7 @@ impl NodeHub {
 
     /// Sets this node's id, so that the hub tracks its drain events from now on. The caller must read the initial value
     /// from the state.
-    pub(crate) fn listen_as(&self, node: NodeId) {
+    pub(crate) fn set_node_id(&self, node: NodeId) {
         let _already = self.own.set(node);
     }
 
@@ -80,7 +80,7 @@ impl NodeHub {
         self.drained.subscribe()
     }
 
-    fn hear_of_drain(&self, events: &[Event]) {
+    fn update_drained(&self, events: &[Event]) {
         let Some(own) = self.own.get() else { return };
         for event in events {
             match event {
@@ -260,18 +260,18 @@ fn count(events: &[Event]) {
 
 impl ApplySink for NodeHub {
     fn applied(&self, applied: &AppliedEntry) {
-        self.hear_of_drain(&applied.events);
+        self.update_drained(&applied.events);
         self.deliver(applied.now, &applied.events);
         self.notify_watches(&applied.events);
-        self.feeds.hear(applied);
+        self.feeds.on_applied(applied);
         let roster_changed = applied
             .events
             .iter()
             .any(|event| matches!(event, Event::SessionOpened { .. } | Event::SessionClosed { .. }));
-        if self.desk.applied(applied.now, applied.next_due, roster_changed) {
+        if self.signals.applied(applied.now, applied.next_due, roster_changed) {
             self.scheduler.cast(SchedulerMsg::Wake);
         }
-        if self.desk.leads() {
+        if self.signals.leads() {
             count(&applied.events);
             if let Some(traces) = self.traces.get() {
                 traces.offer(&applied.events);
@@ -280,10 +280,10 @@ impl ApplySink for NodeHub {
     }
 
     fn restored(&self) {
-        self.watches.look_again();
-        self.feeds.look_again();
+        self.watches.notify_restored();
+        self.feeds.notify_restored();
         self.sessions.cast(SessionsMsg::Reconcile);
-        self.desk.restored();
+        self.signals.restored();
         self.scheduler.cast(SchedulerMsg::Wake);
     }
 

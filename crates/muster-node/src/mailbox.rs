@@ -24,7 +24,7 @@ impl<M> std::fmt::Debug for Mailbox<M> {
 
 impl<M: Message> Mailbox<M> {
     /// Registers the new instance of the actor. Each instance calls this when it starts.
-    pub(crate) fn occupy(&self, actor: ActorRef<M>) {
+    pub(crate) fn set_actor(&self, actor: ActorRef<M>) {
         *self.actor.write() = Some(actor);
     }
 

@@ -27,7 +27,7 @@ pub(crate) struct EntryCounts {
     pub retried_lost: u64,
     pub leases_lost: u64,
     /// The number of rate limits that were reached, by limit level.
-    pub limits_shut: [u64; 5],
+    pub limits_closed: [u64; 5],
     pub keys_throttled: u64,
     pub orders_held: u64,
     /// The number of schedule ticks by outcome, in the order of [`TICKS`].
@@ -65,7 +65,7 @@ impl EntryCounts {
         if throttled {
             self.keys_throttled += 1;
         } else {
-            self.limits_shut[level as usize] += 1;
+            self.limits_closed[level as usize] += 1;
         }
     }
 
@@ -89,7 +89,7 @@ impl EntryCounts {
         if self.leases_lost > 0 {
             counter!("muster_lease_lost_total").increment(self.leases_lost);
         }
-        for (level, count) in LimitLevel::ALL.into_iter().zip(self.limits_shut) {
+        for (level, count) in LimitLevel::ALL.into_iter().zip(self.limits_closed) {
             if count > 0 {
                 counter!("muster_limit_closed_total", "level" => level.as_str(), "cause" => "rate").increment(count);
             }

@@ -22,7 +22,7 @@ use crate::feed::JobFeed;
 use crate::fetch::{Polls, fetch, report as report_attempt};
 use crate::hub::NodeHub;
 use crate::local::HandlerRegistry;
-use crate::notes::{NoteRecipient, Notes, say};
+use crate::notes::{NoteRecipient, Notes, queue_note};
 use crate::options::NodeOptions;
 use crate::scheduler::SchedulerMsg;
 use crate::session::{SessionEnd, SessionHandle, SessionHello, SharedSession};
@@ -71,10 +71,10 @@ impl Node {
     ) -> BoxFuture<'static, Result<Self, Error>> {
         let consensus: SharedConsensus = Arc::new(raft.clone());
         // Boxed here, so that the actors are compiled with this crate: an `async fn` is compiled with its callers.
-        Box::pin(Self::start_over(options, consensus, Some(raft), hub, handlers))
+        Box::pin(Self::start_with(options, consensus, Some(raft), hub, handlers))
     }
 
-    pub(crate) async fn start_over(
+    pub(crate) async fn start_with(
         options: NodeOptions,
         consensus: SharedConsensus,
         raft: Option<Raft>,
@@ -97,8 +97,8 @@ impl Node {
             fatal: watch::Sender::new(None),
             stopping: watch::Sender::new(false),
         });
-        context.hub.listen_as(context.options.node);
-        context.look_for_drain();
+        context.hub.set_node_id(context.options.node);
+        context.refresh_drained();
         let (supervisor, ended) = NodeSupervisor::spawn(None, NodeSupervisor, Arc::clone(&context))
             .await
             .map_err(|error| Error::Spawn {
@@ -125,10 +125,10 @@ impl Node {
     }
 
     /// Submits a note from a running attempt, whichever node delivered its lease. Returns `None` if Raft has stopped.
-    pub async fn hear(&self, note: Note) -> Option<NoteReply> {
-        let (answer, answered) = oneshot::channel();
-        say(&self.inner.context, note, NoteRecipient::Caller(answer)).await;
-        answered.await.ok()
+    pub async fn submit_note(&self, note: Note) -> Option<NoteReply> {
+        let (sender, receiver) = oneshot::channel();
+        queue_note(&self.inner.context, note, NoteRecipient::Caller(sender)).await;
+        receiver.await.ok()
     }
 
     /// Fetches jobs for a worker that has no stream, waiting up to `until` for the first ones. `lease_for` is how long

@@ -14,10 +14,10 @@ use tokio::time::Instant;
 
 use crate::consensus::read;
 use crate::context::Context;
-use crate::propose::{Answer, insist};
+use crate::propose::{RetryOutcome, propose_with_retries};
 
 /// The interval between two rounds.
-const EVERY: Duration = Duration::from_secs(1);
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the pause between two rounds checks for heartbeats that cannot wait.
 const URGENT_EVERY: Duration = Duration::from_millis(100);
 /// Maximum size of one command. The rest of a larger round is proposed immediately afterwards.
@@ -25,7 +25,7 @@ const COMMAND_BYTES_MAX: usize = 4 << 20;
 /// Maximum size of all pending notes. Above it, streams are not read until there is capacity again.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of notes checked per acquisition of the state lock.
-const LOOK_MAX: usize = 2_000;
+const NOTES_PER_LOCK: usize = 2_000;
 
 /// The recipient of a note's reply, which reports whether the lease is still active.
 #[derive(Debug)]
@@ -42,16 +42,16 @@ type Attempt = (LeaseId, JobId);
 #[derive(Debug)]
 struct PendingNote {
     note: Note,
-    hearers: Vec<NoteRecipient>,
+    recipients: Vec<NoteRecipient>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     state: Mutex<State>,
     /// Starts the next round early, because a finished attempt's notes must be committed before its report.
-    hurry: Notify,
+    flush_now: Notify,
     /// Notified when a command completes, which frees capacity and may unblock reports.
-    landed: Notify,
+    flushed: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -62,116 +62,116 @@ struct State {
     unchecked: Vec<JobId>,
     /// Where the next command continues a round that did not fit into one command. Without this cursor, attempts that
     /// sort first could starve the others.
-    rest: Option<Attempt>,
+    resume_at: Option<Attempt>,
     /// The attempts whose notes are in flight.
-    flying: BTreeSet<Attempt>,
+    in_flight: BTreeSet<Attempt>,
     /// True while the flush task is running.
-    carried: bool,
+    task_running: bool,
     said_at: Timestamp,
 }
 
 /// Queues a note for the next round. Waits while too many bytes are pending.
-pub(crate) async fn say(context: &Arc<Context>, note: Note, hearer: NoteRecipient) {
-    let mut next = Some((note, hearer));
-    while let Some((note, hearer)) = next.take() {
-        let landed = context.notes.landed.notified();
-        let begins = {
+pub(crate) async fn queue_note(context: &Arc<Context>, note: Note, recipient: NoteRecipient) {
+    let mut next = Some((note, recipient));
+    while let Some((note, recipient)) = next.take() {
+        let flushed = context.notes.flushed.notified();
+        let must_spawn = {
             let mut state = context.notes.state.lock();
             if state.bytes > 0 && state.bytes + note.bytes() > WAITING_BYTES_MAX {
-                next = Some((note, hearer));
+                next = Some((note, recipient));
                 false
             } else {
-                state.put(note, hearer);
-                !std::mem::replace(&mut state.carried, true)
+                state.put(note, recipient);
+                !std::mem::replace(&mut state.task_running, true)
             }
         };
-        if begins {
-            tokio::spawn(carry(Arc::clone(context)));
+        if must_spawn {
+            tokio::spawn(flush_loop(Arc::clone(context)));
         }
         if next.is_some() {
-            landed.await;
+            flushed.await;
         }
     }
 }
 
 /// Waits until all pending notes of the reported attempts have been committed.
-pub(crate) async fn settle(context: &Context, reports: &[AttemptReport]) {
+pub(crate) async fn flush_notes_of(context: &Context, reports: &[AttemptReport]) {
     let notes = &context.notes;
     loop {
-        let landed = notes.landed.notified();
+        let flushed = notes.flushed.notified();
         let open = {
             let state = notes.state.lock();
             let is_open = |report: &AttemptReport| {
                 let attempt = (report.lease, report.job);
-                state.waiting.contains_key(&attempt) || state.flying.contains(&attempt)
+                state.waiting.contains_key(&attempt) || state.in_flight.contains(&attempt)
             };
-            state.carried && reports.iter().any(is_open)
+            state.task_running && reports.iter().any(is_open)
         };
         if !open {
             return;
         }
-        notes.hurry.notify_one();
-        landed.await;
+        notes.flush_now.notify_one();
+        flushed.await;
     }
 }
 
 impl State {
-    fn put(&mut self, note: Note, hearer: NoteRecipient) {
+    fn put(&mut self, note: Note, recipient: NoteRecipient) {
         if !self.waiting.contains_key(&(note.lease, note.job)) {
             self.unchecked.push(note.job);
         }
-        let said = self
+        let pending = self
             .waiting
             .entry((note.lease, note.job))
             .or_insert_with(|| PendingNote {
                 note: Note::heartbeat(note.job, note.lease),
-                hearers: Vec::new(),
+                recipients: Vec::new(),
             });
         // Notify a session only once, however many notes it sends.
-        if !matches!((&hearer, said.hearers.last()), (NoteRecipient::Session(a), Some(NoteRecipient::Session(b))) if a == b)
+        if !matches!((&recipient, pending.recipients.last()), (NoteRecipient::Session(a), Some(NoteRecipient::Session(b))) if a == b)
         {
-            said.hearers.push(hearer);
+            pending.recipients.push(recipient);
         }
-        let before = said.note.bytes();
-        said.note.add(note);
-        self.bytes = self.bytes + said.note.bytes() - before;
+        let before = pending.note.bytes();
+        pending.note.add(note);
+        self.bytes = self.bytes + pending.note.bytes() - before;
     }
 
     /// Takes the notes for the next command. Returns `None` if there are none, in which case the flush task must exit.
     fn take(&mut self) -> Option<Vec<PendingNote>> {
         let (mut taken, mut bytes) = (Vec::new(), 0);
         self.unchecked.clear();
-        let mut round = match self.rest {
+        let mut round = match self.resume_at {
             Some(from) => self.waiting.split_off(&from),
             None => std::mem::take(&mut self.waiting),
         };
         while bytes < COMMAND_BYTES_MAX
-            && let Some((attempt, said)) = round.pop_first()
+            && let Some((attempt, pending)) = round.pop_first()
         {
-            bytes += said.note.bytes();
-            self.flying.insert(attempt);
-            taken.push(said);
+            bytes += pending.note.bytes();
+            self.in_flight.insert(attempt);
+            taken.push(pending);
         }
-        self.rest = round.keys().next().copied();
+        self.resume_at = round.keys().next().copied();
         self.waiting.append(&mut round);
         if self.waiting.is_empty() {
             self.bytes = 0;
         } else {
             self.bytes = self.bytes.saturating_sub(bytes);
         }
-        self.carried = !taken.is_empty();
-        self.carried.then_some(taken)
+        self.task_running = !taken.is_empty();
+        self.task_running.then_some(taken)
     }
 }
 
 /// Resets the state if Raft stops or the flush task panics. Waiting callers then see their channels close, and the next
 /// note starts a new task.
-struct Carrier {
+struct FlushGuard {
     context: Arc<Context>,
     done: bool,
 }
 
-impl Drop for Carrier {
+impl Drop for FlushGuard {
     fn drop(&mut self) {
         if self.done {
             return;
@@ -182,50 +182,51 @@ impl Drop for Carrier {
             said_at,
             ..State::default()
         };
-        notes.landed.notify_waiters();
+        notes.flushed.notify_waiters();
     }
 }
 
-async fn carry(context: Arc<Context>) {
-    let mut carrier = Carrier { context, done: false };
+async fn flush_loop(context: Arc<Context>) {
+    let mut guard = FlushGuard { context, done: false };
     loop {
-        let context = &carrier.context;
+        let context = &guard.context;
         let taken = context.notes.state.lock().take();
         let Some(taken) = taken else {
-            carrier.done = true;
+            guard.done = true;
             return;
         };
-        let news = tell_idle(context, taken);
-        if news.is_empty() {
-            land(context);
+        let to_propose = reply_to_idle_notes(context, taken);
+        if to_propose.is_empty() {
+            finish_flush(context);
             continue;
         }
-        let begun = Instant::now();
+        let started = Instant::now();
         let said_at = {
             let mut state = context.notes.state.lock();
             state.said_at = context.consensus.clock().max(state.said_at + 1);
             state.said_at
         };
-        let notes = news.iter().map(|said| said.note.clone()).collect();
-        let Answer::Reply(reply) = insist(context, Command::Notes { said_at, notes }, None).await else {
+        let notes = to_propose.iter().map(|pending| pending.note.clone()).collect();
+        let RetryOutcome::Reply(reply) = propose_with_retries(context, Command::Notes { said_at, notes }, None).await
+        else {
             return;
         };
         match reply {
             Reply::Noted(replies) => {
-                for (said, reply) in news.into_iter().zip(replies) {
-                    tell(context, said, reply);
+                for (pending, reply) in to_propose.into_iter().zip(replies) {
+                    send_reply(context, pending, reply);
                 }
             }
             other => tracing::error!(?other, "unexpected reply to job progress and logs"),
         }
-        land(context);
-        if context.notes.state.lock().rest.is_some() {
+        finish_flush(context);
+        if context.notes.state.lock().resume_at.is_some() {
             continue;
         }
         tokio::select! {
-            () = tokio::time::sleep_until(begun + EVERY) => {}
+            () = tokio::time::sleep_until(started + ROUND_INTERVAL) => {}
             () = urgent_note(context) => {}
-            () = context.notes.hurry.notified() => {}
+            () = context.notes.flush_now.notified() => {}
         }
     }
 }
@@ -235,49 +236,49 @@ async fn urgent_note(context: &Context) {
     loop {
         tokio::time::sleep(URGENT_EVERY).await;
         let jobs = std::mem::take(&mut context.notes.state.lock().unchecked);
-        let soon = context.consensus.clock() + 2 * EVERY.as_millis() as u64;
+        let soon = context.consensus.clock() + 2 * ROUND_INTERVAL.as_millis() as u64;
         let has_urgent = |jobs: &[JobId]| {
             read(context.consensus.as_ref(), |core| {
                 jobs.iter().any(|job| (1..soon).contains(&core.lease_ends(*job)))
             })
         };
-        if jobs.chunks(LOOK_MAX).any(|jobs| has_urgent(jobs) == Some(true)) {
+        if jobs.chunks(NOTES_PER_LOCK).any(|jobs| has_urgent(jobs) == Some(true)) {
             return;
         }
     }
 }
 
-fn land(context: &Context) {
-    context.notes.state.lock().flying.clear();
-    context.notes.landed.notify_waiters();
+fn finish_flush(context: &Context) {
+    context.notes.state.lock().in_flight.clear();
+    context.notes.flushed.notify_waiters();
 }
 
 /// Replies directly to heartbeats that would not change the state, and returns the other notes.
-fn tell_idle(context: &Context, taken: Vec<PendingNote>) -> Vec<PendingNote> {
-    let mut news = Vec::new();
+fn reply_to_idle_notes(context: &Context, taken: Vec<PendingNote>) -> Vec<PendingNote> {
+    let mut to_propose = Vec::new();
     let mut taken = taken.into_iter();
     loop {
-        let some: Vec<PendingNote> = taken.by_ref().take(LOOK_MAX).collect();
+        let some: Vec<PendingNote> = taken.by_ref().take(NOTES_PER_LOCK).collect();
         if some.is_empty() {
-            return news;
+            return to_propose;
         }
         let answers = read(context.consensus.as_ref(), |core| {
-            let answers = some.iter().map(|said| core.answer_idle_note(&said.note));
+            let answers = some.iter().map(|pending| core.reply_to_idle_note(&pending.note));
             answers.collect::<Vec<_>>()
         });
         let answers = answers.unwrap_or_default().into_iter().chain(std::iter::repeat(None));
-        for (said, answer) in some.into_iter().zip(answers) {
+        for (pending, answer) in some.into_iter().zip(answers) {
             match answer {
-                Some(answer) => tell(context, said, answer),
-                None => news.push(said),
+                Some(answer) => send_reply(context, pending, answer),
+                None => to_propose.push(pending),
             }
         }
     }
 }
 
-fn tell(context: &Context, said: PendingNote, reply: NoteReply) {
-    for hearer in said.hearers {
-        match hearer {
+fn send_reply(context: &Context, pending: PendingNote, reply: NoteReply) {
+    for recipient in pending.recipients {
+        match recipient {
             NoteRecipient::Caller(answer) => {
                 // The caller may have given up.
                 let _gone = answer.send(reply);
@@ -286,7 +287,7 @@ fn tell(context: &Context, said: PendingNote, reply: NoteReply) {
                 if reply == NoteReply::LeaseLost
                     && let Some(link) = context.hub.link(session)
                 {
-                    link.lease_lost(said.note.job, said.note.lease);
+                    link.lease_lost(pending.note.job, pending.note.lease);
                 }
             }
         }
@@ -300,15 +301,15 @@ mod tests {
     #[test]
     fn large_notes_do_not_starve_later_attempts() {
         const ATTEMPTS: u32 = 100;
-        let (mut state, mut heard) = (State::default(), BTreeSet::new());
+        let (mut state, mut proposed) = (State::default(), BTreeSet::new());
         for _ in 0..2 {
             for position in 0..ATTEMPTS {
                 let mut note = Note::heartbeat(JobId(1), LeaseId { index: 1, position });
                 note.checkpoint = Some(vec![0; 64 << 10].into());
                 state.put(note, NoteRecipient::Session(SessionId(1)));
             }
-            heard.extend(state.take().unwrap().iter().map(|said| said.note.lease));
+            proposed.extend(state.take().unwrap().iter().map(|pending| pending.note.lease));
         }
-        assert_eq!(heard.len(), ATTEMPTS as usize);
+        assert_eq!(proposed.len(), ATTEMPTS as usize);
     }
 }

@@ -13,26 +13,26 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The outcome of a proposal with retries.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub(crate) enum RetryOutcome {
     Reply(Reply),
     /// Raft has stopped, or the deadline has passed.
     None,
 }
 
 /// Retries `command` until it gets a reply, Raft stops or `until` passes.
-pub(crate) async fn insist(context: &Context, command: Command, until: Option<Instant>) -> Answer {
+pub(crate) async fn propose_with_retries(context: &Context, command: Command, until: Option<Instant>) -> RetryOutcome {
     let mut pause = PAUSE_MIN;
     loop {
         let mut deadline = Instant::now() + context.options.propose_timeout;
         if let Some(until) = until {
             if Instant::now() >= until {
-                return Answer::None;
+                return RetryOutcome::None;
             }
             deadline = deadline.min(until);
         }
         let wait = match context.consensus.propose(command.clone(), deadline).await {
-            Ok(reply) => return Answer::Reply(reply),
-            Err(ProposeError::Stopped) => return Answer::None,
+            Ok(reply) => return RetryOutcome::Reply(reply),
+            Err(ProposeError::Stopped) => return RetryOutcome::None,
             Err(
                 ProposeError::Overloaded { retry_after, .. }
                 | ProposeError::DiskFull { retry_after }

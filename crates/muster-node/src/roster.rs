@@ -9,7 +9,7 @@ use muster_core::{Millis, SessionId, Timestamp};
 use tokio::time::Instant;
 
 /// The delay before a session's loss is proposed again if the first proposal had no effect.
-const LOSE_AGAIN: Duration = Duration::from_secs(1);
+const LOSS_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A session as it appears in the replicated state.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +25,7 @@ struct Entry {
     /// The time at which the session is declared lost unless it is renewed.
     deadline: Instant,
     /// True if the session has been renewed since its last renewal was recorded in the log.
-    heard: bool,
+    renewed: bool,
     /// When a renewal was last recorded in the log, as far as this leader knows.
     recorded: Instant,
 }
@@ -55,7 +55,7 @@ impl Roster {
                 Entry {
                     ttl,
                     deadline: now + grace,
-                    heard: false,
+                    renewed: false,
                     recorded: now.checked_sub(behind).unwrap_or(now),
                 },
             );
@@ -72,17 +72,17 @@ impl Roster {
             self.entries.entry(known.session).or_insert(Entry {
                 ttl,
                 deadline: now + ttl,
-                heard: false,
+                renewed: false,
                 recorded: now,
             });
         }
     }
 
-    pub(crate) fn heard(&mut self, sessions: &[SessionId], now: Instant) {
+    pub(crate) fn mark_renewed(&mut self, sessions: &[SessionId], now: Instant) {
         for session in sessions {
             if let Some(entry) = self.entries.get_mut(session) {
                 entry.deadline = now + entry.ttl;
-                entry.heard = true;
+                entry.renewed = true;
             }
         }
     }
@@ -92,8 +92,8 @@ impl Roster {
         let mut lost = Vec::new();
         for (session, entry) in &mut self.entries {
             if entry.deadline <= now {
-                entry.deadline = now + LOSE_AGAIN;
-                entry.heard = false;
+                entry.deadline = now + LOSS_RETRY_DELAY;
+                entry.renewed = false;
                 lost.push(*session);
             }
         }
@@ -105,8 +105,8 @@ impl Roster {
     pub(crate) fn record(&mut self, now: Instant) -> Vec<SessionId> {
         let mut record = Vec::new();
         for (session, entry) in &mut self.entries {
-            if entry.heard && entry.recorded + entry.ttl / 3 <= now {
-                entry.heard = false;
+            if entry.renewed && entry.recorded + entry.ttl / 3 <= now {
+                entry.renewed = false;
                 entry.recorded = now;
                 record.push(*session);
             }
@@ -117,7 +117,7 @@ impl Roster {
     /// Returns the next time at which a session expires or is due to be recorded, assuming no further renewals.
     pub(crate) fn next_wake(&self) -> Option<Instant> {
         let wakes = self.entries.values().map(|entry| {
-            if entry.heard {
+            if entry.renewed {
                 entry.deadline.min(entry.recorded + entry.ttl / 3)
             } else {
                 entry.deadline
@@ -149,7 +149,7 @@ mod tests {
     fn silent_session_is_lost_exactly_at_its_ttl() {
         let start = Instant::now();
         let mut roster = Roster::begin(&[known(1, 500), known(2, 500)], start);
-        roster.heard(&[SessionId(2)], after(start, 4_000));
+        roster.mark_renewed(&[SessionId(2)], after(start, 4_000));
         assert!(roster.lost(after(start, TTL - 1)).is_empty());
         assert_eq!(roster.lost(after(start, TTL)), [SessionId(1)]);
         assert!(
@@ -176,7 +176,7 @@ mod tests {
     fn renewal_is_recorded_once_per_third_of_ttl() {
         let start = Instant::now();
         let mut roster = Roster::begin(&[known(1, 500), known(2, 500)], start);
-        roster.heard(&[SessionId(1)], after(start, 100));
+        roster.mark_renewed(&[SessionId(1)], after(start, 100));
         assert!(roster.record(after(start, 2_999)).is_empty());
         assert_eq!(roster.next_wake(), Some(after(start, 3_000)));
         assert_eq!(roster.record(after(start, 3_000)), [SessionId(1)]);
@@ -189,7 +189,7 @@ mod tests {
         let mut roster = Roster::begin(&[known(1, 500)], start);
         roster.refresh(&[known(2, 600)], after(start, 1_000));
         assert_eq!(roster.next_wake(), Some(after(start, 1_000 + TTL)));
-        roster.heard(&[SessionId(1)], after(start, 2_000));
+        roster.mark_renewed(&[SessionId(1)], after(start, 2_000));
         assert_eq!(roster.lost(after(start, 1_000 + TTL)), [SessionId(2)]);
     }
 }

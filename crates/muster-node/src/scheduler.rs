@@ -31,9 +31,9 @@ const ROSTER_PAUSE: Duration = Duration::from_millis(200);
 /// The interval at which the leader's gauges are updated.
 const GAUGES_EVERY: Duration = Duration::from_secs(5);
 /// Maximum number of lanes scanned for the gauges per acquisition of the state lock.
-const LOOK_BUDGET: usize = 2_000;
+const LANES_PER_LOCK: usize = 2_000;
 /// The delay after a failed proposal.
-const TRY_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long a decision to fire timers or to end a session remains valid. It is shorter than any lease, so a command that was
 /// decided before an outage is not stamped after it.
 pub(crate) const DECISION_TIMEOUT: Duration = Duration::from_millis(800);
@@ -64,7 +64,7 @@ pub(crate) struct Scheduler;
 
 pub(crate) struct SchedulerState {
     context: Arc<Context>,
-    reign: Option<LeaderState>,
+    leader: Option<LeaderState>,
     _role: OwnedTask,
 }
 
@@ -87,7 +87,7 @@ struct LeaderState {
 
 enum Tick {
     Idle,
-    UnderWay,
+    InFlight,
     Pause(Instant),
 }
 
@@ -101,13 +101,13 @@ impl Actor for Scheduler {
         myself: ActorRef<SchedulerMsg>,
         context: Arc<Context>,
     ) -> Result<SchedulerState, ActorProcessingErr> {
-        context.hub.desk.end();
-        context.hub.scheduler.occupy(myself.clone());
+        context.hub.signals.end();
+        context.hub.scheduler.set_actor(myself.clone());
         myself.cast(SchedulerMsg::Role)?;
         let role = OwnedTask::spawn(follow_role(context.consensus.role(), myself));
         Ok(SchedulerState {
             context,
-            reign: None,
+            leader: None,
             _role: role,
         })
     }
@@ -119,23 +119,27 @@ impl Actor for Scheduler {
         state: &mut SchedulerState,
     ) -> Result<(), ActorProcessingErr> {
         let now = Instant::now();
-        state.follow(now);
-        let Some(reign) = &mut state.reign else {
+        state.sync_with_role(now);
+        let Some(leader) = &mut state.leader else {
             return Ok(());
         };
         match message {
             SchedulerMsg::Wake | SchedulerMsg::Role => {}
-            SchedulerMsg::Vouched(sessions) => reign.roster.heard(&sessions, now),
+            SchedulerMsg::Vouched(sessions) => leader.roster.mark_renewed(&sessions, now),
             SchedulerMsg::Ticked { period, done } => {
-                if period == reign.period {
-                    reign.extend_leases &= !done;
-                    reign.tick = if done { Tick::Idle } else { Tick::Pause(now + TRY_AGAIN) };
+                if period == leader.period {
+                    leader.extend_leases &= !done;
+                    leader.tick = if done {
+                        Tick::Idle
+                    } else {
+                        Tick::Pause(now + RETRY_DELAY)
+                    };
                 }
             }
             #[cfg(test)]
             SchedulerMsg::Panic => panic!("asked to panic"),
         }
-        reign.act(&state.context, &myself, now);
+        leader.act(&state.context, &myself, now);
         Ok(())
     }
 
@@ -159,21 +163,21 @@ async fn follow_role(mut role: tokio::sync::watch::Receiver<Role>, scheduler: Ac
 
 impl SchedulerState {
     /// Creates, updates or drops the leader state to match the node's current role.
-    fn follow(&mut self, now: Instant) {
+    fn sync_with_role(&mut self, now: Instant) {
         let term = leading(&self.context.consensus.role().borrow());
         let since = self.context.consensus.available_since();
-        if let Some(reign) = &mut self.reign
-            && term == Some(reign.period.term)
-            && since.is_none_or(|since| since == reign.period.since)
+        if let Some(leader) = &mut self.leader
+            && term == Some(leader.period.term)
+            && since.is_none_or(|since| since == leader.period.since)
         {
-            reign.is_cut_off = since.is_none();
+            leader.is_cut_off = since.is_none();
             return;
         }
         self.step_down();
         let Some(term) = term else { return };
         let context = &self.context;
         // Clear the flag before reading the sessions, so that any later change sets it again.
-        context.hub.desk.take_roster_changed();
+        context.hub.signals.take_roster_changed();
         let view = read(context.consensus.as_ref(), |core| {
             (core.meta().now, next_wake(core), known_sessions(core))
         });
@@ -181,10 +185,10 @@ impl SchedulerState {
             return;
         };
         failpoint!("scheduler.reign.before");
-        context.hub.desk.begin(replicated, next_due);
+        context.hub.signals.begin(replicated, next_due);
         tracing::debug!(term, sessions = known.len(), "scheduler started on this node");
         let has_leases = read(context.consensus.as_ref(), |core| core.live().running > 0) == Some(true);
-        self.reign = Some(LeaderState {
+        self.leader = Some(LeaderState {
             period: Period {
                 term,
                 since: since.unwrap_or(now),
@@ -201,9 +205,9 @@ impl SchedulerState {
     }
 
     fn step_down(&mut self) {
-        self.context.hub.desk.end();
-        if let Some(reign) = self.reign.take() {
-            tracing::debug!(term = reign.period.term, "scheduler stopped on this node");
+        self.context.hub.signals.end();
+        if let Some(leader) = self.leader.take() {
+            tracing::debug!(term = leader.period.term, "scheduler stopped on this node");
             metrics::depths(muster_core::LiveCounts::default(), 0);
         }
     }
@@ -215,14 +219,14 @@ impl LeaderState {
         if self.is_cut_off {
             // A proposal that waits for the majority would otherwise be stamped with a time after the outage.
             self.proposals.clear();
-            return self.wake_at(myself, now + TRY_AGAIN);
+            return self.wake_at(myself, now + RETRY_DELAY);
         }
         self.proposals.retain(|proposal| !proposal.is_finished());
         self.follow_roster(context, now);
         let mut wakes = vec![now + SLEEP_MAX];
         wakes.extend(self.refresh_at);
         wakes.extend(self.tick(context, myself, now));
-        self.tend_sessions(context, now);
+        self.record_and_expire_sessions(context, now);
         wakes.extend(self.roster.next_wake());
         if self.gauges_at <= now {
             publish_gauges(context);
@@ -241,12 +245,12 @@ impl LeaderState {
     }
 
     fn follow_roster(&mut self, context: &Context, now: Instant) {
-        if self.refresh_at.is_none() && context.hub.desk.roster_changed() {
+        if self.refresh_at.is_none() && context.hub.signals.roster_changed() {
             self.refresh_at = Some(now + ROSTER_PAUSE);
         }
         if self.refresh_at.is_some_and(|at| at <= now) {
             self.refresh_at = None;
-            context.hub.desk.take_roster_changed();
+            context.hub.signals.take_roster_changed();
             if let Some(known) = read(context.consensus.as_ref(), known_sessions) {
                 self.roster.refresh(&known, now);
             }
@@ -257,18 +261,18 @@ impl LeaderState {
     fn tick(&mut self, context: &Arc<Context>, myself: &ActorRef<SchedulerMsg>, now: Instant) -> Option<Instant> {
         match self.tick {
             // The tick's completion wakes the scheduler, but an outage does not, so poll.
-            Tick::UnderWay => return Some(now + TRY_AGAIN),
+            Tick::InFlight => return Some(now + RETRY_DELAY),
             Tick::Pause(until) if until > now => return Some(until),
             Tick::Pause(_) | Tick::Idle => self.tick = Tick::Idle,
         }
         let extend_leases = self.extend_leases;
-        let due = if extend_leases { 0 } else { context.hub.desk.arm()? };
-        let wait = until_due(due, context.hub.desk.now(), context.consensus.clock());
+        let due = if extend_leases { 0 } else { context.hub.signals.arm()? };
+        let wait = until_due(due, context.hub.signals.now(), context.consensus.clock());
         if wait > 0 {
             return Some(now + Duration::from_millis(wait).min(SLEEP_MAX));
         }
         failpoint!("scheduler.tick.before");
-        self.tick = Tick::UnderWay;
+        self.tick = Tick::InFlight;
         let (context, scheduler, period) = (Arc::clone(context), myself.clone(), self.period);
         self.proposals.push(OwnedTask::spawn(async move {
             let done = if extend_leases {
@@ -279,10 +283,10 @@ impl LeaderState {
             failpoint!("scheduler.tick.after");
             let _ = scheduler.cast(SchedulerMsg::Ticked { period, done });
         }));
-        Some(now + TRY_AGAIN)
+        Some(now + RETRY_DELAY)
     }
 
-    fn tend_sessions(&mut self, context: &Arc<Context>, now: Instant) {
+    fn record_and_expire_sessions(&mut self, context: &Arc<Context>, now: Instant) {
         let record = self.roster.record(now);
         let lost = self.roster.lost(now);
         let mut commands = Vec::new();
@@ -370,7 +374,9 @@ fn known_sessions(core: &muster_core::Core) -> Vec<ReplicatedSession> {
 fn publish_gauges(context: &Context) {
     let (mut unroutable, mut from) = (0, Some(0));
     while let Some(number) = from {
-        let Some((jobs, next)) = read(context.consensus.as_ref(), |core| core.unroutable(number, LOOK_BUDGET)) else {
+        let Some((jobs, next)) = read(context.consensus.as_ref(), |core| {
+            core.unroutable(number, LANES_PER_LOCK)
+        }) else {
             return;
         };
         unroutable += jobs;

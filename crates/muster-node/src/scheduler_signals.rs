@@ -96,20 +96,20 @@ mod tests {
 
     #[test]
     fn wakes_only_for_earlier_due_time_or_roster_change() {
-        let desk = SchedulerSignals::default();
-        assert!(!desk.applied(1, Some(10), true), "nobody leads here");
-        assert!(desk.take_roster_changed());
-        desk.begin(1, Some(10));
-        assert_eq!(desk.arm(), Some(10));
-        assert!(!desk.applied(2, Some(10), false));
-        assert!(!desk.applied(3, Some(11), false));
-        assert!(!desk.applied(4, None, false));
-        assert!(desk.applied(5, Some(9), false));
-        assert_eq!(desk.arm(), Some(9));
-        assert!(desk.applied(6, None, true));
-        assert!(!desk.applied(7, None, true), "it was told already");
-        assert!(desk.take_roster_changed());
-        desk.end();
-        assert!(!desk.applied(8, Some(1), true));
+        let signals = SchedulerSignals::default();
+        assert!(!signals.applied(1, Some(10), true), "nobody leads here");
+        assert!(signals.take_roster_changed());
+        signals.begin(1, Some(10));
+        assert_eq!(signals.arm(), Some(10));
+        assert!(!signals.applied(2, Some(10), false));
+        assert!(!signals.applied(3, Some(11), false));
+        assert!(!signals.applied(4, None, false));
+        assert!(signals.applied(5, Some(9), false));
+        assert_eq!(signals.arm(), Some(9));
+        assert!(signals.applied(6, None, true));
+        assert!(!signals.applied(7, None, true), "it was told already");
+        assert!(signals.take_roster_changed());
+        signals.end();
+        assert!(!signals.applied(8, Some(1), true));
     }
 }

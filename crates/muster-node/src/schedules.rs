@@ -71,7 +71,7 @@ fn advance(context: &Context, due: &Due) -> Option<ScheduleCommand> {
         );
         return Some(ScheduleCommand::SetZones { rules: rules.into() });
     }
-    if due.schedules.is_empty() || !context.consensus.takes_jobs() {
+    if due.schedules.is_empty() || !context.consensus.accepts_jobs() {
         return None;
     }
     let mut runs = 0;

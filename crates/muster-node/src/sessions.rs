@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::consensus::read;
 use crate::context::Context;
 use crate::metrics;
-use crate::propose::insist;
+use crate::propose::propose_with_retries;
 use crate::session::{Outages, SessionActor, SessionArgs, SessionEnd, SharedSession, close_without_actor, reconcile};
 use crate::supervision::{Restarts, Verdict};
 use crate::task::OwnedTask;
@@ -22,7 +22,7 @@ const ROUND_MAX: Duration = Duration::from_secs(5);
 /// The minimum interval between two rounds, and the delay after a renewal that did not reach a leader.
 const ROUND_MIN: Duration = Duration::from_millis(100);
 /// The timeout for closing a session whose actor has crashed too often. After that, the leader expires the session.
-const CLOSE_TIME: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Messages to the session supervisor.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ pub(crate) struct SessionsState {
     timer: Option<(Instant, OwnedTask)>,
     /// Background tasks, such as reconciling and closing sessions. Finished tasks are removed in each round.
     tasks: Vec<OwnedTask>,
-    vouching: Option<OwnedTask>,
+    renewal: Option<OwnedTask>,
     _drain: OwnedTask,
     _sampler: OwnedTask,
 }
@@ -69,7 +69,7 @@ impl Actor for Sessions {
         myself: ActorRef<SessionsMsg>,
         context: Arc<Context>,
     ) -> Result<SessionsState, ActorProcessingErr> {
-        context.hub.sessions.occupy(myself.clone());
+        context.hub.sessions.set_actor(myself.clone());
         let orphans = OwnedTask::spawn(lose_orphans_of_last_run(Arc::clone(&context)));
         let drain = OwnedTask::spawn(follow_drain(context.hub.drained(), myself.clone()));
         let outages = Outages::new(Arc::clone(&context.consensus));
@@ -82,7 +82,7 @@ impl Actor for Sessions {
             restarts: HashMap::new(),
             timer: None,
             tasks: vec![orphans],
-            vouching: None,
+            renewal: None,
             _drain: drain,
         })
     }
@@ -113,7 +113,7 @@ impl Actor for Sessions {
                 let Some(link) = state.context.hub.link(session) else {
                     return Ok(());
                 };
-                let first = link.vouch_at();
+                let first = link.renew_at();
                 if !state.driven.contains(&session) {
                     state.start(&myself, link).await?;
                 }
@@ -130,7 +130,7 @@ impl Actor for Sessions {
             SessionsMsg::Round => state.round(&myself),
             SessionsMsg::Drained => state.drain(&myself),
             SessionsMsg::Reconcile => {
-                state.context.look_for_drain();
+                state.context.refresh_drained();
                 let context = Arc::clone(&state.context);
                 state.tasks.push(OwnedTask::spawn(async move {
                     reconcile(&context).await;
@@ -203,7 +203,7 @@ impl SessionsState {
                 self.restarts.remove(&session);
                 let (context, outages) = (Arc::clone(&self.context), Arc::clone(&self.outages));
                 self.tasks.push(OwnedTask::spawn(async move {
-                    let until = Instant::now() + CLOSE_TIME;
+                    let until = Instant::now() + CLOSE_TIMEOUT;
                     close_without_actor(&context, &outages, &link, SessionEnd::Failed, until).await;
                 }));
             }
@@ -253,14 +253,14 @@ impl SessionsState {
                 // Do not renew the session, so that the leader expires it if the close proposal fails.
                 continue;
             }
-            let vouch_at = link.vouch_at();
-            next = next.min(silent_at).min(vouch_at);
-            if vouch_at <= now {
+            let renew_at = link.renew_at();
+            next = next.min(silent_at).min(renew_at);
+            if renew_at <= now {
                 due.push(link);
             }
         }
-        if !due.is_empty() && self.vouching.as_ref().is_none_or(OwnedTask::is_finished) {
-            self.vouching = Some(OwnedTask::spawn(vouch(Arc::clone(&self.context), due)));
+        if !due.is_empty() && self.renewal.as_ref().is_none_or(OwnedTask::is_finished) {
+            self.renewal = Some(OwnedTask::spawn(renew_sessions(Arc::clone(&self.context), due)));
         }
         self.arm(myself, next.max(now + ROUND_MIN));
     }
@@ -286,7 +286,7 @@ async fn follow_drain(mut drained: tokio::sync::watch::Receiver<bool>, sessions:
     }
 }
 
-async fn vouch(context: Arc<Context>, links: Vec<Arc<SharedSession>>) {
+async fn renew_sessions(context: Arc<Context>, links: Vec<Arc<SharedSession>>) {
     let now = Instant::now();
     let sessions = links.iter().map(|link| link.id).collect();
     failpoint!("lease.vouch.before");
@@ -323,7 +323,7 @@ async fn lose_orphans(context: &Context) {
         if context.hub.link(session).is_none() {
             failpoint!("session.orphan.before");
             let command = context.lose_with_node(session, context.consensus.received_before_start());
-            insist(context, command, None).await;
+            propose_with_retries(context, command, None).await;
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::session::{SessionHandle, SessionHello, SessionInput, SessionOutput};
 use crate::{HandlerRegistry, Node, NodeHub};
 
 /// The timeout for any wait in a test.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) fn spec(id: u128, kind: &str) -> JobSpec {
     JobSpec {
@@ -58,13 +58,13 @@ pub(crate) struct FakeConsensus {
     applied: watch::Sender<u64>,
     started: Instant,
     /// If set, all proposals and session renewals fail.
-    pub cut: AtomicBool,
+    pub disconnected: AtomicBool,
     /// The number of upcoming proposals that take effect but lose their reply.
-    pub forget: AtomicUsize,
+    pub replies_to_drop: AtomicUsize,
     /// If set, session renewals fail.
-    pub mute: AtomicBool,
+    pub renewals_fail: AtomicBool,
     /// If set, entries are applied without notifying the hub, as if they had arrived in a snapshot.
-    pub deaf: AtomicBool,
+    pub events_suppressed: AtomicBool,
     /// The time that was left until the deadline when a tick was last proposed.
     pub tick_timeout: Mutex<Option<Duration>>,
     pub checkpoints: AtomicU64,
@@ -80,10 +80,10 @@ impl FakeConsensus {
             applied: watch::Sender::new(0),
             tick_timeout: Mutex::new(None),
             started: Instant::now(),
-            cut: AtomicBool::new(false),
-            forget: AtomicUsize::new(0),
-            mute: AtomicBool::new(false),
-            deaf: AtomicBool::new(false),
+            disconnected: AtomicBool::new(false),
+            replies_to_drop: AtomicUsize::new(0),
+            renewals_fail: AtomicBool::new(false),
+            events_suppressed: AtomicBool::new(false),
             checkpoints: AtomicU64::new(0),
             checkpoint_fails: AtomicBool::new(false),
         })
@@ -112,7 +112,7 @@ impl FakeConsensus {
             next_due: core.next_wake(),
         };
         // Notify the hub under the lock, so that it sees entries in order.
-        if !self.deaf.load(Ordering::SeqCst) {
+        if !self.events_suppressed.load(Ordering::SeqCst) {
             self.hub.applied(&entry);
         }
         self.applied.send_replace(*index);
@@ -168,7 +168,7 @@ impl Consensus for FakeConsensus {
             if matches!(command, Command::Tick) {
                 *self.tick_timeout.lock() = Some(deadline - Instant::now());
             }
-            if self.cut.load(Ordering::SeqCst) {
+            if self.disconnected.load(Ordering::SeqCst) {
                 let wait = Duration::from_millis(20).min(deadline - Instant::now());
                 tokio::time::sleep(wait).await;
                 let reason = "cut off".to_owned();
@@ -176,7 +176,7 @@ impl Consensus for FakeConsensus {
             }
             let reply = self.apply(command);
             let forget = self
-                .forget
+                .replies_to_drop
                 .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
             if forget.is_ok() {
                 let reason = "forgotten".to_owned();
@@ -188,7 +188,7 @@ impl Consensus for FakeConsensus {
 
     fn vouch(&self, sessions: Vec<SessionId>) -> BoxFuture<'_, Result<(), ProposeError>> {
         Box::pin(async move {
-            if self.cut.load(Ordering::SeqCst) || self.mute.load(Ordering::SeqCst) {
+            if self.disconnected.load(Ordering::SeqCst) || self.renewals_fail.load(Ordering::SeqCst) {
                 let reason = "cut off".to_owned();
                 return Err(ProposeError::NotDone { reason });
             }
@@ -220,7 +220,7 @@ impl Consensus for FakeConsensus {
         wall_clock()
     }
 
-    fn takes_jobs(&self) -> bool {
+    fn accepts_jobs(&self) -> bool {
         true
     }
 
@@ -229,7 +229,7 @@ impl Consensus for FakeConsensus {
     }
 
     fn has_leader(&self) -> bool {
-        !self.cut.load(Ordering::SeqCst)
+        !self.disconnected.load(Ordering::SeqCst)
     }
 
     fn received_by(&self, _: u64) -> u64 {
@@ -240,8 +240,8 @@ impl Consensus for FakeConsensus {
         u64::MAX
     }
 
-    fn look(&self, look: &mut dyn FnMut(&Core)) {
-        look(&self.core.lock().1);
+    fn with_core(&self, visit: &mut dyn FnMut(&Core)) {
+        visit(&self.core.lock().1);
     }
 }
 
@@ -266,10 +266,10 @@ pub(crate) fn options() -> NodeOptions {
 
 pub(crate) async fn start_with(options: NodeOptions, handlers: HandlerRegistry) -> (Node, Arc<FakeConsensus>) {
     let hub = NodeHub::new();
-    let stand = FakeConsensus::new(Arc::clone(&hub));
-    let consensus = Arc::clone(&stand);
-    let node = Node::start_over(options, consensus, None, hub, handlers).await.unwrap();
-    (node, stand)
+    let fake = FakeConsensus::new(Arc::clone(&hub));
+    let consensus = Arc::clone(&fake);
+    let node = Node::start_with(options, consensus, None, hub, handlers).await.unwrap();
+    (node, fake)
 }
 
 pub(crate) async fn start() -> (Node, Arc<FakeConsensus>) {
@@ -312,13 +312,13 @@ pub(crate) async fn open(node: &Node, ttl: u64, credits: u32) -> SessionHandle {
 
 /// Returns the session's next output, and panics if none arrives.
 pub(crate) async fn output(session: &mut SessionHandle) -> SessionOutput {
-    let next = tokio::time::timeout(PATIENCE, session.next()).await;
+    let next = tokio::time::timeout(TEST_TIMEOUT, session.next()).await;
     next.expect("an output in time").expect("the session lives")
 }
 
 /// Waits until `condition` holds.
 pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TEST_TIMEOUT;
     while !condition() {
         assert!(Instant::now() < until, "waited in vain: {what}");
         tokio::time::sleep(Duration::from_millis(2)).await;

@@ -23,7 +23,7 @@ pub enum JobChange {
     /// The job finished.
     Ended(Arc<JobRow>),
     /// The node's state was replaced, so the job must be read again.
-    LookAgain,
+    StateReplaced,
 }
 
 /// The open watches, by job. Costs one atomic read per log entry when there are none.
@@ -56,9 +56,9 @@ impl JobWatches {
         }
     }
 
-    pub(crate) fn look_again(&self) {
+    pub(crate) fn notify_restored(&self) {
         for sender in self.jobs.lock().values() {
-            sender.send_replace(Some(JobChange::LookAgain));
+            sender.send_replace(Some(JobChange::StateReplaced));
         }
     }
 
@@ -133,8 +133,8 @@ mod tests {
             matches!(change, Some(JobChange::State { attempts: 3, .. })),
             "{change:?}"
         );
-        watches.look_again();
-        assert!(matches!(first.next().await, Some(JobChange::LookAgain)));
+        watches.notify_restored();
+        assert!(matches!(first.next().await, Some(JobChange::StateReplaced)));
         drop(first);
         assert!(!watches.is_idle());
         drop(second);

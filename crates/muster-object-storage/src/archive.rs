@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::keys::{SigningKey, Trust};
 use crate::manifest::Position;
 use crate::repository::Repository;
-use crate::segment::{self as stretch, ArchiveEnd, ENTRIES_MAX, HEAD_BYTES_MAX};
+use crate::segment::{self, ArchiveEnd, ENTRIES_MAX, HEAD_BYTES_MAX};
 
 /// The status of log archiving, as seen by this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -140,7 +140,7 @@ impl Archiver {
                 Ok(entries) => entries,
                 Err(muster_store::Error::Purged { purged, .. }) => {
                     if end.last.is_some() {
-                        self.tell_gap(end.next, purged);
+                        self.report_gap(end.next, purged);
                     }
                     self.end = Some(self.beginning(purged + 1));
                     continue;
@@ -150,13 +150,13 @@ impl Archiver {
             let (repository, key, node) = (self.repository.clone(), self.key.clone(), self.raft.node());
             let clock_offset = self.raft.clock_offset();
             let packed = tokio::task::spawn_blocking(move || {
-                stretch::encode(
+                segment::encode(
                     repository.cluster(),
                     node,
                     &end,
                     &entries,
                     clock_offset,
-                    repository.secrecy.to,
+                    repository.encryption.to,
                     key.as_ref(),
                 )
             });
@@ -194,7 +194,7 @@ impl Archiver {
     }
 
     /// Reports a gap, only once until a round succeeds.
-    fn tell_gap(&mut self, from: LogIndex, to: LogIndex) {
+    fn report_gap(&mut self, from: LogIndex, to: LogIndex) {
         if std::mem::replace(&mut self.gap, true) {
             return;
         }
@@ -222,12 +222,12 @@ impl Archiver {
         let Some((_, path)) = self.newest().await? else {
             // Segments that this node knows were archived are missing: they were deleted, or their disk is not mounted.
             if self.known > 0 && first_kept > self.known + 1 {
-                self.tell_gap(self.known + 1, first_kept - 1);
+                self.report_gap(self.known + 1, first_kept - 1);
             }
             return Ok(self.beginning(first_kept));
         };
         let bytes = self.repository.get_start(&path, HEAD_BYTES_MAX).await?;
-        let (head, _) = stretch::head(path.as_ref(), &bytes, cluster, &self.trust)?;
+        let (head, _) = segment::head(path.as_ref(), &bytes, cluster, &self.trust)?;
         let end = ArchiveEnd::after(&head);
         self.check_ours(head.last)?;
         self.note(head.last.index);
@@ -279,9 +279,9 @@ impl Archiver {
     fn publish(&mut self) {
         let applied = *self.raft.applied().borrow();
         // The log of a restored or recovered cluster starts far above index 0.
-        let begins = self.raft.store().log().bounds().purged.map_or(0, |purged| purged.index);
+        let purged_index = self.raft.store().log().bounds().purged.map_or(0, |purged| purged.index);
         self.status.lag_entries = if self.status.active {
-            applied.saturating_sub(self.known.max(begins))
+            applied.saturating_sub(self.known.max(purged_index))
         } else {
             0
         };

@@ -24,7 +24,7 @@ use crate::throttle::Throttle;
 const HASHES_MAX: usize = 100_000;
 
 /// The settings and cached state for creating backups.
-pub(crate) struct Maker {
+pub(crate) struct BackupCreator {
     pub(crate) repository: Repository,
     /// The signing key, or `None` if the configuration explicitly allows unsigned backups.
     pub(crate) key: Option<SigningKey>,
@@ -56,33 +56,33 @@ pub async fn create(
     progress: &ProgressSink,
     stop: &CancellationToken,
 ) -> Result<Created> {
-    let maker = Maker {
+    let creator = BackupCreator {
         repository: repository.clone(),
         key: key.cloned(),
         throttle: Throttle::new(0),
         hashes: Arc::default(),
     };
-    maker.make(raft, progress, stop).await
+    creator.make(raft, progress, stop).await
 }
 
-impl Maker {
+impl BackupCreator {
     pub(crate) async fn make(&self, raft: &Raft, progress: &ProgressSink, stop: &CancellationToken) -> Result<Created> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let who = format!("node {}", raft.node());
         let marker = Marker::begin(&self.repository, Work::Backup, &who).await?;
-        let made = self.marked(raft, &marker, progress, stop, begun).await;
+        let made = self.create_under_marker(raft, &marker, progress, stop, started).await;
         failpoint!("backup.create.before_unmark");
         marker.end().await;
         made
     }
 
-    async fn marked(
+    async fn create_under_marker(
         &self,
         raft: &Raft,
         marker: &Marker,
         progress: &ProgressSink,
         stop: &CancellationToken,
-        begun: Instant,
+        started: Instant,
     ) -> Result<Created> {
         progress(Progress {
             step: BackupPhase::Pin,
@@ -106,8 +106,8 @@ impl Maker {
         failpoint!("backup.create.before_hash", Error::injected);
         let files = self.hash(&linked, progress, stop).await?;
 
-        let known = self.known().await?;
-        let to = self.repository.secrecy.to;
+        let known = self.existing_files().await?;
+        let to = self.repository.encryption.to;
         let length = |file: &ManifestFile| to.map_or(file.bytes, |_| sealed_length(file.bytes));
         let lacks = |file: &ManifestFile| known.get(&self.repository.file(&file.blake3, to)) != Some(&length(file));
         let mut wanted: Vec<_> = files.iter().zip(&linked).filter(|(file, _)| lacks(file)).collect();
@@ -128,7 +128,7 @@ impl Maker {
             return Err(Error::Cancelled);
         }
         // If the marker has expired, files that this backup relies on may have been pruned.
-        marker.still_ours().await?;
+        marker.ensure_held().await?;
         let id = format!("{:020}-{:08x}", pinned.facts.position.index, rand::random::<u32>());
         let manifest = Manifest::new(id, raft.node(), &pinned.facts, files, to);
         let bytes = sealed::seal(&manifest, self.key.as_ref(), &[])?;
@@ -142,7 +142,7 @@ impl Maker {
             signed_by: self.key.as_ref().map(SigningKey::verify_key),
             new_files,
             new_bytes,
-            took: begun.elapsed(),
+            took: started.elapsed(),
         })
     }
 
@@ -179,7 +179,7 @@ impl Maker {
     }
 
     /// Lists the files that the repository already has, with their sizes.
-    async fn known(&self) -> Result<HashMap<object_store::path::Path, u64>> {
+    async fn existing_files(&self) -> Result<HashMap<object_store::path::Path, u64>> {
         let found = self.repository.list("files", None).await?;
         Ok(found.into_iter().map(|meta| (meta.location, meta.size)).collect())
     }

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::age::{self, DecryptKey, Opener, Secrecy};
+use crate::age::{self, DecryptKey, Encryption, Opener};
 use crate::keys::Trust;
 use crate::manifest::Manifest;
 use crate::sealed;
@@ -57,7 +57,7 @@ fn segment(bytes: &[u8]) {
 
 fn decode(bytes: &Bytes) -> bool {
     let read = segment::packed("it", bytes, 7, &Trust::Unsigned);
-    read.is_ok_and(|(head, packed)| segment::entries("it", &head, &packed, &Secrecy::default()).is_ok())
+    read.is_ok_and(|(head, packed)| segment::entries("it", &head, &packed, &Encryption::default()).is_ok())
 }
 
 fn entries(bytes: &[u8]) {
@@ -130,8 +130,8 @@ mod tests {
         let (head, object) = segment::encode(7, 1, &ArchiveEnd::beginning(7, 5), &entries, 0, None, None).unwrap();
         let (_, packed) = segment::head("it", &object, 7, &Trust::Unsigned).unwrap();
         let created = jiff::Timestamp::UNIX_EPOCH;
-        let stretch = sealed::seal(&SegmentHead { created, ..head }, None, &packed).unwrap();
-        assert!(decode(&stretch));
+        let sealed_segment = sealed::seal(&SegmentHead { created, ..head }, None, &packed).unwrap();
+        assert!(decode(&sealed_segment));
         let mut raw = BytesMut::new();
         for entry in &entries {
             segment::put_entry(&mut raw, entry);
@@ -144,7 +144,7 @@ mod tests {
             ("backup-age", many_recipients.into_bytes()),
             ("backup-manifest", "[".repeat(5_000).into_bytes()),
             ("backup-manifest", sealed::seal(&manifest(), None, b"").unwrap().into()),
-            ("backup-segment", stretch.into()),
+            ("backup-segment", sealed_segment.into()),
             ("backup-entries", raw.into()),
         ]
     }

@@ -13,7 +13,7 @@ use object_store::memory::InMemory;
 use object_store::path::Path;
 use url::Url;
 
-use crate::age::{DecryptKey, EncryptKey, Secrecy};
+use crate::age::{DecryptKey, EncryptKey, Encryption};
 use crate::error::{Error, Result};
 use crate::repository::{DEADLINE, Repository, within};
 #[cfg(feature = "cloud")]
@@ -29,7 +29,7 @@ pub struct Location {
     url: Arc<str>,
     store: Arc<dyn ObjectStore>,
     root: Path,
-    secrecy: Secrecy,
+    encryption: Encryption,
 }
 
 impl fmt::Debug for Location {
@@ -62,8 +62,8 @@ impl Writer {
     /// restore or recovery. Returns `None` if several clusters write to the location concurrently.
     pub fn successor(writers: &[Self]) -> Option<Self> {
         let (newest, others) = writers.split_last()?;
-        let began = newest.first?;
-        let over = |other: &Self| other.last.is_none_or(|last| last < began);
+        let first_backup = newest.first?;
+        let over = |other: &Self| other.last.is_none_or(|last| last < first_backup);
         others.iter().all(over).then_some(*newest)
     }
 }
@@ -88,12 +88,12 @@ impl Location {
     /// Credentials and endpoints come from the environment variables that each provider's own tools use (`AWS_…`,
     /// `GOOGLE_…`, `AZURE_…`). `ca` is a PEM file with additional root certificates.
     pub fn open(url: &str, ca: Option<&FilePath>) -> Result<Self> {
-        Self::find_or_make(url, ca, false)
+        Self::open_or_create(url, ca, false)
     }
 
     /// Like `open`, but creates the directory if it does not exist.
     pub fn create(url: &str, ca: Option<&FilePath>) -> Result<Self> {
-        Self::find_or_make(url, ca, true)
+        Self::open_or_create(url, ca, true)
     }
 
     /// Validates a URL as far as possible without sending a request or creating anything.
@@ -106,7 +106,7 @@ impl Location {
         bucket(&parsed, ca, &wrong).map(drop)
     }
 
-    fn find_or_make(url: &str, ca: Option<&FilePath>, make: bool) -> Result<Self> {
+    fn open_or_create(url: &str, ca: Option<&FilePath>, make: bool) -> Result<Self> {
         let wrong = wrong(url);
         let parsed = parse(url, &wrong)?;
         let (store, root) = match parsed.scheme() {
@@ -117,7 +117,7 @@ impl Location {
             url: without_credentials(url).into(),
             store,
             root,
-            secrecy: Secrecy::default(),
+            encryption: Encryption::default(),
         })
     }
 
@@ -127,34 +127,34 @@ impl Location {
             url: "memory".into(),
             store: Arc::new(InMemory::new()),
             root: Path::default(),
-            secrecy: Secrecy::default(),
+            encryption: Encryption::default(),
         }
     }
 
     /// Sets the key to which all written content is encrypted.
     #[must_use]
     pub fn encrypting_to(mut self, key: Option<EncryptKey>) -> Self {
-        self.secrecy.to = key;
+        self.encryption.to = key;
         self
     }
 
     /// Sets the keys with which encrypted content is read.
     #[must_use]
     pub fn decrypting_with(mut self, keys: Vec<DecryptKey>) -> Self {
-        self.secrecy.keys = keys.into();
+        self.encryption.keys = keys.into();
         self
     }
 
     /// Returns the repository of a cluster, which need not exist yet.
     pub fn repository(&self, cluster: u128) -> Repository {
         let root = self.root.clone().join(format!("cluster-{cluster:032x}"));
-        Repository::new(self.store.clone(), root, cluster, self.secrecy.clone())
+        Repository::new(self.store.clone(), root, cluster, self.encryption.clone())
     }
 
     /// Returns the repository for a cluster's payloads that are too large for its log.
     pub(crate) fn payloads(&self, cluster: u128) -> Repository {
         let root = self.root.clone().join(format!("payloads-{cluster:032x}"));
-        Repository::new(self.store.clone(), root, cluster, self.secrecy.clone())
+        Repository::new(self.store.clone(), root, cluster, self.encryption.clone())
     }
 
     /// Lists the clusters that have a repository in this location.
@@ -178,7 +178,7 @@ impl Location {
         match (cluster, &found[..]) {
             (Some(cluster), _) if found.contains(&cluster) => Ok(self.repository(cluster)),
             (None, [only]) => Ok(self.repository(*only)),
-            (None, [_, ..]) => Err(self.which(&self.writers().await?)),
+            (None, [_, ..]) => Err(self.ambiguous_cluster_error(&self.writers().await?)),
             (wanted, _) => Err(Error::NoSuchCluster {
                 url: self.url.to_string(),
                 wanted: wanted.map_or_else(|| "any cluster".to_owned(), |id| format!("cluster {id:032x}")),
@@ -212,7 +212,7 @@ impl Location {
     }
 
     /// Returns the error that asks the user to choose one of these clusters.
-    pub fn which(&self, writers: &[Writer]) -> Error {
+    pub fn ambiguous_cluster_error(&self, writers: &[Writer]) -> Error {
         let names: Vec<_> = writers.iter().map(ToString::to_string).collect();
         Error::WhichCluster {
             url: self.url.to_string(),

@@ -14,9 +14,9 @@ use crate::error::{Error, Result};
 use crate::repository::Repository;
 
 /// A marker that is this much older than a new one belongs to a process that has died.
-const DEAD_AFTER: Duration = Duration::from_mins(30);
+const EXPIRES_AFTER: Duration = Duration::from_mins(30);
 /// The interval at which a running operation renews its marker.
-const RENEW: Duration = Duration::from_mins(5);
+const RENEW_INTERVAL: Duration = Duration::from_mins(5);
 
 /// The kind of operation that a marker represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl Marker {
             let (repository, path) = (repository.clone(), path.clone());
             async move {
                 loop {
-                    tokio::time::sleep(RENEW).await;
+                    tokio::time::sleep(RENEW_INTERVAL).await;
                     if let Err(error) = repository.put(&path, bytes.clone()).await {
                         tracing::warn!(%error, "could not renew the lock of the running backup");
                     }
@@ -83,7 +83,7 @@ impl Marker {
             path,
             renewing,
         };
-        match marker.look_for_others(work).await {
+        match marker.check_conflicts(work).await {
             Ok(()) => Ok(marker),
             Err(error) => {
                 marker.end().await;
@@ -92,14 +92,14 @@ impl Marker {
         }
     }
 
-    async fn look_for_others(&self, work: Work) -> Result<()> {
+    async fn check_conflicts(&self, work: Work) -> Result<()> {
         let found = self.repository.list("running", None).await?;
         let own = found.iter().find(|meta| meta.location == self.path);
         let now = own.ok_or(Error::Superseded)?.last_modified;
         for other in found.iter().filter(|meta| meta.location != self.path) {
             let prunes = other.location.filename().is_some_and(|name| name.starts_with("prune-"));
             let age = (now - other.last_modified).to_std().unwrap_or_default();
-            if age > DEAD_AFTER {
+            if age > EXPIRES_AFTER {
                 tracing::info!(marker = %other.location, "removing an expired lock");
                 self.repository.delete(&other.location).await?;
                 continue;
@@ -124,7 +124,7 @@ impl Marker {
 
     /// Fails if another operation removed this marker as expired, in which case objects that this operation relies on
     /// may be gone.
-    pub(crate) async fn still_ours(&self) -> Result<()> {
+    pub(crate) async fn ensure_held(&self) -> Result<()> {
         if self.repository.exists(&self.path).await? {
             Ok(())
         } else {
@@ -151,18 +151,18 @@ mod tests {
         let begin = |work| Marker::begin(&repository, work, "a test");
         let first = begin(Work::Backup).await.unwrap();
         let second = begin(Work::Backup).await.unwrap();
-        let refused = begin(Work::Prune).await.unwrap_err().to_string();
-        assert!(refused.contains("backup by a test"), "{refused}");
+        let error = begin(Work::Prune).await.unwrap_err().to_string();
+        assert!(error.contains("backup by a test"), "{error}");
         first.end().await;
         assert!(begin(Work::Prune).await.is_err());
         second.end().await;
         let prune = begin(Work::Prune).await.unwrap();
         assert!(matches!(begin(Work::Backup).await, Err(Error::Busy { .. })));
         assert!(matches!(begin(Work::Prune).await, Err(Error::Busy { .. })));
-        prune.still_ours().await.unwrap();
+        prune.ensure_held().await.unwrap();
         let path = prune.path.clone();
         repository.delete(&path).await.unwrap();
-        assert!(matches!(prune.still_ours().await, Err(Error::Superseded)));
+        assert!(matches!(prune.ensure_held().await, Err(Error::Superseded)));
         prune.end().await;
         assert!(repository.list("running", None).await.unwrap().is_empty());
     }

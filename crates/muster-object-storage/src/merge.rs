@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use muster_core::{LogIndex, NodeId};
 
-use crate::age::Secrecy;
+use crate::age::Encryption;
 use crate::catalog::{Segment, segments_after};
 use crate::error::{Error, Result};
 use crate::keys::{SigningKey, Trust};
@@ -52,13 +52,13 @@ impl Merger {
 
     async fn merge(&self, run: Vec<Segment>) -> Result<usize> {
         let fetch = async |segment: Segment| (segment, self.fetch(segment).await);
-        let mut stretches = futures::stream::iter(run).map(fetch).buffered(AHEAD);
+        let mut segments = futures::stream::iter(run).map(fetch).buffered(AHEAD);
         let mut group = Group::default();
         let mut replaced = 0;
-        while let Some((segment, fetched)) = stretches.next().await {
+        while let Some((segment, fetched)) = segments.next().await {
             match fetched {
                 Ok((head, content)) => {
-                    if !group.takes(&head) {
+                    if !group.can_add(&head) {
                         replaced += self.put(std::mem::take(&mut group)).await?;
                     }
                     group.add(segment, head, &content);
@@ -80,7 +80,7 @@ impl Merger {
         let path = self.repository.segment(segment.first, segment.last);
         blocking(move || {
             let mut raw = BytesMut::new();
-            for entry in segment::entries(path.as_ref(), &head, &packed, &Secrecy::default())? {
+            for entry in segment::entries(path.as_ref(), &head, &packed, &Encryption::default())? {
                 segment::put_entry(&mut raw, &entry);
             }
             Ok((head, raw.freeze()))
@@ -95,7 +95,7 @@ impl Merger {
         };
         let path = self.repository.segment(first.first.index, last.last.index);
         let (node, key) = (self.node, self.key.clone());
-        let to = self.repository.secrecy.to;
+        let to = self.repository.encryption.to;
         let content = match first.encrypted_to {
             None => Content::Entries(group.content),
             Some(_) => Content::Sealed(group.content, group.raw_bytes),
@@ -126,7 +126,7 @@ struct Group {
 
 impl Group {
     /// Returns whether the next segment continues the same history and still fits into the group.
-    fn takes(&self, next: &SegmentHead) -> bool {
+    fn can_add(&self, next: &SegmentHead) -> bool {
         let (Some(first), Some(last)) = (&self.first, &self.last) else {
             return true;
         };
@@ -197,11 +197,19 @@ mod tests {
     }
 
     /// Archives the given number of segments after `end`.
-    async fn archive(repository: &Repository, mut end: ArchiveEnd, stretches: u64) -> ArchiveEnd {
-        for _ in 0..stretches {
+    async fn archive(repository: &Repository, mut end: ArchiveEnd, segments: u64) -> ArchiveEnd {
+        for _ in 0..segments {
             let entries: Vec<_> = (end.next..end.next + EACH).map(entry).collect();
-            let (head, object) =
-                segment::encode(repository.cluster(), 1, &end, &entries, 0, repository.secrecy.to, None).unwrap();
+            let (head, object) = segment::encode(
+                repository.cluster(),
+                1,
+                &end,
+                &entries,
+                0,
+                repository.encryption.to,
+                None,
+            )
+            .unwrap();
             let path = repository.segment(head.first.index, head.last.index);
             repository.put(&path, object).await.unwrap();
             end = ArchiveEnd::after(&head);

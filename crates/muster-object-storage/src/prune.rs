@@ -116,10 +116,10 @@ async fn work(repository: &Repository, retention: Retention, trust: &Trust, mark
     segments.retain(|segment| segment.last <= oldest);
     pruned.segments = segments.len() as u64;
     pruned.bytes += segments.iter().map(|segment| segment.bytes).sum::<u64>();
-    let stretches = segments
+    let paths = segments
         .iter()
         .map(|segment| repository.segment(segment.first, segment.last));
-    delete(repository, marker, stretches.collect()).await?;
+    delete(repository, marker, paths.collect()).await?;
     Ok(pruned)
 }
 
@@ -128,7 +128,7 @@ async fn work(repository: &Repository, retention: Retention, trust: &Trust, mark
 async fn delete(repository: &Repository, marker: Option<&Marker>, paths: Vec<Path>) -> Result<()> {
     let Some(marker) = marker else { return Ok(()) };
     for some in paths.chunks(REMOVED_AT_ONCE) {
-        marker.still_ours().await?;
+        marker.ensure_held().await?;
         repository.delete_all(some).await?;
     }
     Ok(())

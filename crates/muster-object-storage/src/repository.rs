@@ -14,7 +14,7 @@ use object_store::{GetResultPayload, ObjectMeta, ObjectStore, ObjectStoreExt};
 use tokio::io::AsyncReadExt;
 use tokio_util::sync::CancellationToken;
 
-use crate::age::{EncryptKey, Sealer, Secrecy};
+use crate::age::{EncryptKey, Encryption, Sealer};
 use crate::error::{Error, Result};
 use crate::throttle::Throttle;
 use crate::upload::Upload;
@@ -34,7 +34,7 @@ pub struct Repository {
     store: Arc<dyn ObjectStore>,
     root: Path,
     cluster: u128,
-    pub(crate) secrecy: Secrecy,
+    pub(crate) encryption: Encryption,
 }
 
 impl fmt::Debug for Repository {
@@ -44,12 +44,12 @@ impl fmt::Debug for Repository {
 }
 
 impl Repository {
-    pub(crate) fn new(store: Arc<dyn ObjectStore>, root: Path, cluster: u128, secrecy: Secrecy) -> Self {
+    pub(crate) fn new(store: Arc<dyn ObjectStore>, root: Path, cluster: u128, encryption: Encryption) -> Self {
         Self {
             store,
             root,
             cluster,
-            secrecy,
+            encryption,
         }
     }
 
@@ -194,7 +194,7 @@ impl Repository {
         sent: impl FnMut(u64),
     ) -> Result<()> {
         let mut upload = Upload::new(self.store.clone(), path.clone());
-        let done = send(&mut upload, self.secrecy.to.as_ref(), from, throttle, stop, sent).await;
+        let done = send(&mut upload, self.encryption.to.as_ref(), from, throttle, stop, sent).await;
         if done.is_err() {
             upload.give_up().await;
         }
@@ -306,15 +306,15 @@ mod tests {
     use super::*;
 
     /// Returns a repository on a slow store that delivers objects one byte at a time.
-    fn far(config: ThrottleConfig) -> Repository {
+    fn slow_repository(config: ThrottleConfig) -> Repository {
         let store = ThrottledStore::new(ChunkedStore::new(Arc::new(InMemory::new()), 1), config);
-        Repository::new(Arc::new(store), Path::from("far"), 7, Secrecy::default())
+        Repository::new(Arc::new(store), Path::from("far"), 7, Encryption::default())
     }
 
     #[tokio::test(start_paused = true)]
     async fn listing_continues_while_objects_arrive() {
         let list = async |wait_list_per_entry| {
-            let repository = far(ThrottleConfig {
+            let repository = slow_repository(ThrottleConfig {
                 wait_list_per_entry,
                 ..ThrottleConfig::default()
             });
@@ -333,7 +333,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn read_continues_while_bytes_arrive() {
         let get = async |wait_get_per_byte| {
-            let repository = far(ThrottleConfig {
+            let repository = slow_repository(ThrottleConfig {
                 wait_get_per_byte,
                 ..ThrottleConfig::default()
             });

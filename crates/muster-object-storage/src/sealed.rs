@@ -64,10 +64,10 @@ pub(crate) struct Opened<T> {
 
 /// Opens a sealed document. The document is not parsed until its signature has been checked.
 pub(crate) fn open<T: DeserializeOwned>(object: &str, bytes: &Bytes, trust: &Trust) -> Result<Opened<T>> {
-    let cut = || Error::tampered(object, "it is truncated");
+    let truncated = || Error::tampered(object, "it is truncated");
     let end = |from: usize| bytes[from..].iter().position(|byte| *byte == b'\n').map(|at| from + at);
-    let first = end(0).ok_or_else(cut)?;
-    let second = end(first + 1).ok_or_else(cut)?;
+    let first = end(0).ok_or_else(truncated)?;
+    let second = end(first + 1).ok_or_else(truncated)?;
     let (line, seal) = (&bytes[..first], &bytes[first + 1..second]);
     let seal: Seal = serde_json::from_slice(seal)
         .map_err(|error| Error::tampered(object, format!("its second line is invalid: {error}")))?;
@@ -84,8 +84,8 @@ pub(crate) fn open<T: DeserializeOwned>(object: &str, bytes: &Bytes, trust: &Tru
     };
     let given = signature.as_ref().map(|(key, signature)| (*key, &signature[..]));
     trust.check(object, &message(line), given)?;
-    let damaged = |error: serde_json::Error| Error::tampered(object, error.to_string());
-    let Format { format } = serde_json::from_slice(line).map_err(damaged)?;
+    let corrupt = |error: serde_json::Error| Error::tampered(object, error.to_string());
+    let Format { format } = serde_json::from_slice(line).map_err(corrupt)?;
     if format > ENCRYPTED {
         return Err(Error::NewerFormat {
             object: object.to_owned(),
@@ -94,7 +94,7 @@ pub(crate) fn open<T: DeserializeOwned>(object: &str, bytes: &Bytes, trust: &Tru
         });
     }
     Ok(Opened {
-        document: serde_json::from_slice(line).map_err(damaged)?,
+        document: serde_json::from_slice(line).map_err(corrupt)?,
         signed_by: given.map(|(key, _)| key),
         rest: bytes.slice(second + 1..),
     })

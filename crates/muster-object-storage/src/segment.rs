@@ -6,7 +6,7 @@ use muster_core::{ClusterCommand, Command, LogIndex};
 use muster_store::{EntryKind, LogEntry, LogPosition};
 use serde::{Deserialize, Serialize};
 
-use crate::age::{self, EncryptKey, Secrecy};
+use crate::age::{self, EncryptKey, Encryption};
 use crate::chain::Chain;
 use crate::error::{Error, Result};
 use crate::keys::{SigningKey, Trust};
@@ -123,7 +123,7 @@ pub(crate) fn encode(
     let (entries, clock_offset) = if clock_offset == end.clock_offset {
         (entries, clock_offset)
     } else {
-        of_one_clock(end, entries)?
+        prefix_with_one_offset(end, entries)?
     };
     let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
         return Err(Error::Invalid("the log segment has no entries".to_owned()));
@@ -266,7 +266,7 @@ pub(crate) fn stamp(entry: &LogEntry) -> Result<u64> {
 
 /// Returns the longest prefix of `entries` that has a single clock offset, and that offset. This decodes the entries,
 /// so it is used only in the rare case that the offset has changed.
-fn of_one_clock<'a>(end: &ArchiveEnd, entries: &'a [LogEntry]) -> Result<(&'a [LogEntry], i64)> {
+fn prefix_with_one_offset<'a>(end: &ArchiveEnd, entries: &'a [LogEntry]) -> Result<(&'a [LogEntry], i64)> {
     let mut offset = end.clock_offset;
     for (at, entry) in entries.iter().enumerate() {
         if entry.kind != EntryKind::Commands {
@@ -326,7 +326,12 @@ fn take_part(rest: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// Decrypts and decompresses a segment's body, and verifies the entries against the hash chain.
-pub(crate) fn entries(object: &str, head: &SegmentHead, packed: &[u8], secrecy: &Secrecy) -> Result<Vec<LogEntry>> {
+pub(crate) fn entries(
+    object: &str,
+    head: &SegmentHead,
+    packed: &[u8],
+    encryption: &Encryption,
+) -> Result<Vec<LogEntry>> {
     let wrong = |reason: &str| Error::tampered(object, reason);
     let size = usize::try_from(head.raw_bytes)
         .ok()
@@ -335,7 +340,7 @@ pub(crate) fn entries(object: &str, head: &SegmentHead, packed: &[u8], secrecy: 
     let unpack = |packed: &[u8], size: usize| {
         zstd::bulk::decompress(packed, size).map_err(|error| wrong(&format!("it cannot be decompressed: {error}")))
     };
-    secrecy.check(object, head.encrypted_to)?;
+    encryption.check(object, head.encrypted_to)?;
     let raw = if head.encrypted_to.is_none() {
         unpack(packed, size)?
     } else {
@@ -343,7 +348,7 @@ pub(crate) fn entries(object: &str, head: &SegmentHead, packed: &[u8], secrecy: 
         let mut rest = packed;
         while !rest.is_empty() {
             let (part, later) = take_part(rest).ok_or_else(|| wrong("its last part is truncated"))?;
-            raw.extend(unpack(&age::open(object, part, &secrecy.keys)?, size - raw.len())?);
+            raw.extend(unpack(&age::open(object, part, &encryption.keys)?, size - raw.len())?);
             rest = later;
         }
         raw
@@ -364,7 +369,7 @@ mod tests {
 
     fn decode(object: &str, bytes: &Bytes, cluster: u128, trust: &Trust) -> Result<(SegmentHead, Vec<LogEntry>)> {
         let (head, packed) = packed(object, bytes, cluster, trust)?;
-        let entries = entries(object, &head, &packed, &Secrecy::default())?;
+        let entries = entries(object, &head, &packed, &Encryption::default())?;
         Ok((head, entries))
     }
 

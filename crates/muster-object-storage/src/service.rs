@@ -14,7 +14,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::archive::{ArchiveStatus, Archiver};
 use crate::catalog::manifest;
-use crate::create::{Created, Maker};
+use crate::create::{BackupCreator, Created};
 use crate::error::{Error, Result};
 use crate::keys::{SigningKey, Trust};
 use crate::location::{Location, instant};
@@ -26,15 +26,15 @@ use crate::repository::Repository;
 use crate::throttle::Throttle;
 
 /// The interval at which a follower checks how far the archive reaches.
-const FOLLOW: Duration = Duration::from_secs(10);
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(10);
 /// The interval at which the leader checks whether a backup is due.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay after a failed backup.
-const RETRY: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The interval between two rounds of merging segments.
-const MERGE: Duration = Duration::from_mins(10);
+const MERGE_INTERVAL: Duration = Duration::from_mins(10);
 /// How long a status request waits for the location.
-const ANSWER: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A backup in the location, created by any node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,7 +86,7 @@ struct Inner {
 struct Shared {
     options: BackupOptions,
     raft: Raft,
-    maker: Maker,
+    creator: BackupCreator,
     trust: Trust,
     /// Held while a backup is being created.
     making: tokio::sync::Mutex<()>,
@@ -123,14 +123,14 @@ impl Backups {
             archive: options.archive.then(ArchiveStatus::default),
             ..BackupStatus::default()
         };
-        let maker = Maker {
+        let creator = BackupCreator {
             repository: repository.clone(),
             key: key.clone(),
             throttle: Throttle::new(options.bandwidth),
             hashes: Arc::default(),
         };
         let shared = Arc::new(Shared {
-            maker,
+            creator,
             trust: trust.clone(),
             making: tokio::sync::Mutex::default(),
             status: Mutex::new(status),
@@ -155,7 +155,7 @@ impl Backups {
             let archiver = Archiver::new(repository, key, trust, raft, shared.options.archive_bytes);
             tokio::spawn(archive(shared.clone(), archiver, stop.clone()));
         }
-        tokio::spawn(by_schedule(shared.clone(), stop.clone()));
+        tokio::spawn(run_schedule(shared.clone(), stop.clone()));
         Self(Arc::new(Inner {
             shared,
             _stop: stop.drop_guard(),
@@ -181,13 +181,13 @@ impl Backups {
     /// `error` reports the timeout.
     pub async fn latest_status(&self) -> BackupStatus {
         let shared = &self.0.shared;
-        let unanswered = || Error::TimedOut {
+        let timed_out = || Error::TimedOut {
             doing: format!("finding the latest backup in {}", shared.status.lock().location),
-            seconds: ANSWER.as_secs(),
+            seconds: STATUS_TIMEOUT.as_secs(),
         };
-        let found = tokio::time::timeout(ANSWER, shared.newest()).await;
+        let found = tokio::time::timeout(STATUS_TIMEOUT, shared.newest()).await;
         let mut status = self.status();
-        if let Err(error) = found.unwrap_or_else(|_| Err(unanswered())) {
+        if let Err(error) = found.unwrap_or_else(|_| Err(timed_out())) {
             status.error.get_or_insert_with(|| error.to_string());
         }
         status
@@ -196,7 +196,7 @@ impl Backups {
 
 impl Shared {
     fn repository(&self) -> &Repository {
-        &self.maker.repository
+        &self.creator.repository
     }
 
     async fn create(&self, progress: &ProgressSink, stop: &CancellationToken) -> Result<Created> {
@@ -208,7 +208,7 @@ impl Shared {
         };
         self.status.lock().running = true;
         metrics::gauge!("muster_backup_running").set(1.0);
-        let made = self.maker.make(&self.raft, progress, stop).await;
+        let made = self.creator.make(&self.raft, progress, stop).await;
         metrics::gauge!("muster_backup_running").set(0.0);
         let mut status = self.status.lock();
         status.running = false;
@@ -311,7 +311,7 @@ async fn archive(shared: Arc<Shared>, mut archiver: Archiver, stop: Cancellation
                 if archiver.status.active {
                     archiver.step_down();
                 }
-                if followed.is_none_or(|at| at.elapsed() >= FOLLOW) {
+                if followed.is_none_or(|at| at.elapsed() >= FOLLOW_INTERVAL) {
                     followed = Some(Instant::now());
                     if let Err(error) = archiver.follow().await {
                         archiver.status.error = Some(error.to_string());
@@ -329,7 +329,7 @@ async fn archive(shared: Arc<Shared>, mut archiver: Archiver, stop: Cancellation
 
 /// Periodically merges archived segments while this node is the leader.
 async fn merge(shared: Arc<Shared>, mut merger: Merger, stop: CancellationToken) {
-    let mut tick = tokio::time::interval_at(Instant::now() + MERGE, MERGE);
+    let mut tick = tokio::time::interval_at(Instant::now() + MERGE_INTERVAL, MERGE_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -348,7 +348,7 @@ async fn merge(shared: Arc<Shared>, mut merger: Merger, stop: CancellationToken)
         };
         match merged {
             Ok(0) => {}
-            Ok(stretches) => tracing::debug!(stretches, "merged archived log segments into larger objects"),
+            Ok(segments) => tracing::debug!(stretches = segments, "merged archived log segments into larger objects"),
             Err(error) => {
                 tracing::warn!(%error, "could not merge archived log segments; retrying");
             }
@@ -356,15 +356,15 @@ async fn merge(shared: Arc<Shared>, mut merger: Merger, stop: CancellationToken)
     }
 }
 
-async fn by_schedule(shared: Arc<Shared>, stop: CancellationToken) {
-    let mut look = tokio::time::interval(LOOK);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+async fn run_schedule(shared: Arc<Shared>, stop: CancellationToken) {
+    let mut check = tokio::time::interval(CHECK_INTERVAL);
+    check.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // The time of the newest backup, cached while this node is the leader.
     let mut newest: Option<Timestamp> = None;
     let mut not_before = Instant::now();
     loop {
         let wanted = tokio::select! {
-            _ = look.tick() => false,
+            _ = check.tick() => false,
             () = shared.wanted.notified() => true,
             () = stop.cancelled() => return,
         };
@@ -385,7 +385,7 @@ async fn by_schedule(shared: Arc<Shared>, stop: CancellationToken) {
             Err(Error::Empty | Error::Busy { .. } | Error::Cancelled) => {}
             Err(error) => {
                 tracing::warn!(%error, "backup failed; retrying");
-                not_before = Instant::now() + RETRY;
+                not_before = Instant::now() + RETRY_DELAY;
             }
         }
     }

@@ -49,8 +49,8 @@ impl Upload {
             if self.part.content_length() >= PART {
                 self.send_part().await?;
             }
-            let room = PART - self.part.content_length();
-            self.part.push(bytes.split_to(bytes.len().min(room)));
+            let remaining = PART - self.part.content_length();
+            self.part.push(bytes.split_to(bytes.len().min(remaining)));
         }
         Ok(())
     }
@@ -84,8 +84,8 @@ impl Upload {
         let parts = match &mut self.parts {
             Some(parts) => parts,
             none => {
-                let begun = within(DEADLINE, doing(&self.path), self.store.put_multipart(&self.path)).await?;
-                none.insert(begun)
+                let started = within(DEADLINE, doing(&self.path), self.store.put_multipart(&self.path)).await?;
+                none.insert(started)
             }
         };
         let part = std::mem::take(&mut self.part).freeze();

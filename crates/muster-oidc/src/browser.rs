@@ -49,7 +49,7 @@ pub struct Tokens {
     /// The token with which to get the next `token`.
     pub refresh_token: Option<String>,
     /// The token's remaining lifetime. It is a duration because the browser's clock may be wrong.
-    pub good_for: Duration,
+    pub valid_for: Duration,
 }
 
 /// Why a step of a login failed.
@@ -72,7 +72,7 @@ impl From<String> for LoginError {
 impl Provider {
     /// Returns the URL of the provider's login page.
     pub async fn login_page(&self, client: &OAuthClient, departure: &Departure) -> Result<Url, LoginError> {
-        let (web, found) = self.described().await?;
+        let (web, found) = self.discovery().await?;
         let page = found.authorization_endpoint.as_deref();
         let mut page =
             web.endpoint(page.ok_or_else(|| "it does not advertise an authorization endpoint".to_owned())?)?;
@@ -89,10 +89,10 @@ impl Provider {
     }
 
     /// Exchanges a grant for tokens. The token is not validated here, but on each call that presents it.
-    pub async fn redeem(&self, client: &OAuthClient, voucher: &LoginGrant) -> Result<Tokens, LoginError> {
-        let (web, found) = self.described().await?;
+    pub async fn redeem(&self, client: &OAuthClient, grant: &LoginGrant) -> Result<Tokens, LoginError> {
+        let (web, found) = self.discovery().await?;
         let mut form = client.form(&[]);
-        match voucher {
+        match grant {
             LoginGrant::Code {
                 code,
                 verifier,
@@ -106,17 +106,17 @@ impl Provider {
             LoginGrant::RefreshToken(token) => form.extend([("grant_type", "refresh_token"), ("refresh_token", token)]),
         }
         let (token, refresh_token) = redeem(web, &found, &form).await?.tokens();
-        let good_for = expiry(&token).and_then(|end| end.duration_since(SystemTime::now()).ok());
+        let valid_for = expiry(&token).and_then(|end| end.duration_since(SystemTime::now()).ok());
         Ok(Tokens {
             token,
             refresh_token,
-            good_for: good_for.unwrap_or_default(),
+            valid_for: valid_for.unwrap_or_default(),
         })
     }
 
     /// Revokes a login's refresh token at the provider.
     pub async fn end_login(&self, client: &OAuthClient, refresh_token: &str) -> Result<(), LoginError> {
-        let (web, found) = self.described().await?;
+        let (web, found) = self.discovery().await?;
         Ok(revoke(web, &found, client, refresh_token).await?)
     }
 }

@@ -61,9 +61,9 @@ fn key_set(bytes: &[u8]) {
     };
     for key in set.read() {
         for algorithm in ["RS256", "PS512", "ES256", "ES384", "EdDSA"] {
-            key.signed(algorithm, b"message", &[1; 64]);
+            key.verifies(algorithm, b"message", &[1; 64]);
         }
-        assert!(!key.signed("none", b"message", b""));
+        assert!(!key.verifies("none", b"message", b""));
     }
 }
 

@@ -85,7 +85,7 @@ impl Key {
     }
 
     /// Returns whether `signature` is valid for this key and `algorithm` is allowed for it.
-    pub(crate) fn signed(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
+    pub(crate) fn verifies(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
         if self.algorithm.as_ref().is_some_and(|only| only != algorithm) {
             return false;
         }
@@ -166,11 +166,11 @@ mod tests {
     #[test]
     fn rsa_key_verifies_only_with_allowed_algorithms() {
         let signature = |text| URL_SAFE_NO_PAD.decode(text).unwrap();
-        let signed = |key: &Key, by, text| key.signed(by, MESSAGE, &signature(text));
+        let signed = |key: &Key, by, text| key.verifies(by, MESSAGE, &signature(text));
         let any = key(json!({ "kty": "RSA", "n": N, "e": "AQAB" })).unwrap();
         assert!(signed(&any, "RS256", RS256) && signed(&any, "PS256", PS256));
         assert!(!signed(&any, "PS256", RS256) && !signed(&any, "RS512", RS256));
-        assert!(!any.signed("RS256", b"header.clbims", &signature(RS256)));
+        assert!(!any.verifies("RS256", b"header.clbims", &signature(RS256)));
         let one = key(json!({ "kty": "RSA", "n": N, "e": "AQAB", "alg": "RS256", "use": "sig" })).unwrap();
         assert!(signed(&one, "RS256", RS256) && !signed(&one, "PS256", PS256));
     }
@@ -183,18 +183,18 @@ mod tests {
         let (x, y) = secret.public_key().as_ref()[1..].split_at(32);
         let public = key(json!({ "kty": "EC", "crv": "P-256", "x": text(x), "y": text(y) })).unwrap();
         let signature = secret.sign(&random, MESSAGE).unwrap();
-        assert!(public.signed("ES256", MESSAGE, signature.as_ref()));
-        assert!(!public.signed("ES384", MESSAGE, signature.as_ref()));
+        assert!(public.verifies("ES256", MESSAGE, signature.as_ref()));
+        assert!(!public.verifies("ES384", MESSAGE, signature.as_ref()));
 
         let secret = Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap();
         let x = text(secret.public_key().as_ref());
         let public = key(json!({ "kty": "OKP", "crv": "Ed25519", "x": x })).unwrap();
         let signature = secret.sign(MESSAGE);
-        assert!(public.signed("EdDSA", MESSAGE, signature.as_ref()));
-        assert!(!public.signed("EdDSA", MESSAGE, &signature.as_ref()[1..]));
+        assert!(public.verifies("EdDSA", MESSAGE, signature.as_ref()));
+        assert!(!public.verifies("EdDSA", MESSAGE, &signature.as_ref()[1..]));
         for algorithm in ["none", "HS256", "RS256", ""] {
-            assert!(!public.signed(algorithm, MESSAGE, signature.as_ref()), "{algorithm}");
-            assert!(!public.signed(algorithm, MESSAGE, b""), "{algorithm}");
+            assert!(!public.verifies(algorithm, MESSAGE, signature.as_ref()), "{algorithm}");
+            assert!(!public.verifies(algorithm, MESSAGE, b""), "{algorithm}");
         }
     }
 

@@ -18,11 +18,11 @@ use crate::token::expiry;
 use crate::web::{Answer, Web};
 
 /// The polling interval in seconds, unless the provider specifies one.
-const PAUSE: u64 = 5;
+const POLL_INTERVAL_SECS: u64 = 5;
 /// The amount by which the polling interval grows when the provider responds with `slow_down`.
-const SLOWER: Duration = Duration::from_secs(5);
+const SLOW_DOWN_STEP: Duration = Duration::from_secs(5);
 /// A token that expires within this time is renewed before it is used.
-const MARGIN: Duration = Duration::from_mins(1);
+const RENEWAL_MARGIN: Duration = Duration::from_mins(1);
 
 /// A login that is waiting for the user to enter the code.
 pub struct Login {
@@ -157,7 +157,7 @@ impl Login {
     /// Polls the provider until the user has completed the login.
     pub async fn finish(mut self) -> Result<Session, String> {
         let end = Instant::now() + Duration::from_secs(self.code.expires_in.min(3_600));
-        let mut pause = Duration::from_secs(self.code.interval.unwrap_or(PAUSE).clamp(1, 60));
+        let mut pause = Duration::from_secs(self.code.interval.unwrap_or(POLL_INTERVAL_SECS).clamp(1, 60));
         let client = self.session.client();
         let form = client.form(&[
             ("grant_type", "urn:ietf:params:oauth:grant-type:device_code"),
@@ -173,14 +173,14 @@ impl Login {
                 }
                 Ok(Answer::Refused(why)) => match &*why.error {
                     "authorization_pending" => {}
-                    "slow_down" => pause += SLOWER,
+                    "slow_down" => pause += SLOW_DOWN_STEP,
                     "expired_token" => break,
                     _ => return Err(format!("{} rejected the login: {why}", self.session.issuer)),
                 },
                 // The code remains valid after a connection error, so keep polling.
                 Err(error) => {
                     tracing::debug!(error, "the identity provider did not respond");
-                    pause += SLOWER;
+                    pause += SLOW_DOWN_STEP;
                 }
             }
         }
@@ -191,7 +191,7 @@ impl Login {
 impl Session {
     /// Returns whether the token is valid for longer than the renewal margin.
     pub fn is_fresh(&self) -> bool {
-        self.expires_at > SystemTime::now() + MARGIN
+        self.expires_at > SystemTime::now() + RENEWAL_MARGIN
     }
 
     /// Returns whether the token has expired.
@@ -260,7 +260,7 @@ pub(crate) async fn revoke(
         .as_deref()
         .ok_or("the identity provider does not support token revocation")?;
     let form = client.form(&[("token", refresh_token), ("token_type_hint", "refresh_token")]);
-    web.tell(&web.endpoint(revocations)?, &form).await
+    web.post_expecting_success(&web.endpoint(revocations)?, &form).await
 }
 
 fn token_endpoint(web: &Web, found: &Discovery) -> Result<Url, String> {

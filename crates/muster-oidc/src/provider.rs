@@ -17,15 +17,15 @@ use crate::token::{Refusal, Token};
 use crate::web::Web;
 
 /// The interval between two refreshes of the provider's keys.
-const PERIOD: Duration = Duration::from_mins(10);
+const REFRESH_INTERVAL: Duration = Duration::from_mins(10);
 /// The delay after a failed refresh.
-const RETRY: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Maximum number of refreshes per minute that unknown key ids can trigger, because anyone can forge a token with such
 /// an id.
-const LOOKS_MAX: usize = 2;
+const REFRESHES_MAX: usize = 2;
 const MINUTE: Duration = Duration::from_mins(1);
 /// How long a call waits for such a refresh.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of verified tokens in the cache. Other tokens are verified on every call.
 const TOKENS_MAX: usize = 4_096;
 
@@ -46,12 +46,12 @@ struct Inner {
     issuer: Issuer,
     web: Web,
     /// The provider's metadata from the last refresh.
-    described: ArcSwapOption<Discovery>,
-    known: ArcSwap<KeyCache>,
-    looks: Mutex<KeyRefreshes>,
+    discovery: ArcSwapOption<Discovery>,
+    cache: ArcSwap<KeyCache>,
+    refreshes: Mutex<KeyRefreshes>,
     wanted: Notify,
     /// Notified after each refresh.
-    looked: watch::Sender<()>,
+    refreshed: watch::Sender<()>,
 }
 
 /// The provider's keys, and the tokens that were verified with them.
@@ -66,13 +66,13 @@ struct KeyCache {
 struct KeyRefreshes {
     last: Vec<Instant>,
     /// True while a refresh is in flight. All waiting calls share it.
-    under_way: bool,
+    in_flight: bool,
     /// Whether the last attempt to fetch the keys succeeded.
     reachable: bool,
 }
 
 impl Provider {
-    /// Creates a provider. Its keys are fetched once [`Self::keep`] runs.
+    /// Creates a provider. Its keys are fetched once [`Self::refresh_periodically`] runs.
     ///
     /// # Errors
     /// Fails if the issuer's address or the `ca` file is unusable.
@@ -80,15 +80,15 @@ impl Provider {
         Ok(Self(Arc::new(Inner {
             web: Web::new(&issuer.address, ca)?,
             issuer,
-            described: ArcSwapOption::empty(),
-            known: ArcSwap::default(),
-            looks: Mutex::new(KeyRefreshes {
+            discovery: ArcSwapOption::empty(),
+            cache: ArcSwap::default(),
+            refreshes: Mutex::new(KeyRefreshes {
                 last: Vec::new(),
-                under_way: true,
+                in_flight: true,
                 reachable: false,
             }),
             wanted: Notify::new(),
-            looked: watch::Sender::new(()),
+            refreshed: watch::Sender::new(()),
         })))
     }
 
@@ -99,26 +99,26 @@ impl Provider {
 
     /// Keeps the provider's keys up to date, and never returns. The cached keys remain valid while the provider is
     /// unreachable.
-    pub async fn keep(self) {
+    pub async fn refresh_periodically(self) {
         let inner = &*self.0;
         loop {
             let fetched = self.fetch().await;
             {
-                let mut looks = inner.looks.lock();
-                (looks.under_way, looks.reachable) = (false, fetched.is_ok());
+                let mut refreshes = inner.refreshes.lock();
+                (refreshes.in_flight, refreshes.reachable) = (false, fetched.is_ok());
             }
-            inner.looked.send_replace(());
+            inner.refreshed.send_replace(());
             let pause = match fetched {
-                Ok(()) => PERIOD,
+                Ok(()) => REFRESH_INTERVAL,
                 Err(error) => {
-                    let keys = inner.known.load().keys.len();
+                    let keys = inner.cache.load().keys.len();
                     tracing::warn!(
                         issuer = inner.issuer.address,
                         error,
                         keys,
                         "could not fetch the identity provider's keys; continuing with the cached keys"
                     );
-                    RETRY
+                    RETRY_DELAY
                 }
             };
             let _either = timeout(pause, inner.wanted.notified()).await;
@@ -128,9 +128,9 @@ impl Provider {
     async fn fetch(&self) -> Result<(), String> {
         let inner = &*self.0;
         let found = Arc::new(discover(&inner.web, &inner.issuer.address).await?);
-        inner.described.store(Some(Arc::clone(&found)));
+        inner.discovery.store(Some(Arc::clone(&found)));
         let sent: KeySet = inner.web.get(inner.web.endpoint(&found.jwks_uri)?).await?;
-        if inner.known.load().sent.as_ref() == Some(&sent) {
+        if inner.cache.load().sent.as_ref() == Some(&sent) {
             return Ok(());
         }
         let keys = sent.read();
@@ -143,7 +143,7 @@ impl Provider {
             "fetched the identity provider's keys"
         );
         // Start with an empty token cache, so that tokens signed with a removed key are verified again.
-        inner.known.store(Arc::new(KeyCache {
+        inner.cache.store(Arc::new(KeyCache {
             sent: Some(sent),
             keys,
             tokens: Mutex::default(),
@@ -152,9 +152,9 @@ impl Provider {
     }
 
     /// Returns the HTTP client and the provider's metadata, fetching the metadata if it is not cached.
-    pub(crate) async fn described(&self) -> Result<(&Web, Arc<Discovery>), String> {
+    pub(crate) async fn discovery(&self) -> Result<(&Web, Arc<Discovery>), String> {
         let inner = &*self.0;
-        let found = match inner.described.load_full() {
+        let found = match inner.discovery.load_full() {
             Some(found) => found,
             None => Arc::new(discover(&inner.web, &inner.issuer.address).await?),
         };
@@ -163,21 +163,21 @@ impl Provider {
 
     /// Verifies a token and returns its claims.
     pub fn check(&self, text: &str) -> Result<Arc<Token>, Refusal> {
-        let known = self.0.known.load();
+        let cache = self.0.cache.load();
         let hash: [u8; 32] = digest(&SHA256, text.as_bytes()).as_ref().try_into().unwrap_or_default();
         let now = SystemTime::now();
-        if let Some(token) = known.tokens.lock().get(&hash) {
+        if let Some(token) = cache.tokens.lock().get(&hash) {
             return if token.until > now {
                 Ok(Arc::clone(token))
             } else {
                 Err(Refusal::Expired)
             };
         }
-        let token = match Token::check(text, &self.0.issuer, &known.keys) {
-            Err(Refusal::KeyUnknown) if !self.0.looks.lock().reachable => return Err(Refusal::KeysUnavailable),
+        let token = match Token::check(text, &self.0.issuer, &cache.keys) {
+            Err(Refusal::KeyUnknown) if !self.0.refreshes.lock().reachable => return Err(Refusal::KeysUnavailable),
             checked => Arc::new(checked?),
         };
-        let mut tokens = known.tokens.lock();
+        let mut tokens = cache.tokens.lock();
         if tokens.len() >= TOKENS_MAX {
             tokens.retain(|_, token| token.until > now);
         }
@@ -189,21 +189,21 @@ impl Provider {
 
     /// Requests a refresh of the provider's keys and waits for it. Returns false if the refresh limit is reached or the
     /// wait times out.
-    pub async fn look_again(&self) -> bool {
+    pub async fn refresh_keys(&self) -> bool {
         let inner = &*self.0;
-        let mut looked = inner.looked.subscribe();
+        let mut refreshed = inner.refreshed.subscribe();
         {
-            let mut looks = inner.looks.lock();
-            if !looks.under_way {
-                looks.last.retain(|at| at.elapsed() < MINUTE);
-                if looks.last.len() >= LOOKS_MAX {
+            let mut refreshes = inner.refreshes.lock();
+            if !refreshes.in_flight {
+                refreshes.last.retain(|at| at.elapsed() < MINUTE);
+                if refreshes.last.len() >= REFRESHES_MAX {
                     return false;
                 }
-                looks.last.push(Instant::now());
-                looks.under_way = true;
+                refreshes.last.push(Instant::now());
+                refreshes.in_flight = true;
                 inner.wanted.notify_one();
             }
         }
-        matches!(timeout(PATIENCE, looked.changed()).await, Ok(Ok(())))
+        matches!(timeout(REFRESH_TIMEOUT, refreshed.changed()).await, Ok(Ok(())))
     }
 }

@@ -52,7 +52,7 @@ pub enum Refusal {
     Unsupported(String),
     /// The token is malformed or forged.
     #[error("the token is not a valid identity provider token")]
-    Stranger,
+    Invalid,
 }
 
 #[derive(Deserialize)]
@@ -72,15 +72,15 @@ impl Token {
                 text.len()
             )));
         }
-        let (signed, header, claims, signature) = parts(text).ok_or(Refusal::Stranger)?;
-        let header: Header = read(header).ok_or(Refusal::Stranger)?;
-        let claims: Map<String, Value> = read(claims).ok_or(Refusal::Stranger)?;
+        let (signed, header, claims, signature) = parts(text).ok_or(Refusal::Invalid)?;
+        let header: Header = read(header).ok_or(Refusal::Invalid)?;
+        let claims: Map<String, Value> = read(claims).ok_or(Refusal::Invalid)?;
         // The claims are not trusted yet. Check the issuer first anyway, because one provider's keys cannot verify
         // another provider's tokens.
         match claims.get("iss").and_then(Value::as_str) {
             Some(from) if from == issuer.address => {}
             Some(from) => return Err(Refusal::OtherIssuer(shortened(from))),
-            None => return Err(Refusal::Stranger),
+            None => return Err(Refusal::Invalid),
         }
         if !is_supported(&header.alg) {
             return Err(Refusal::Unsupported(format!(
@@ -94,9 +94,9 @@ impl Token {
             return Err(Refusal::Unsupported(why.to_owned()));
         }
         let key = find(keys, header.kid.as_deref()).ok_or(Refusal::KeyUnknown)?;
-        let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| Refusal::Stranger)?;
-        if !key.signed(&header.alg, signed.as_bytes(), &signature) {
-            return Err(Refusal::Stranger);
+        let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| Refusal::Invalid)?;
+        if !key.verifies(&header.alg, signed.as_bytes(), &signature) {
+            return Err(Refusal::Invalid);
         }
 
         // From here on, the claims are authentic.

@@ -10,9 +10,9 @@ use serde::de::DeserializeOwned;
 use url::{Host, Url, form_urlencoded};
 
 /// The timeout of one request.
-const TIME: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of a response. The key sets of large providers take 20 KiB.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// The response to a form: an OAuth error or the expected value.
 #[derive(Deserialize)]
@@ -49,7 +49,7 @@ impl Web {
         let issuer = address(issuer)?;
         let mut client = Client::builder()
             .tls_backend_preconfigured(muster_tls::web_client(ca)?)
-            .timeout(TIME)
+            .timeout(REQUEST_TIMEOUT)
             .user_agent(concat!("muster/", env!("CARGO_PKG_VERSION")))
             // A provider's metadata is at a fixed URL, so redirects are not followed.
             .redirect(redirect::Policy::none());
@@ -93,7 +93,7 @@ impl Web {
     }
 
     /// Posts a form and checks only the status of the response.
-    pub(crate) async fn tell(&self, url: &Url, form: &[(&str, &str)]) -> Result<(), String> {
+    pub(crate) async fn post_expecting_success(&self, url: &Url, form: &[(&str, &str)]) -> Result<(), String> {
         let (status, _) = self.send_form(url, form).await?;
         if status.is_success() {
             Ok(())
@@ -112,12 +112,12 @@ impl Web {
 }
 
 async fn send(request: RequestBuilder) -> Result<(StatusCode, Vec<u8>), String> {
-    let mut response = request.send().await.map_err(in_words)?;
+    let mut response = request.send().await.map_err(describe_error)?;
     let mut body = Vec::new();
-    while let Some(part) = response.chunk().await.map_err(in_words)? {
-        if body.len() + part.len() > ANSWER_BYTES_MAX {
+    while let Some(part) = response.chunk().await.map_err(describe_error)? {
+        if body.len() + part.len() > RESPONSE_BYTES_MAX {
             return Err(format!(
-                "{} returned more than {ANSWER_BYTES_MAX} bytes",
+                "{} returned more than {RESPONSE_BYTES_MAX} bytes",
                 response.url()
             ));
         }
@@ -127,7 +127,7 @@ async fn send(request: RequestBuilder) -> Result<(StatusCode, Vec<u8>), String> 
 }
 
 /// Formats an error with its root cause, which is more informative than `error sending request`.
-fn in_words(error: reqwest::Error) -> String {
+fn describe_error(error: reqwest::Error) -> String {
     match std::error::Error::source(&error) {
         Some(cause) => format!("{error}: {}", muster_tls::root_cause(cause)),
         None => error.to_string(),

@@ -42,7 +42,7 @@ fn write(bytes: &[u8]) {
     // Flush now, because errors are ignored when the buffer is flushed at process exit.
     let written = out.write_all(bytes).and_then(|()| out.flush());
     drop(out);
-    judge(written);
+    handle_write_result(written);
 }
 
 /// Writes an escaped line to standard error. A failure is ignored, because there is nowhere to report it.
@@ -61,7 +61,7 @@ pub fn is_lost() -> bool {
     LOST.load(Ordering::Relaxed)
 }
 
-fn judge(written: Result<()>) {
+fn handle_write_result(written: Result<()>) {
     match written {
         Ok(()) => {}
         Err(error) if error.kind() == ErrorKind::BrokenPipe => READER_GONE.store(true, Ordering::Relaxed),

@@ -13,7 +13,7 @@ use prost::Message;
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 
-fn of_message(package: &str, message: &DescriptorProto, lines: &mut BTreeSet<String>) {
+fn describe_message(package: &str, message: &DescriptorProto, lines: &mut BTreeSet<String>) {
     let name = format!("{package}.{}", message.name());
     lines.insert(format!("message {name}"));
     for field in &message.field {
@@ -33,14 +33,14 @@ fn of_message(package: &str, message: &DescriptorProto, lines: &mut BTreeSet<Str
         ));
     }
     for nested in &message.nested_type {
-        of_message(&name, nested, lines);
+        describe_message(&name, nested, lines);
     }
     for nested in &message.enum_type {
-        of_enum(&name, nested, lines);
+        describe_enum(&name, nested, lines);
     }
 }
 
-fn of_enum(package: &str, list: &EnumDescriptorProto, lines: &mut BTreeSet<String>) {
+fn describe_enum(package: &str, list: &EnumDescriptorProto, lines: &mut BTreeSet<String>) {
     for value in &list.value {
         lines.insert(format!(
             "value {package}.{}.{} = {}",
@@ -56,10 +56,10 @@ fn schema() -> BTreeSet<String> {
     let files = FileDescriptorSet::decode(muster_proto::DESCRIPTORS).unwrap().file;
     for file in files.iter().filter(|file| file.package().starts_with("muster.")) {
         for message in &file.message_type {
-            of_message(file.package(), message, &mut lines);
+            describe_message(file.package(), message, &mut lines);
         }
         for list in &file.enum_type {
-            of_enum(file.package(), list, &mut lines);
+            describe_enum(file.package(), list, &mut lines);
         }
         for service in &file.service {
             for call in &service.method {

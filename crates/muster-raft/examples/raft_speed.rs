@@ -110,7 +110,7 @@ async fn main() {
 async fn measure(raft: &Raft, proposers: u64, span: Duration) {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     let stop = Arc::new(AtomicBool::new(false));
-    let (entries, begun) = (raft.status().last_log_index, Instant::now());
+    let (entries, started) = (raft.status().last_log_index, Instant::now());
     let tasks: Vec<_> = (0..proposers)
         .map(|_| {
             let (raft, stop) = (raft.clone(), stop.clone());
@@ -135,7 +135,7 @@ async fn measure(raft: &Raft, proposers: u64, span: Duration) {
             histogram.record(micros).unwrap();
         }
     }
-    let took = begun.elapsed().as_secs_f64();
+    let took = started.elapsed().as_secs_f64();
     let entries = (raft.status().last_log_index - entries).max(1);
     println!(
         "{proposers:>9} {:>12.0} {:>9.2} {:>9.2} {:>14.1}",

@@ -235,7 +235,7 @@ pub enum Error {
         "log entry {index} cannot be decoded by this version: {detail}. Node {node} did not apply it; check whether \
          the leader runs a newer version"
     )]
-    NotUnderstood {
+    UndecodableEntry {
         /// This node's id.
         node: NodeId,
         /// The entry's log index.
@@ -248,7 +248,7 @@ pub enum Error {
         "the data of node {node} is corrupt ({reason}), and no other node is configured to refill it from; restore a \
          backup"
     )]
-    NobodyToRefillFrom {
+    NoRefillSource {
         /// This node's id.
         node: NodeId,
         /// A description of the corruption.

@@ -20,14 +20,14 @@ use crate::blocking::blocking;
 use crate::cluster::enrol;
 use crate::environment::{WallClock, wall_clock};
 use crate::error::{Error, ProposeError, ReadError};
-use crate::membership::{HandOver, Membership, hand_over, leave_lead};
-use crate::node::{self, RenewSessionsCall, Seed, Started};
+use crate::membership::{HandOver, Membership, hand_over, relinquish_leadership};
+use crate::node::{self, RenewSessionsCall, StartParams, Started};
 use crate::options::{MemberConfig, RaftOptions};
-use crate::peer::{ask_hand_over, ask_progress, own_progress};
+use crate::peer::{own_progress, request_hand_over, request_progress};
 use crate::reads::ReadCall;
 use crate::resources::memory::MemoryUse;
 use crate::sink::ApplySink;
-use crate::status::leadership::Lead;
+use crate::status::leadership::CurrentLeader;
 use crate::status::level::{MemberLevel, member_levels};
 use crate::status::role::{RaftStatus, Role};
 use crate::status::silence::{answered, without_majority};
@@ -36,7 +36,7 @@ use crate::time::clock::ClockStatus;
 use crate::types::LogId;
 
 /// How long a read on a node with a full disk waits for the entries that the node already has to be applied.
-const CATCH_UP_FULL: Duration = Duration::from_millis(200);
+const DISK_FULL_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The replicated log on this node. Cheap to clone; its methods may be called from any tokio runtime.
 #[derive(Clone)]
@@ -129,7 +129,7 @@ impl Raft {
         let guard = stop.clone().drop_guard();
         let (started, parts) = oneshot::channel();
         let (alive, ended) = watch::channel(());
-        let seed = Seed {
+        let seed = StartParams {
             options: options.clone(),
             store: store.clone(),
             sink: sink.clone(),
@@ -143,7 +143,7 @@ impl Raft {
             Ok(Ok(parts)) => parts,
             failed => {
                 // Wait for the thread to exit, because the caller may close the store or remove its directory next.
-                wait_for_end(ended).await;
+                wait_for_exit(ended).await;
                 return Err(match failed {
                     Ok(Err(error)) => error,
                     _ => Error::Start("the raft thread exited".to_owned()),
@@ -210,15 +210,15 @@ impl Raft {
     /// Waits until [`Raft::read`] on this node sees every write that any node acknowledged before this call.
     pub async fn linearize(&self, deadline: Instant) -> Result<(), ReadError> {
         self.0.parts.clients.record_call();
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let call = ReadCall {
             deadline,
             forwarded: false,
             reply,
         };
         self.0.parts.reads.send(call).map_err(|_| ReadError::Stopped)?;
-        let needed = match tokio::time::timeout_at(deadline, answer).await {
-            Ok(answer) => answer.map_err(|_| ReadError::Stopped)??,
+        let needed = match tokio::time::timeout_at(deadline, response).await {
+            Ok(response) => response.map_err(|_| ReadError::Stopped)??,
             Err(_) => {
                 return Err(ReadError::Unconfirmed {
                     reason: "the deadline passed".to_owned(),
@@ -228,7 +228,7 @@ impl Raft {
         let mut applied = self.0.parts.applied.clone();
         // A node with a full disk receives no new entries, so fail early and let another node serve the read.
         let longest = if self.0.store.room() == SpaceLevel::Out {
-            deadline.min(Instant::now() + CATCH_UP_FULL)
+            deadline.min(Instant::now() + DISK_FULL_CATCH_UP_TIMEOUT)
         } else {
             deadline
         };
@@ -249,7 +249,7 @@ impl Raft {
 
     /// Obtains a renewed certificate for this node's `public_key`, trying the other members first. Fails if no member
     /// can sign it.
-    pub async fn renew_certificate(&self, public_key: &[u8]) -> Result<muster_tls::Signed, Error> {
+    pub async fn renew_certificate(&self, public_key: &[u8]) -> Result<muster_tls::SignedCertificate, Error> {
         let mut members = self.members();
         members.sort_by_key(|member| member.id == self.0.options.node);
         enrol::renew(&self.0.options, &members, public_key).await
@@ -286,9 +286,9 @@ impl Raft {
     /// Returns the leader known to this node, which may be this node itself.
     pub fn leader(&self) -> Option<MemberConfig> {
         let node = match *self.0.parts.lead.borrow() {
-            Lead::Nobody { .. } => return None,
-            Lead::Me { .. } => self.0.options.node,
-            Lead::Other { node, .. } => node,
+            CurrentLeader::Nobody { .. } => return None,
+            CurrentLeader::Me { .. } => self.0.options.node,
+            CurrentLeader::Other { node, .. } => node,
         };
         let member = self.members().into_iter().find(|member| member.id == node);
         member.or_else(|| self.0.options.member(node).cloned())
@@ -299,7 +299,7 @@ impl Raft {
     pub fn live_leader(&self) -> Option<MemberConfig> {
         self.leader().filter(|leader| {
             if leader.id != self.0.options.node {
-                return self.hears_leader();
+                return self.has_leader_contact();
             }
             without_majority(&self.0.parts.raft).is_none_or(|silence| silence <= self.0.options.election_max * 2)
         })
@@ -325,7 +325,7 @@ impl Raft {
 
     /// Returns false if no leader has contacted this node for so long that the other nodes may have elected a new one
     /// without its knowledge.
-    pub fn hears_leader(&self) -> bool {
+    pub fn has_leader_contact(&self) -> bool {
         self.0.parts.membership.contact.silence() <= self.0.options.election_max * 2
     }
 
@@ -370,11 +370,11 @@ impl Raft {
         let parts = self.0.parts.membership.clone();
         let lead = *self.0.parts.lead.borrow();
         match lead {
-            Lead::Me { .. } => Ok(own_progress(&parts)),
-            Lead::Nobody { .. } => Err(unconfirmed("no leader is known".to_owned())),
-            Lead::Other { node, .. } => {
+            CurrentLeader::Me { .. } => Ok(own_progress(&parts)),
+            CurrentLeader::Nobody { .. } => Err(unconfirmed("no leader is known".to_owned())),
+            CurrentLeader::Other { node, .. } => {
                 let limit = deadline.saturating_duration_since(Instant::now());
-                self.on_raft_thread(async move { ask_progress(&parts.channels, node, limit).await })
+                self.on_raft_thread(async move { request_progress(&parts.channels, node, limit).await })
                     .await?
                     .map_err(unconfirmed)
             }
@@ -389,10 +389,10 @@ impl Raft {
         let lead = *self.0.parts.lead.borrow();
         let limit = deadline.saturating_duration_since(Instant::now());
         match lead {
-            Lead::Me { .. } => self.on_raft_thread(async move { hand_over(&parts, to).await }).await,
-            Lead::Nobody { .. } => Err(unconfirmed("no leader is known".to_owned())),
-            Lead::Other { node, .. } => self
-                .on_raft_thread(async move { ask_hand_over(&parts.channels, node, to, limit).await })
+            CurrentLeader::Me { .. } => self.on_raft_thread(async move { hand_over(&parts, to).await }).await,
+            CurrentLeader::Nobody { .. } => Err(unconfirmed("no leader is known".to_owned())),
+            CurrentLeader::Other { node, .. } => self
+                .on_raft_thread(async move { request_hand_over(&parts.channels, node, to, limit).await })
                 .await?
                 .map_err(unconfirmed),
         }
@@ -401,10 +401,10 @@ impl Raft {
     /// Transfers leadership to another voter if this node is the leader and a suitable voter exists. Call this before a
     /// graceful shutdown; otherwise the other nodes notice the shutdown only after an election timeout. It usually
     /// takes milliseconds, and at most three times `election_max`.
-    pub async fn leave_lead(&self) {
+    pub async fn relinquish_leadership(&self) {
         let parts = self.0.parts.membership.clone();
         let left = self
-            .on_raft_thread(async move { leave_lead(&parts, |_| true).await })
+            .on_raft_thread(async move { relinquish_leadership(&parts, |_| true).await })
             .await;
         if let Ok(Some(outcome)) = left
             && outcome != HandOver::Done
@@ -466,7 +466,7 @@ impl Raft {
     }
 
     /// Returns true if this node has enough disk space and memory for more jobs.
-    pub fn takes_jobs(&self) -> bool {
+    pub fn accepts_jobs(&self) -> bool {
         self.0.store.room() == SpaceLevel::default() && self.memory().free() > 0
     }
 
@@ -487,14 +487,14 @@ impl Raft {
             self.0.sink.vouched(self.0.options.node, &sessions);
             return Ok(());
         }
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.0
             .parts
             .vouches
             .send(RenewSessionsCall { sessions, reply })
             .await
             .map_err(|_| ProposeError::Stopped)?;
-        answer.await.unwrap_or(Err(ProposeError::Stopped))
+        response.await.unwrap_or(Err(ProposeError::Stopped))
     }
 
     /// Writes the changes since the last checkpoint to the state store. Checkpoints run one at a time. A failure stops
@@ -580,7 +580,7 @@ impl Raft {
     /// Stops Raft, closes the peer server and writes a final checkpoint. The caller must close the store afterwards.
     pub async fn shutdown(&self) {
         self.0.stop.cancel();
-        wait_for_end(self.0.ended.clone()).await;
+        wait_for_exit(self.0.ended.clone()).await;
     }
 }
 
@@ -600,7 +600,7 @@ fn on_own_thread(node: NodeId, run: BoxFuture<'static, ()>, alive: watch::Sender
     Ok(handle)
 }
 
-async fn wait_for_end(mut ended: watch::Receiver<()>) {
+async fn wait_for_exit(mut ended: watch::Receiver<()>) {
     // `changed` fails when the thread drops the sender.
     while ended.changed().await.is_ok() {}
 }

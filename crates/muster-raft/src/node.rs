@@ -44,18 +44,18 @@ use crate::status::availability::Availability;
 use crate::status::contact::Contact;
 use crate::status::facts::Facts;
 use crate::status::freshness::Confirmations;
-use crate::status::gauges::Figures;
-use crate::status::leadership::{Lead, watch_leadership};
+use crate::status::gauges::GaugePublisher;
+use crate::status::leadership::{CurrentLeader, watch_leadership};
 use crate::status::level::NewCluster;
 use crate::status::local_clients::LocalClients;
 use crate::status::role::Role;
 use crate::storage::{AppliedState, CheckpointWriter, LogAdapter, Machine, MachineParts, Watches};
 use crate::time::clock::ReplicatedClock;
-use crate::time::tick_driver::keep_time;
+use crate::time::tick_driver::drive_ticks;
 use crate::types::{Address, LeaderId, OpenRaft};
 
 /// The inputs for starting a node.
-pub(crate) struct Seed {
+pub(crate) struct StartParams {
     pub(crate) options: RaftOptions,
     pub(crate) store: Store,
     pub(crate) sink: Arc<dyn ApplySink>,
@@ -74,7 +74,7 @@ pub(crate) struct Started {
     pub(crate) reads: mpsc::UnboundedSender<ReadCall>,
     pub(crate) vouches: mpsc::Sender<RenewSessionsCall>,
     pub(crate) applied: watch::Receiver<LogIndex>,
-    pub(crate) lead: watch::Receiver<Lead>,
+    pub(crate) lead: watch::Receiver<CurrentLeader>,
     pub(crate) role: watch::Receiver<Role>,
     pub(crate) fatal: Arc<watch::Sender<Option<Error>>>,
     pub(crate) cluster: u128,
@@ -105,11 +105,11 @@ const VOUCH_DEADLINE: Duration = Duration::from_secs(2);
 const SERVER_STOP: Duration = Duration::from_millis(500);
 
 /// Runs a node until its stop token is cancelled. `started` receives the parts for the handle, or the startup error.
-pub(crate) async fn run(seed: Seed, started: oneshot::Sender<Result<Started, Error>>) {
-    let stop = seed.stop.clone();
+pub(crate) async fn run(params: StartParams, started: oneshot::Sender<Result<Started, Error>>) {
+    let stop = params.stop.clone();
     let closing = CancellationToken::new();
     let outcome = tokio::select! {
-        outcome = start(seed, closing.clone()) => outcome,
+        outcome = start(params, closing.clone()) => outcome,
         () = stop.cancelled() => Err(Error::Stopped),
     };
     let (handle, server) = match outcome {
@@ -147,15 +147,15 @@ pub(crate) async fn run(seed: Seed, started: oneshot::Sender<Result<Started, Err
 
 type ServerTask = tokio::task::JoinHandle<()>;
 
-async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, ServerTask), Error> {
-    let Seed {
+async fn start(params: StartParams, closing: CancellationToken) -> Result<(Started, ServerTask), Error> {
+    let StartParams {
         options,
         store,
         sink,
         peer_listener,
         wall_clock,
         stop,
-    } = seed;
+    } = params;
     let channels = Channels::new(&options, environment::connect(options.tls.clone()));
     let contact = Contact::new();
     let server = PeerServer {
@@ -182,7 +182,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
         store: &store,
         channels: &channels,
         cluster: &server.cluster,
-        known_at: members.into_iter().find(|member| member.id == options.node),
+        saved_addresses: members.into_iter().find(|member| member.id == options.node),
     };
     let belongs = starter.identify().await?;
     let cluster = belongs.cluster;
@@ -205,7 +205,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
     let clock = Arc::new(ReplicatedClock::new(options.node, wall_clock).with_manual(manual_clock));
     let proposed = Proposed::default();
     let memory = Memory::new(options.jobs_memory);
-    let book = StateHashes::new(options.state_hash_every);
+    let state_hashes = StateHashes::new(options.state_hash_every);
     let fatal = Arc::new(watch::Sender::new(None));
     let machine = Machine::new(MachineParts {
         state: state.clone(),
@@ -221,7 +221,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
         clock: clock.clone(),
         proposed: proposed.clone(),
         memory: memory.clone(),
-        book: book.clone(),
+        state_hashes: state_hashes.clone(),
         node: options.node,
         level_max: options.level_max,
         fatal: fatal.clone(),
@@ -245,16 +245,16 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
     };
     let raft = OpenRaft::new(options.node, config, network, log, machine).await;
     let raft = raft.map_err(|err| Error::Raft(err.to_string()))?;
-    if !belongs.placed {
+    if !belongs.address_checked {
         // Neither a peer nor a checkpoint had this node's addresses, so check them against the membership in the local
         // log, if it lists this node.
         let logged = raft.with_raft_state(|state| Membership::from(&**state.membership_state.effective()));
         let logged = logged.await.map_err(|err| Error::Raft(err.to_string()))?;
         let own = logged.members.iter().find(|member| member.id == options.node);
-        own.map_or(Ok(()), |own| bootstrap::check_place(&options, own))?;
+        own.map_or(Ok(()), |own| bootstrap::check_addresses(&options, own))?;
     }
 
-    let lead = watch::Sender::new(Lead::Nobody { term: 0 });
+    let lead = watch::Sender::new(CurrentLeader::Nobody { term: 0 });
     let role = watch::Sender::new(Role::Follower { term: 0, leader: None });
     let (calls, received_calls) = mpsc::unbounded_channel();
     let (reads, received_reads) = mpsc::unbounded_channel();
@@ -280,7 +280,12 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
     };
     membership::spawn(&parts, &stop);
     let handover = Arc::new(Notify::new());
-    tokio::spawn(keep_time(raft.clone(), options.clone(), handover.clone(), stop.clone()));
+    tokio::spawn(drive_ticks(
+        raft.clone(),
+        options.clone(),
+        handover.clone(),
+        stop.clone(),
+    ));
     let clients = LocalClients::new(sink.clone());
     let running = Running {
         cluster,
@@ -325,7 +330,7 @@ async fn start(seed: Seed, closing: CancellationToken) -> Result<(Started, Serve
         memory: memory.clone(),
     };
     tokio::spawn(witnesses.watch(raft.clone(), stop.clone()));
-    spawn_watchers(&handle, disk_alarm.clone(), book, &stop);
+    spawn_watchers(&handle, disk_alarm.clone(), state_hashes, &stop);
     spawn_tasks(
         &handle,
         &options,
@@ -434,13 +439,13 @@ fn spawn_tasks(
         received.vouches,
         stop.clone(),
     ));
-    let figures = Figures {
+    let gauges = GaugePublisher {
         node: options.node,
         raft: raft.clone(),
         state: handle.state.clone(),
         confirmations: handle.confirmations.clone(),
     };
-    tokio::spawn(figures.publish(stop.clone()));
+    tokio::spawn(gauges.publish(stop.clone()));
 }
 
 /// Builds openraft's configuration. `votes` is false for a node that is being refilled, which must not stand for
@@ -451,7 +456,7 @@ fn config(options: &RaftOptions, cluster: u128, votes: bool) -> Result<Config, E
         cluster_name: format!("{cluster:032x}"),
         // openraft uses this value as the timeout of a heartbeat response. `tick_driver.rs` decides when heartbeats are
         // sent.
-        heartbeat_interval: options.answer_max().as_millis() as u64,
+        heartbeat_interval: options.heartbeat_timeout().as_millis() as u64,
         election_timeout_min: least.as_millis() as u64,
         election_timeout_max: lease.as_millis() as u64,
         max_payload_entries: 1_024,
@@ -502,10 +507,10 @@ fn serve(
 
 async fn load(store: &Store) -> Result<AppliedState, Error> {
     let store = store.clone();
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let loaded = blocking(move || {
         let applied = AppliedState::restore(store.state().restore()?)?;
-        tracing::info!(jobs = applied.core.live().total(), took = ?begun.elapsed(), "loaded the saved state");
+        tracing::info!(jobs = applied.core.live().total(), took = ?started_at.elapsed(), "loaded the saved state");
         Ok(applied)
     });
     loaded.await.map_err(|err| Error::Start(err.to_string()))?
@@ -558,7 +563,7 @@ async fn first_command(
             if state.lock().core.level() >= SECOND_RELEASE {
                 return;
             }
-            if new.can_have(SECOND_RELEASE, &stop).await {
+            if new.members_support(SECOND_RELEASE, &stop).await {
                 if set_level(&submitter).await {
                     return;
                 }
@@ -604,7 +609,7 @@ async fn set_level(submitter: &Submitter) -> bool {
 
 async fn send_vouches(
     channels: Channels,
-    lead: watch::Receiver<Lead>,
+    lead: watch::Receiver<CurrentLeader>,
     mut calls: mpsc::Receiver<RenewSessionsCall>,
     stop: CancellationToken,
 ) {
@@ -624,8 +629,8 @@ async fn send_vouches(
     }
 }
 
-async fn vouch(channels: &Channels, lead: Lead, sessions: Vec<SessionId>) -> Result<(), String> {
-    let Lead::Other { node, .. } = lead else {
+async fn vouch(channels: &Channels, lead: CurrentLeader, sessions: Vec<SessionId>) -> Result<(), String> {
+    let CurrentLeader::Other { node, .. } = lead else {
         return Err("no leader is known".to_owned());
     };
     let mut client = channels
@@ -637,6 +642,6 @@ async fn vouch(channels: &Channels, lead: Lead, sessions: Vec<SessionId>) -> Res
     });
     request.set_timeout(VOUCH_DEADLINE);
     failpoint!("peer.vouch.before_send", Injected::into_text);
-    let answer = client.vouch(request).await;
-    answer.map(drop).map_err(|status| status.to_string())
+    let response = client.vouch(request).await;
+    response.map(drop).map_err(|status| status.to_string())
 }

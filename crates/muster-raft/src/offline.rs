@@ -22,7 +22,7 @@ pub const INDEX_GAP: LogIndex = 1 << 30;
 
 /// The parameters of a new cluster that is created from an existing state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Beginning {
+pub struct NewClusterParams {
     /// The new cluster's id.
     pub cluster: u128,
     /// The cluster that the new one replaces. Its nodes are told that they have been superseded.
@@ -45,7 +45,7 @@ impl OfflineState {
     /// Loads the saved state.
     pub fn open(store: Store) -> Result<Self, Error> {
         let applied = AppliedState::restore(store.state().restore()?)?;
-        understood(applied.core.level(), applied.core.meta().applied)?;
+        check_level_supported(applied.core.level(), applied.core.meta().applied)?;
         Ok(Self { store, applied })
     }
 
@@ -79,11 +79,11 @@ impl OfflineState {
                 next.saturating_sub(1)
             )));
         }
-        let damaged = |error: String| Error::Storage(format!("log entry {next}: {error}"));
-        let entry = convert::entry_from_store(entry).map_err(|error| damaged(error.to_string()))?;
-        let entry = Decoded::new(entry, None).map_err(|error| damaged(error.to_string()))?;
-        understood(entry.sets_level().unwrap_or(LEVEL_MIN), next)?;
-        self.applied.apply(entry).map_err(|error| damaged(error.to_string()))?;
+        let corrupt = |error: String| Error::Storage(format!("log entry {next}: {error}"));
+        let entry = convert::entry_from_store(entry).map_err(|error| corrupt(error.to_string()))?;
+        let entry = Decoded::new(entry, None).map_err(|error| corrupt(error.to_string()))?;
+        check_level_supported(entry.sets_level().unwrap_or(LEVEL_MIN), next)?;
+        self.applied.apply(entry).map_err(|error| corrupt(error.to_string()))?;
         if self.applied.ended.len() + self.applied.core.changes_len() >= WRITE_AFTER {
             self.write()?;
         }
@@ -116,15 +116,15 @@ impl OfflineState {
 
     /// Turns the state into the initial state of a new cluster: all sessions are closed, and their running jobs return
     /// to the queue. Closes the directory, after which the node can start on it.
-    pub fn refound(mut self, beginning: &Beginning) -> Result<(), Error> {
+    pub fn refound(mut self, params: &NewClusterParams) -> Result<(), Error> {
         let last = self
             .applied
             .last
             .ok_or_else(|| Error::Storage("the state is empty and cannot be used to start a cluster".to_owned()))?;
-        if beginning.index <= last.index {
+        if params.index <= last.index {
             return Err(Error::Options(format!(
                 "a new cluster cannot start at log index {}, because the state is at index {}",
-                beginning.index, last.index
+                params.index, last.index
             )));
         }
         // The new term must also exceed any term in which this node voted without logging an entry.
@@ -132,19 +132,19 @@ impl OfflineState {
         let voted = voted.map_err(|error| Error::Storage(error.to_string()))?;
         let term = last.leader_id.term.max(voted.map_or(0, |vote| vote.leader_id.term)) + 1;
         let leader_id = LeaderId { term, node_id: 0 };
-        let begin = LogId::new(leader_id, beginning.index);
+        let begin = LogId::new(leader_id, params.index);
         let membership =
-            convert::voting_members(&beginning.members, begin).map_err(|error| Error::Options(error.to_string()))?;
+            convert::voting_members(&params.members, begin).map_err(|error| Error::Options(error.to_string()))?;
         let members = convert::core_members(membership.membership());
         let core = &mut self.applied.core;
-        let events = core.refound(beginning.index, beginning.cluster, &members).events;
+        let events = core.refound(params.index, params.cluster, &members).events;
         self.applied.note_ended(&events);
         self.applied.last = Some(begin);
         self.applied.membership = membership;
         self.write()?;
         let identity = Identity {
-            predecessor: beginning.predecessor,
-            ..Identity::new(beginning.cluster, beginning.node)
+            predecessor: params.predecessor,
+            ..Identity::new(params.cluster, params.node)
         };
         // This vote makes the new cluster's first election use a higher term than any that is known from the old
         // cluster.
@@ -153,14 +153,14 @@ impl OfflineState {
             committed: false,
         });
         self.store.raise_level(self.applied.core.level())?;
-        self.store.refound(identity, convert::position(begin), vote)?;
+        self.store.start_new_cluster(identity, convert::position(begin), vote)?;
         self.store.close()?;
         Ok(())
     }
 }
 
 /// Fails if this version does not support feature level `needed`.
-fn understood(needed: u32, index: LogIndex) -> Result<(), Error> {
+fn check_level_supported(needed: u32, index: LogIndex) -> Result<(), Error> {
     if needed > LEVEL_MAX {
         return Err(Error::Options(format!(
             "log index {index} requires feature level {needed}, but this version supports levels up to {LEVEL_MAX}; \
@@ -171,7 +171,7 @@ fn understood(needed: u32, index: LogIndex) -> Result<(), Error> {
 }
 
 /// Returns true if a log that ends at `a` is more up to date than one that ends at `b`, by Raft's election rule.
-pub fn further(a: Option<LogPosition>, b: Option<LogPosition>) -> bool {
+pub fn is_more_up_to_date(a: Option<LogPosition>, b: Option<LogPosition>) -> bool {
     let rank = |position: Option<LogPosition>| position.map(|position| (position.term, position.node, position.index));
     rank(a) > rank(b)
 }

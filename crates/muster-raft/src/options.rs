@@ -224,7 +224,7 @@ impl RaftOptions {
 
     /// Returns the timeout of a heartbeat response, which must exceed the round-trip time to a majority. openraft
     /// requires it to be less than its minimum election timeout.
-    pub(crate) fn answer_max(&self) -> Duration {
+    pub(crate) fn heartbeat_timeout(&self) -> Duration {
         (2 * self.heartbeat).saturating_sub(Duration::from_millis(1))
     }
 
@@ -267,7 +267,7 @@ mod tests {
             assert!(options.validate().is_ok());
             let (least, lease) = options.election_timeouts();
             assert_eq!((least.as_millis(), lease.as_millis()), expected, "{min}-{max}");
-            assert!(least < lease && options.answer_max() < least);
+            assert!(least < lease && options.heartbeat_timeout() < least);
             let ticks = (least + lease).saturating_sub(options.quiet());
             assert!(ticks > options.heartbeat / 4 && ticks < options.heartbeat, "{ticks:?}");
         }

@@ -16,14 +16,14 @@ use tonic::Request;
 use crate::error::ReadError;
 use crate::peer::{Channels, Lane};
 use crate::status::freshness::Confirmations;
-use crate::status::leadership::Lead;
+use crate::status::leadership::CurrentLeader;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
 /// The timeout of one attempt to reach the leader or a quorum.
-const ATTEMPT: Duration = Duration::from_secs(1);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay between attempts while the leader stays the same.
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// The interval at which a node requests a read index even without readers, so that it can bound the age of a stale
 /// read.
 const CONFIRM_EVERY: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ pub(crate) struct ReadCall {
 pub(crate) struct Reader {
     pub(crate) raft: OpenRaft,
     pub(crate) channels: Channels,
-    pub(crate) lead: watch::Receiver<Lead>,
+    pub(crate) lead: watch::Receiver<CurrentLeader>,
     pub(crate) calls: UnboundedReceiver<ReadCall>,
     /// Records each confirmed read index.
     pub(crate) confirmations: Confirmations,
@@ -88,20 +88,20 @@ impl Reader {
     async fn round(&mut self, calls: &mut Vec<ReadCall>) {
         loop {
             let lead = *self.lead.borrow_and_update();
-            if !matches!(lead, Lead::Me { .. }) {
+            if !matches!(lead, CurrentLeader::Me { .. }) {
                 for call in calls.extract_if(.., |call| call.forwarded) {
-                    answer(call, Err("this node is not the leader"));
+                    respond(call, Err("this node is not the leader"));
                 }
             }
             let now = Instant::now();
             for call in calls.extract_if(.., |call| call.deadline <= now || call.reply.is_closed()) {
-                answer(call, Err("no leader confirmed the read"));
+                respond(call, Err("no leader confirmed the read"));
             }
             let Some(longest) = calls.iter().map(|call| call.deadline).max() else {
                 return;
             };
-            let limit = longest.min(now + ATTEMPT);
-            let asked_at = Instant::now();
+            let limit = longest.min(now + ATTEMPT_TIMEOUT);
+            let requested_at = Instant::now();
             let attempt = attempt(&self.raft, &self.channels, lead, limit);
             let outcome = tokio::select! {
                 outcome = tokio::time::timeout_at(limit, attempt) => outcome.ok().flatten(),
@@ -115,29 +115,29 @@ impl Reader {
             };
             if let Some(index) = outcome {
                 failpoint!("read.confirm.after");
-                self.confirmations.add(asked_at, index);
+                self.confirmations.add(requested_at, index);
                 for call in calls.drain(..) {
-                    answer(call, Ok(index));
+                    respond(call, Ok(index));
                 }
                 return;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }
 
-fn answer(call: ReadCall, result: Result<LogIndex, &str>) {
+fn respond(call: ReadCall, result: Result<LogIndex, &str>) {
     let result = result.map_err(|reason| ReadError::Unconfirmed {
         reason: reason.to_owned(),
     });
     let _gone = call.reply.send(result);
 }
 
-async fn attempt(raft: &OpenRaft, channels: &Channels, lead: Lead, limit: Instant) -> Option<LogIndex> {
+async fn attempt(raft: &OpenRaft, channels: &Channels, lead: CurrentLeader, limit: Instant) -> Option<LogIndex> {
     failpoint!("read.confirm.before");
     match lead {
-        Lead::Me { term } => confirm_as_leader(raft, channels, term).await,
-        Lead::Other { node, .. } => {
+        CurrentLeader::Me { term } => confirm_as_leader(raft, channels, term).await,
+        CurrentLeader::Other { node, .. } => {
             let mut client = channels.client(node, None, Lane::Control).ok()?;
             let mut request = Request::new(wire::ReadIndexRequest {
                 header: Some(channels.header(node)),
@@ -152,7 +152,7 @@ async fn attempt(raft: &OpenRaft, channels: &Channels, lead: Lead, limit: Instan
             }
         }
         // The caller cancels this wait when the leader changes.
-        Lead::Nobody { .. } => std::future::pending().await,
+        CurrentLeader::Nobody { .. } => std::future::pending().await,
     }
 }
 

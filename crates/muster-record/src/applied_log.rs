@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError};
 use crate::{Applied, Malformed};
 
 /// The limit on the number of incarnations of one node that a directory can record.
-const LIVES_MAX: u32 = 1_000_000;
+const INCARNATIONS_MAX: u32 = 1_000_000;
 
 /// Appends applied entries to the file of one incarnation (`life`) of a node, that is, one run of its process.
 pub struct AppliedLog {
@@ -26,7 +26,7 @@ impl AppliedLog {
     /// Creates the file for the node's next incarnation in `dir`, and creates the directory if necessary.
     pub fn create(dir: &Path, node: u64) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-        for life in 1..LIVES_MAX {
+        for life in 1..INCARNATIONS_MAX {
             let file = OpenOptions::new()
                 .append(true)
                 .create_new(true)
@@ -40,7 +40,9 @@ impl AppliedLog {
                 Err(error) => return Err(error),
             }
         }
-        Err(io::Error::other(format!("node {node} has had {LIVES_MAX} lives")))
+        Err(io::Error::other(format!(
+            "node {node} has had {INCARNATIONS_MAX} lives"
+        )))
     }
 
     /// Returns the node's id.

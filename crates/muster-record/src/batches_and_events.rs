@@ -66,7 +66,7 @@ pub struct Published {
 
 /// Returns the effect of a successful batch command. An open is recorded from its event instead, because the reply does
 /// not identify a duplicate.
-pub(crate) fn batch_asked(command: &BatchCommand) -> Option<Effect> {
+pub(crate) fn batch_command_effect(command: &BatchCommand) -> Option<Effect> {
     match command {
         BatchCommand::Seal { id, .. } => Some(Effect::Batch((*id).into(), Box::new(BatchEffect::Sealed))),
         BatchCommand::Open(_) | BatchCommand::Cancel { .. } => None,
@@ -91,7 +91,7 @@ pub(crate) fn batch_changed(changed: &BatchChanged) -> Option<Effect> {
     Some(Effect::Batch(changed.batch.into(), Box::new(what)))
 }
 
-pub(crate) fn event_asked(command: &EventCommand, reply: &Reply) -> Option<Effect> {
+pub(crate) fn event_command_effect(command: &EventCommand, reply: &Reply) -> Option<Effect> {
     Some(match (command, reply) {
         (EventCommand::Publish(event), Reply::Published(done)) => Effect::Published(Box::new(Published {
             tenant: event.call.tenant.clone(),

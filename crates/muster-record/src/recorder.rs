@@ -21,7 +21,7 @@ pub struct Recorder {
 }
 
 struct Shared {
-    began: Instant,
+    started_at: Instant,
     processes: AtomicU32,
     output: Mutex<Output>,
 }
@@ -36,7 +36,7 @@ struct Output {
 impl Recorder {
     /// Creates the file, writes the header and starts the recording clock at 0.
     pub fn create(path: &Path, header: &Header) -> io::Result<Self> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let mut file = BufWriter::with_capacity(1 << 20, File::create(path)?);
         serde_json::to_writer(&mut file, header)?;
         file.write_all(b"\n")?;
@@ -47,7 +47,7 @@ impl Recorder {
         };
         Ok(Self {
             shared: Arc::new(Shared {
-                began,
+                started_at,
                 processes: AtomicU32::new(0),
                 output: Mutex::new(output),
             }),
@@ -56,7 +56,7 @@ impl Recorder {
 
     /// Returns the current time on the recording clock.
     pub fn now(&self) -> Micros {
-        u64::try_from(self.shared.began.elapsed().as_micros()).unwrap_or(u64::MAX)
+        u64::try_from(self.shared.started_at.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
     /// Appends a record. An error is saved and later returned by [`Recorder::finish`].

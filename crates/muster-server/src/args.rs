@@ -45,7 +45,7 @@ impl ServerArgs {
     pub(crate) fn token(&self) -> Result<Option<JoinToken>, Error> {
         let join = self.join.as_ref().filter(|text| !text.trim().is_empty());
         let file = self.join_file.as_ref().filter(|file| !file.as_os_str().is_empty());
-        let (text, place) = match (join, file) {
+        let (text, origin) = match (join, file) {
             (Some(_), Some(file)) => {
                 return Err(Error::Config {
                     file: file.clone(),
@@ -65,7 +65,7 @@ impl ServerArgs {
             (None, None) => return Ok(None),
         };
         let token = text.parse().map_err(|error: BadToken| Error::Config {
-            file: place,
+            file: origin,
             reason: error.to_string(),
         })?;
         Ok(Some(token))

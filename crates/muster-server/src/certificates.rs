@@ -9,11 +9,11 @@ use tracing::{info, warn};
 use crate::{Error, NodeConfig, ServerConfig};
 
 /// The interval between checks of the certificate's remaining lifetime.
-const LOOK: Duration = Duration::from_hours(1);
+const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_hours(1);
 
 impl ServerConfig {
     fn tls_options(&self, node: &NodeConfig) -> Option<TlsOptions> {
-        self.tls.clone().map(|options| options.of_node(node.id))
+        self.tls.clone().map(|options| options.for_node(node.id))
     }
 
     /// Reads a node's certificates. Returns `None` if the configuration has no `[tls]` table.
@@ -40,7 +40,7 @@ impl ServerConfig {
     }
 
     /// Returns whether the node has no certificate yet and can obtain one with its join token.
-    pub(crate) fn is_to_enrol(&self, node: &NodeConfig, token: Option<&JoinToken>) -> bool {
+    pub(crate) fn needs_enrolment(&self, node: &NodeConfig, token: Option<&JoinToken>) -> bool {
         let missing = self
             .tls_options(node)
             .is_some_and(|options| !options.certificate.exists());
@@ -86,7 +86,7 @@ pub(crate) async fn keep_renewed(config: &ServerConfig, node: &NodeConfig, raft:
         return std::future::pending().await;
     };
     loop {
-        if tls.is_to_renew() {
+        if tls.needs_renewal() {
             match renew(&options, raft).await {
                 Ok(()) => info!(node = node.id, "renewed this node's certificate"),
                 Err(error) => warn!(
@@ -96,7 +96,7 @@ pub(crate) async fn keep_renewed(config: &ServerConfig, node: &NodeConfig, raft:
                 ),
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(RENEWAL_CHECK_INTERVAL).await;
     }
 }
 

@@ -205,8 +205,8 @@ impl ServerConfig {
         for node in &mut config.nodes {
             node.data = base.join(&node.data);
         }
-        config.tls = config.tls.map(|tls| tls.beside(base));
-        config.identity = config.identity.beside(base);
+        config.tls = config.tls.map(|tls| tls.relative_to(base));
+        config.identity = config.identity.relative_to(base);
         config.metrics.key_file = config.metrics.key_file.map(|file| base.join(file));
         config.backup.ca = config.backup.ca.map(|file| base.join(file));
         config.payloads.ca = config.payloads.ca.map(|file| base.join(file));
@@ -353,7 +353,7 @@ impl ServerConfig {
 
     /// Returns the division of the node's open-file limit.
     pub(crate) fn files(&self) -> FilePlan {
-        let limit = self.open_files.unwrap_or(files::USUAL);
+        let limit = self.open_files.unwrap_or(files::DEFAULT_LIMIT);
         let calls = self
             .node_options(0)
             .http_workers
@@ -500,10 +500,10 @@ mod tests {
     fn tls_permits_remote_addresses_and_requires_certificate() {
         let config = load(&format!("{}\n[tls]", GOOD.replace("127.0.0.", "10.0.0."))).unwrap();
         let error = config.read_certificates(&config.nodes[1]).unwrap_err();
-        let told = error.to_string();
+        let message = error.to_string();
         assert!(
-            told.contains("tls/node-2.pem: is missing") && told.contains("--host 10.0.0.1"),
-            "{told}"
+            message.contains("tls/node-2.pem: is missing") && message.contains("--host 10.0.0.1"),
+            "{message}"
         );
         assert_eq!(error.exit_code(), 2);
         assert!(

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use crate::metrics::Exporters;
 use crate::probes::Readiness;
-use crate::run::{Entry, Running, start_node, stop_signal};
+use crate::run::{JoinOptions, Running, start_node, stop_signal};
 use crate::{DevArgs, Error, ServerConfig, logs};
 
 /// The maximum duration of a `sleep` job.
@@ -23,7 +23,7 @@ pub fn dev(args: DevArgs) -> Running {
 }
 
 async fn serve(args: DevArgs) -> Result<(), Error> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     // Suppress openraft's warnings, which only report nodes that start slightly later than the others.
     let logs = logs::start(args.log_format, "warn,openraft=error");
     let temporary;
@@ -77,7 +77,7 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
         } else {
             HandlerRegistry::default()
         };
-        starting.spawn(async move { start_node(&config, &node, Entry::default(), handlers).await });
+        starting.spawn(async move { start_node(&config, &node, JoinOptions::default(), handlers).await });
     }
     let mut stop = std::pin::pin!(stop_signal());
     let mut nodes = Vec::new();
@@ -97,11 +97,11 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
     if let Some(first) = nodes.first() {
         readiness.started(first.node().raft());
     }
-    muster_print::line(screen(
+    muster_print::line(banner(
         &config,
         &dir.display().to_string(),
         args.keep.is_some(),
-        began.elapsed(),
+        started_at.elapsed(),
     ));
 
     let mut failures = nodes.iter().map(|node| Box::pin(node.failed())).collect::<Vec<_>>();
@@ -165,7 +165,7 @@ fn config_text(port: u16, payloads: Option<&Path>) -> String {
     text
 }
 
-fn screen(config: &ServerConfig, dir: &str, kept: bool, took: Duration) -> String {
+fn banner(config: &ServerConfig, dir: &str, kept: bool, took: Duration) -> String {
     let address = format!("http://{}", config.nodes[0].api);
     // The client commands use the default port without `--address`.
     let option = if config.nodes[0].api.port() == 7001 {

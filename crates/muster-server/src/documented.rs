@@ -70,7 +70,7 @@ fn context(table: &str) -> &'static str {
 
 #[test]
 fn documented_defaults_match_actual_defaults() {
-    let (mut typed, mut untouched) = (REQUIRED.to_owned(), REQUIRED.to_owned());
+    let (mut explicit, mut implicit) = (REQUIRED.to_owned(), REQUIRED.to_owned());
     let mut table = "";
     let mut count = 0;
     for row in rows() {
@@ -80,11 +80,11 @@ fn documented_defaults_match_actual_defaults() {
         };
         if row.table != table {
             table = row.table;
-            for text in [&mut typed, &mut untouched] {
+            for text in [&mut explicit, &mut implicit] {
                 let _ = write!(text, "\n{table}\n{context}");
             }
         }
-        let _ = writeln!(typed, "{} = {default}", row.key);
+        let _ = writeln!(explicit, "{} = {default}", row.key);
         count += 1;
     }
     assert!(count > 30, "only {count} defaults were found");
@@ -92,7 +92,7 @@ fn documented_defaults_match_actual_defaults() {
         Ok(config) => format!("{config:#?}"),
         Err(error) => panic!("{error}\n{text}"),
     };
-    assert_eq!(read(&typed), read(&untouched));
+    assert_eq!(read(&explicit), read(&implicit));
 }
 
 #[test]

@@ -105,13 +105,13 @@ pub enum Error {
 }
 
 /// The operating system's message for `EMFILE`. The databases expose this error only as text.
-const TOO_MANY: &str = "Too many open files";
+const TOO_MANY_OPEN_FILES: &str = "Too many open files";
 
 impl Error {
     /// Wraps the error in `OpenFiles` if the open-file limit caused it. That limit can surface in file, database and
     /// listener errors alike.
     pub(crate) fn with_cause(self) -> Self {
-        if !self.to_string().contains(TOO_MANY) {
+        if !self.to_string().contains(TOO_MANY_OPEN_FILES) {
             return self;
         }
         Self::OpenFiles {

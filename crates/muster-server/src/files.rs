@@ -2,7 +2,7 @@
 //! the others need.
 
 /// The usual open-file limit of a system on which it has not been raised.
-pub(crate) const USUAL: u64 = 1_024;
+pub(crate) const DEFAULT_LIMIT: u64 = 1_024;
 /// The descriptors reserved for logs, listeners, threads, backups and the process's own outgoing calls.
 const BASE: u64 = 192;
 /// The descriptors reserved for connections from other nodes, each of which needs four.

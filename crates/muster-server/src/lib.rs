@@ -43,5 +43,5 @@ pub use offline::rebuild::{RebuildArgs, rebuild};
 pub use offline::recover::{Inspected, RecoverError, RecoverRequest, Recovered, inspect, recover};
 pub use offline::restore::{members, restore_nodes};
 pub use recording_sink::RECORD_APPLIED;
-pub use run::{ADMIN_SOCKET, Entry, Running, RunningNode, server, start_node};
+pub use run::{ADMIN_SOCKET, JoinOptions, Running, RunningNode, server, start_node};
 pub use test_server::{TestServerArgs, test_server};

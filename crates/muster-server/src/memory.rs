@@ -14,7 +14,7 @@ const LOG_BUFFERS: u64 = 32 * MIB;
 /// The state's write buffers: one for rows that await a flush, and one of the same size that is being flushed.
 const STATE_BUFFERS: u64 = 64 * MIB;
 /// The percentage of the remaining memory that live jobs may use.
-const COUNTED: u64 = 80;
+const JOBS_PERCENT: u64 = 80;
 /// The minimum memory for live jobs.
 const JOBS_MIN: u64 = 16 * MIB;
 
@@ -37,7 +37,7 @@ pub(crate) struct MemoryPlan {
 impl MemoryPlan {
     /// Divides the configured `limit`, or half of the machine's memory if none is configured. `log_and_cache` is the
     /// configured memory of the log tail and the cache.
-    pub(crate) fn new(limit: Option<u64>, kept: u64) -> Self {
+    pub(crate) fn new(limit: Option<u64>, log_and_cache: u64) -> Self {
         let limit = limit.unwrap_or_else(|| machine_memory() / 2);
         // The buffers scale with the limit. Without a limit, they have their maximum size.
         let part = |of: u64, least: u64, most: u64| {
@@ -45,8 +45,8 @@ impl MemoryPlan {
             part.clamp(least * MIB, most * MIB)
         };
         let (waiting, arriving) = (part(16, 32, 128), part(16, 32, 128));
-        let fixed = BASE + STATE_BUFFERS + LOG_BUFFERS + waiting + 2 * arriving + kept;
-        let jobs = limit.saturating_sub(fixed) / 100 * COUNTED;
+        let fixed = BASE + STATE_BUFFERS + LOG_BUFFERS + waiting + 2 * arriving + log_and_cache;
+        let jobs = limit.saturating_sub(fixed) / 100 * JOBS_PERCENT;
         Self {
             limit,
             fixed,
@@ -58,7 +58,7 @@ impl MemoryPlan {
 
     /// Checks that a configured limit is large enough. The default of half the machine's memory is not checked.
     pub(crate) fn validate(&self) -> Result<(), String> {
-        let least = self.fixed + JOBS_MIN * 100 / COUNTED;
+        let least = self.fixed + JOBS_MIN * 100 / JOBS_PERCENT;
         if self.limit == 0 || self.limit >= least {
             return Ok(());
         }
@@ -75,8 +75,10 @@ impl MemoryPlan {
 fn machine_memory() -> u64 {
     let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
     let machine = total(&read(Path::new("/proc/meminfo")));
-    let own = read(Path::new("/proc/self/cgroup"));
-    let groups = limits(&own).into_iter().map(|file| read(&file).trim().parse().ok());
+    let cgroups = read(Path::new("/proc/self/cgroup"));
+    let groups = cgroup_limit_files(&cgroups)
+        .into_iter()
+        .map(|file| read(&file).trim().parse().ok());
     groups.chain([machine]).flatten().min().unwrap_or(0)
 }
 
@@ -90,7 +92,7 @@ fn total(meminfo: &str) -> Option<u64> {
 /// Returns the memory limit files of all control groups that enclose a process, given the contents of
 /// `/proc/self/cgroup`. That file has one line per hierarchy, with its id, its controllers and the group. The line for
 /// cgroup v2 lists no controllers.
-fn limits(own: &str) -> Vec<PathBuf> {
+fn cgroup_limit_files(cgroups: &str) -> Vec<PathBuf> {
     let of_line = |line: &str| {
         let (_, line) = line.split_once(':')?;
         let (controllers, group) = line.split_once(":/")?;
@@ -107,19 +109,19 @@ fn limits(own: &str) -> Vec<PathBuf> {
                 .collect::<Vec<_>>(),
         )
     };
-    own.lines().filter_map(of_line).flatten().collect()
+    cgroups.lines().filter_map(of_line).flatten().collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const KEPT: u64 = 80 * MIB;
+    const LOG_AND_CACHE: u64 = 80 * MIB;
 
     #[test]
     fn shares_do_not_exceed_limit() {
         for mib in [420, 512, 1_024, 4_096, 100_000] {
-            let plan = MemoryPlan::new(Some(mib * MIB), KEPT);
+            let plan = MemoryPlan::new(Some(mib * MIB), LOG_AND_CACHE);
             assert_eq!(plan.validate(), Ok(()), "{mib}");
             assert!(
                 plan.fixed + plan.jobs <= plan.limit && plan.jobs >= JOBS_MIN,
@@ -127,31 +129,31 @@ mod tests {
             );
         }
         // A 4 GiB limit with the default log tail and cache.
-        let plan = MemoryPlan::new(Some(4_096 * MIB), KEPT);
+        let plan = MemoryPlan::new(Some(4_096 * MIB), LOG_AND_CACHE);
         assert_eq!((plan.fixed / MIB, plan.jobs / MIB), (688, 2_726));
     }
 
     #[test]
     fn too_small_limit_is_rejected_with_minimum() {
-        let plan = MemoryPlan::new(Some(64 * MIB), KEPT);
+        let plan = MemoryPlan::new(Some(64 * MIB), LOG_AND_CACHE);
         let error = plan.validate().expect_err("too small");
         let least = plan.fixed + 20 * MIB;
         assert!(error.contains(&format!("at least {least}")), "{error}");
-        assert_eq!(MemoryPlan::new(Some(least), KEPT).validate(), Ok(()));
+        assert_eq!(MemoryPlan::new(Some(least), LOG_AND_CACHE).validate(), Ok(()));
     }
 
     #[test]
     fn zero_is_unlimited_and_default_is_half_of_machine() {
-        let plan = MemoryPlan::new(Some(0), KEPT);
+        let plan = MemoryPlan::new(Some(0), LOG_AND_CACHE);
         assert_eq!((plan.jobs, plan.waiting), (0, 128 * MIB));
         assert_eq!(plan.validate(), Ok(()));
-        assert_eq!(MemoryPlan::new(None, KEPT).limit, machine_memory() / 2);
+        assert_eq!(MemoryPlan::new(None, LOG_AND_CACHE).limit, machine_memory() / 2);
     }
 
     #[test]
     fn all_enclosing_cgroups_are_considered() {
-        let paths = |own| {
-            let files = limits(own).into_iter();
+        let paths = |cgroups| {
+            let files = cgroup_limit_files(cgroups).into_iter();
             files.map(|path| path.display().to_string()).collect::<Vec<_>>()
         };
         assert_eq!(

@@ -9,14 +9,14 @@ use crate::{Error, NodeConfig};
 /// Opens a node's data directory. If the data is corrupt, waits until the other nodes have a leader that can refill it,
 /// and then moves the corrupt data aside. Problems that a refill cannot repair are returned as errors.
 pub(crate) async fn open(node: &NodeConfig, options: StoreOptions, raft: &RaftOptions) -> Result<Store, Error> {
-    let refused = |source| refusal(node, source);
+    let to_error = |source| store_error(node, source);
     let damage = match blocking(node, options.clone(), Store::open).await? {
         Ok(store) => return Ok(store),
         Err(error) if error.is_damage() => error.to_string(),
-        Err(error) => return Err(refused(error)),
+        Err(error) => return Err(to_error(error)),
     };
-    let damaged = blocking(node, options, DamagedStore::open).await?.map_err(refused)?;
-    let identity = damaged.identity();
+    let corrupt = blocking(node, options, DamagedStore::open).await?.map_err(to_error)?;
+    let identity = corrupt.identity();
     if identity.node != node.id {
         let source = muster_raft::Error::OtherNode {
             configured: node.id,
@@ -28,14 +28,14 @@ pub(crate) async fn open(node: &NodeConfig, options: StoreOptions, raft: &RaftOp
         node = node.id, data = %node.data.display(), damage,
         "the data is corrupt; refilling this node from the other nodes"
     );
-    let waited = muster_raft::wait_for_leader(raft, identity.cluster, damaged.members(), &damage).await;
+    let waited = muster_raft::wait_for_leader(raft, identity.cluster, corrupt.members(), &damage).await;
     let leader = waited.map_err(|source| Error::Raft { node: node.id, source })?;
-    let store = blocking(node, damaged, DamagedStore::empty).await?.map_err(refused)?;
+    let store = blocking(node, corrupt, DamagedStore::empty).await?.map_err(to_error)?;
     info!(node = node.id, leader, "moved the corrupt data aside");
     Ok(store)
 }
 
-pub(crate) fn refusal(node: &NodeConfig, source: StoreError) -> Error {
+pub(crate) fn store_error(node: &NodeConfig, source: StoreError) -> Error {
     match source {
         StoreError::MarkLost { detail } => Error::VotesLost {
             node: node.id,

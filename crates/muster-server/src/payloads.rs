@@ -8,14 +8,14 @@ use muster_object_storage::{Error, Payloads};
 use tokio::sync::Semaphore;
 
 /// The maximum number of payloads that a node fetches concurrently, which amounts to at most 64 MiB.
-const AT_ONCE: usize = 4;
+const FETCH_CONCURRENCY: usize = 4;
 
 pub(crate) fn source(payloads: Payloads) -> PayloadSource {
-    let room = Arc::new(Semaphore::new(AT_ONCE));
+    let permits = Arc::new(Semaphore::new(FETCH_CONCURRENCY));
     PayloadSource::new(move |spec| {
-        let (payloads, room) = (payloads.clone(), Arc::clone(&room));
+        let (payloads, permits) = (payloads.clone(), Arc::clone(&permits));
         Box::pin(async move {
-            let _room = room.acquire_owned().await;
+            let _permit = permits.acquire_owned().await;
             fetch(&payloads, &spec).await
         })
     })

@@ -21,7 +21,7 @@ pub(crate) struct RecordingSink {
 
 impl RecordingSink {
     /// Creates a sink that records to a new file in `dir`.
-    pub(crate) fn begin(hub: Arc<NodeHub>, dir: &Path, node: NodeId) -> std::io::Result<Self> {
+    pub(crate) fn create(hub: Arc<NodeHub>, dir: &Path, node: NodeId) -> std::io::Result<Self> {
         let log = AppliedLog::create(dir, node)?;
         Ok(Self { hub, log })
     }
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn entry_is_recorded_with_hash_and_digest() {
         let dir = tempfile::tempdir().unwrap();
-        let witness = RecordingSink::begin(NodeHub::new(), dir.path(), 3).unwrap();
+        let sink = RecordingSink::create(NodeHub::new(), dir.path(), 3).unwrap();
         let mut core = Core::new();
         let commands = vec![Command::Bootstrap {
             cluster: 5,
@@ -89,7 +89,7 @@ mod tests {
             applied: &applied,
             core: &core,
         };
-        ApplyObserver::applied(&witness, &entry);
+        ApplyObserver::applied(&sink, &entry);
         let read: Vec<_> = AppliedReader::open(dir.path(), 3).map(Result::unwrap).collect();
         assert_eq!(read.len(), 1);
         assert_eq!((read[0].index, read[0].term, read[0].now), (1, 4, 7));

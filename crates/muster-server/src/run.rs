@@ -23,11 +23,11 @@ use crate::recording_sink::{RECORD_APPLIED, RecordingSink};
 use crate::{Error, NodeConfig, ServerArgs, ServerConfig, certificates, logs, metrics, open, payloads};
 
 /// The maximum time to wait for in-flight calls during shutdown.
-const STOP_CALLS: Duration = Duration::from_secs(2);
+const SHUTDOWN_CALLS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum time to wait for a new cluster to reach its feature level.
-const FIRST_LEVEL: Duration = Duration::from_secs(5);
+const FEATURE_LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum time to wait for a failed log to shut down. The process must exit within a second.
-const ABANDON: Duration = Duration::from_millis(300);
+const ABANDON_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The name of the socket in the data directory on which a node serves local administrators.
 pub const ADMIN_SOCKET: &str = "admin.sock";
@@ -51,13 +51,13 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
     config.open_files = Some(muster_net::files::raise_limit());
     let node = config.node(args.node).map_err(invalid)?.clone();
     config.check_files().map_err(invalid)?;
-    let entry = Entry {
+    let join_options = JoinOptions {
         token: args.token()?,
         moved: args.moved,
     };
     let unusable = |source| Error::Backup { node: node.id, source };
     config.backup.check().map_err(unusable)?;
-    let enrols = config.is_to_enrol(&node, entry.token.as_ref());
+    let enrols = config.needs_enrolment(&node, join_options.token.as_ref());
     if !enrols {
         config.certificates = config.read_certificates(&node)?;
     }
@@ -81,7 +81,7 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
     let logs = logs::start(args.log_format, "info,openraft=error");
     let mut stop = std::pin::pin!(stop_signal());
     tokio::spawn(config.clone().report_unresolved_names(node.id));
-    if let Some(token) = entry.token.as_ref().filter(|_| enrols) {
+    if let Some(token) = join_options.token.as_ref().filter(|_| enrols) {
         notify_started();
         tokio::select! {
             enrolled = certificates::enrol(&config, &node, token) => enrolled?,
@@ -97,11 +97,11 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
         metrics::serve(node.id, address, &config, readiness.clone(), exporters.clone())?;
     }
     if let Some(tls) = config.certificates.clone() {
-        tokio::spawn(tls.keep());
+        tokio::spawn(tls.watch_files());
     }
     // A starting node waits for its peers, so a stop signal must also interrupt the startup.
     let running = tokio::select! {
-        running = start_node(&config, &node, entry, HandlerRegistry::default()) => running?,
+        running = start_node(&config, &node, join_options, HandlerRegistry::default()) => running?,
         signal = &mut stop => {
             info!(node = node.id, signal, "stopped before the cluster was formed");
             return Ok(());
@@ -133,7 +133,7 @@ fn client_tls(config: &ServerConfig) -> Option<ServerTls> {
 
 /// The options that determine how a node enters its cluster.
 #[derive(Clone, Debug, Default)]
-pub struct Entry {
+pub struct JoinOptions {
     /// The token with which the node joins an existing cluster.
     pub token: Option<JoinToken>,
     /// Whether the node starts even though the cluster has recorded a different address for it.
@@ -155,29 +155,29 @@ pub struct RunningNode {
 pub async fn start_node(
     config: &ServerConfig,
     node: &NodeConfig,
-    entry: Entry,
+    join_options: JoinOptions,
     handlers: HandlerRegistry,
 ) -> Result<RunningNode, Error> {
     let api = listen(node.id, node.api_binding())?;
     let peer = listen(node.id, node.peer_binding())?;
     notify_started();
-    start_on(config, node, entry, handlers, api, peer).await
+    start_on(config, node, join_options, handlers, api, peer).await
 }
 
 /// Starts a node on listeners that are already bound to its addresses.
 pub(crate) async fn start_on(
     config: &ServerConfig,
     node: &NodeConfig,
-    entry: Entry,
+    join_options: JoinOptions,
     handlers: HandlerRegistry,
     api: TcpListener,
     peer: TcpListener,
 ) -> Result<RunningNode, Error> {
     let (raft_options, files) = (config.raft_options(node.id), config.files());
     let store = open::open(node, config.store_options(node), &raft_options).await?;
-    let is_founder = store.identity().is_none() && entry.token.is_none();
+    let is_founder = store.identity().is_none() && join_options.token.is_none();
     // The pods of a StatefulSet share their environment, so a member may see the token of a node that is joining.
-    let join = entry
+    let join = join_options
         .token
         .filter(|token| token.node == node.id || store.identity().is_none());
     let level = raft_options.level_max;
@@ -202,7 +202,7 @@ pub(crate) async fn start_on(
     }
     let raft_options = RaftOptions {
         join,
-        moved: entry.moved,
+        moved: join_options.moved,
         ..raft_options
     };
     let raft = Raft::start(raft_options, store, sink(&hub, node.id)?, peer)
@@ -216,7 +216,7 @@ pub(crate) async fn start_on(
         .await
         .map_err(|error| failed(error.to_string()))?;
     if is_founder {
-        until_level(running.raft(), level).await;
+        wait_for_feature_level(running.raft(), level).await;
     }
 
     let api = tokio::net::TcpListener::from_std(api).map_err(|error| failed(error.to_string()))?;
@@ -242,11 +242,11 @@ pub(crate) async fn start_on(
 /// Waits until a new cluster has reached its feature level, which happens shortly after the first election. Until then,
 /// the cluster would reject newer features and apply older rules to jobs, so the first callers wait in the listener's
 /// backlog.
-async fn until_level(raft: &Raft, level: u32) {
+async fn wait_for_feature_level(raft: &Raft, level: u32) {
     let mut applied = raft.applied();
     let reached = async { while raft.read(muster_core::Core::level) < level && applied.changed().await.is_ok() {} };
     // The wait can time out if another member supports only a lower level.
-    let _lower = tokio::time::timeout(FIRST_LEVEL, reached).await;
+    let _lower = tokio::time::timeout(FEATURE_LEVEL_TIMEOUT, reached).await;
 }
 
 /// Opens the store for large payloads, if one is configured.
@@ -259,7 +259,7 @@ fn sink(hub: &Arc<NodeHub>, node: u64) -> Result<Arc<dyn ApplySink>, Error> {
     let Some(dir) = std::env::var_os(RECORD_APPLIED) else {
         return Ok(hub.clone());
     };
-    let witness = RecordingSink::begin(hub.clone(), Path::new(&dir), node).map_err(|error| Error::Node {
+    let recording = RecordingSink::create(hub.clone(), Path::new(&dir), node).map_err(|error| Error::Node {
         node,
         reason: format!("{RECORD_APPLIED}: {}: {error}", Path::new(&dir).display()),
     })?;
@@ -267,7 +267,7 @@ fn sink(hub: &Arc<NodeHub>, node: u64) -> Result<Arc<dyn ApplySink>, Error> {
         node, dir = %Path::new(&dir).display(),
         "recording every applied entry; this is slow and intended only for tests"
     );
-    Ok(Arc::new(witness))
+    Ok(Arc::new(recording))
 }
 
 impl RunningNode {
@@ -289,10 +289,13 @@ impl RunningNode {
     /// afterwards.
     pub async fn abandon(self) {
         self.api.abort();
-        if tokio::time::timeout(ABANDON, self.node.raft().abandon()).await.is_err() {
+        if tokio::time::timeout(ABANDON_TIMEOUT, self.node.raft().abandon())
+            .await
+            .is_err()
+        {
             warn!(
                 node = self.id,
-                "the log did not shut down within {ABANDON:?}; exiting without waiting for it"
+                "the log did not shut down within {ABANDON_TIMEOUT:?}; exiting without waiting for it"
             );
         }
         // After a failure RocksDB's background jobs pause for a second, and closing a database waits for them.
@@ -303,12 +306,15 @@ impl RunningNode {
     /// the public API, the log and the store.
     pub async fn stop(mut self) {
         self.node.shutdown().await;
-        self.node.raft().leave_lead().await;
+        self.node.raft().relinquish_leadership().await;
         self.stop_api.send_replace(true);
-        if tokio::time::timeout(STOP_CALLS, &mut self.api).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_CALLS_TIMEOUT, &mut self.api)
+            .await
+            .is_err()
+        {
             warn!(
                 node = self.id,
-                "in-flight calls did not finish within {STOP_CALLS:?}; closing them"
+                "in-flight calls did not finish within {SHUTDOWN_CALLS_TIMEOUT:?}; closing them"
             );
             self.api.abort();
         }

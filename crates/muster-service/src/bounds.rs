@@ -15,7 +15,7 @@ pub const UNROUTABLE_GROUPS_MAX: usize = 1_000;
 /// Maximum number of groups of unroutable jobs that are counted before the largest are selected.
 pub const UNROUTABLE_GROUPS_COUNTED: usize = 10_000;
 /// Maximum delay or time to expiry: 10,000 years, the range of a protobuf duration.
-pub const FAR_MAX: Millis = 315_576_000_000_000;
+pub const DURATION_MAX: Millis = 315_576_000_000_000;
 /// Maximum number of labels that a worker has or a job requires.
 pub const LABELS_MAX: usize = 16;
 /// Maximum length of a label's key or value, in bytes.

@@ -35,31 +35,31 @@ const NOW: u64 = 1_700_000_000_000;
 fn job(bytes: &[u8]) {
     let Ok(job) = v1::JobSpec::decode(bytes) else { return };
     let mut context = validate::Context::new(NOW, 0);
-    context.serve(&"default".into(), 1 << 20);
+    context.use_tenant(&"default".into(), 1 << 20);
     match validate::job_spec(job, &mut context) {
-        Ok(spec) => accepted(Command::Enqueue(Box::new(spec))),
-        Err(violation) => named(&violation),
+        Ok(spec) => assert_in_range(Command::Enqueue(Box::new(spec))),
+        Err(violation) => assert_names_field(&violation),
     }
 }
 
 fn tenant(bytes: &[u8]) {
     if let Ok(tenant) = v1::Tenant::decode(bytes) {
         match validate::create_tenant(Some(tenant)) {
-            Ok((name, settings)) => accepted(Command::SetTenant {
+            Ok((name, settings)) => assert_in_range(Command::SetTenant {
                 name,
                 settings,
                 create_only: true,
             }),
-            Err(violation) => named(&violation),
+            Err(violation) => assert_names_field(&violation),
         }
     }
     if let Ok(request) = v1::UpdateTenantRequest::decode(bytes) {
         match validate::update_tenant(&request) {
-            Ok(changes) => accepted(Command::ChangeTenant {
+            Ok(changes) => assert_in_range(Command::ChangeTenant {
                 name: "default".into(),
                 changes: changes.into(),
             }),
-            Err(violation) => named(&violation),
+            Err(violation) => assert_names_field(&violation),
         }
     }
 }
@@ -68,20 +68,20 @@ fn limit(bytes: &[u8]) {
     let tenant = "default".into();
     if let Ok(request) = v1::SetLimitRequest::decode(bytes) {
         match validate::limit(request.limit, &tenant) {
-            Ok(rule) => accepted(Command::SetLimit(Box::new(rule))),
-            Err(violation) => named(&violation),
+            Ok(rule) => assert_in_range(Command::SetLimit(Box::new(rule))),
+            Err(violation) => assert_names_field(&violation),
         }
     }
     if let Ok(request) = v1::DeleteLimitRequest::decode(bytes) {
         match validate::selector(request.level, &request.tenants, &request.names, &tenant) {
-            Ok(selector) => accepted(Command::DeleteLimit(selector)),
-            Err(violation) => named(&violation),
+            Ok(selector) => assert_in_range(Command::DeleteLimit(selector)),
+            Err(violation) => assert_names_field(&violation),
         }
     }
     if let Ok(request) = v1::ExplainLimitRequest::decode(bytes) {
         let level = validate::level("level", request.level);
         if let Err(violation) = level.and_then(|level| validate::limiter_name(level, "name", &request.name)) {
-            named(&violation);
+            assert_names_field(&violation);
         }
     }
 }
@@ -90,19 +90,19 @@ fn worker(bytes: &[u8]) {
     if let Ok(hello) = v1::WorkerHello::decode(bytes)
         && let Err(violation) = validate::hello(hello, &"default".into())
     {
-        named(&violation);
+        assert_names_field(&violation);
     }
     if let Ok(frame) = v1::WorkerFrame::decode(bytes) {
         // An invalid note is converted to a failure report.
-        let said = frame.reports.len() + frame.notes.len();
+        let item_count = frame.reports.len() + frame.notes.len();
         let valid = validate::frame(frame);
-        assert_eq!(valid.reports.len() + valid.notes.len(), said);
+        assert_eq!(valid.reports.len() + valid.notes.len(), item_count);
     }
 }
 
 fn page_token(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
-    list::token_again(text);
+    list::assert_token_round_trips(text);
 }
 
 /// Checks that a client's timeout never extends a call beyond the server's maximum.
@@ -119,7 +119,7 @@ fn timeout(bytes: &[u8]) {
 
 /// Asserts that the core does not reject a validated command as out of range. It may reject the command for reasons
 /// that depend on its state.
-fn accepted(command: Command) {
+fn assert_in_range(command: Command) {
     let mut core = Core::new();
     let batch = CommandBatch {
         stamped_at: NOW,
@@ -132,7 +132,7 @@ fn accepted(command: Command) {
     core.check_invariants().expect("the core adds up");
 }
 
-fn named(violation: &Violation) {
+fn assert_names_field(violation: &Violation) {
     assert!(!violation.field.is_empty(), "{violation:?}");
     // The message quotes the caller's value, but must truncate it.
     assert!(violation.to_string().len() < 2_000, "{violation:?}");

@@ -45,9 +45,9 @@ mod tests {
 
     #[test]
     fn ids_are_increasing_version_7_uuids() {
-        let mut mint = IdGenerator::new();
+        let mut generator = IdGenerator::new();
         let ids: Vec<_> = (0..1_000)
-            .map(|step| mint.job_id(1_700_000_000_000 + step / 100))
+            .map(|step| generator.job_id(1_700_000_000_000 + step / 100))
             .collect();
         assert!(ids.windows(2).all(|pair| pair[0] < pair[1]));
         assert!(ids.iter().all(|id| uuid::Uuid::from_u128(id.0).get_version_num() == 7));

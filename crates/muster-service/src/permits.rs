@@ -25,19 +25,19 @@ struct Inner {
 /// A permit that a call holds while it is in flight.
 pub struct Permit {
     _permit: OwnedSemaphorePermit,
-    _part: Part,
+    _usage: TenantUsage,
 }
 
 /// One permit's contribution to its tenant's usage of the pool. Released on drop.
-struct Part {
-    gate: Permits,
+struct TenantUsage {
+    pool: Permits,
     holder: Shareholder,
     weight: usize,
 }
 
-impl Drop for Part {
+impl Drop for TenantUsage {
     fn drop(&mut self) {
-        self.gate.0.shares.take_off(self.holder, [self.weight]);
+        self.pool.0.shares.subtract(self.holder, [self.weight]);
     }
 }
 
@@ -69,40 +69,40 @@ impl Permits {
     /// Acquires a permit for `holder`, which may hold at most [`muster_raft::SHARE`] times the remaining capacity. As
     /// with the memory of live jobs, a holder that floods the node leaves a fifth to the others.
     fn enter_as(&self, holder: (&str, &Name), tenant: &Name, weight: usize) -> Result<Permit, Error> {
-        let gate = &*self.0;
-        let weight = weight.min(gate.limit);
-        let holder = gate.shares.holder(holder);
-        let [had] = gate.shares.add(holder, [weight]);
-        let part = Part {
-            gate: self.clone(),
+        let pool = &*self.0;
+        let weight = weight.min(pool.limit);
+        let holder = pool.shares.holder(holder);
+        let [held] = pool.shares.add(holder, [weight]);
+        let usage = TenantUsage {
+            pool: self.clone(),
             holder,
             weight,
         };
-        let free = gate.permits.available_permits();
+        let free = pool.permits.available_permits();
         if weight <= free
-            && let Some(allowed) = beyond_share(had, weight, free)
+            && let Some(allowed) = beyond_share(held, weight, free)
         {
             return Err(Error::TenantOverloads {
                 tenant: tenant.clone(),
-                what: gate.what,
-                value: had,
-                limit: allowed.min(gate.limit),
-                retry_after: gate.retry_after,
+                what: pool.what,
+                value: held,
+                limit: allowed.min(pool.limit),
+                retry_after: pool.retry_after,
             });
         }
-        let permit = gate
+        let permit = pool
             .permits
             .clone()
             .try_acquire_many_owned(u32::try_from(weight).unwrap_or(u32::MAX));
         let permit = permit.map_err(|_| Error::Overloaded {
-            what: gate.what,
-            value: gate.limit.saturating_sub(free),
-            limit: gate.limit,
-            retry_after: gate.retry_after,
+            what: pool.what,
+            value: pool.limit.saturating_sub(free),
+            limit: pool.limit,
+            retry_after: pool.retry_after,
         })?;
         Ok(Permit {
             _permit: permit,
-            _part: part,
+            _usage: usage,
         })
     }
 }
@@ -116,45 +116,45 @@ mod tests {
 
     #[test]
     fn call_over_limit_is_rejected_with_retry_delay() {
-        let gate = Permits::new("calls", 1, SOON);
+        let pool = Permits::new("calls", 1, SOON);
         let tenant = Name::from("acme");
-        let first = gate.enter(&tenant).expect("room for one");
-        let error = gate.enter(&tenant).err().expect("full");
+        let first = pool.enter(&tenant).expect("room for one");
+        let error = pool.enter(&tenant).err().expect("full");
         assert_eq!(error.reason(), Reason::Overloaded);
         assert_eq!(error.retry_after(), Some(SOON));
         drop(first);
-        assert!(gate.enter(&tenant).is_ok());
+        assert!(pool.enter(&tenant).is_ok());
     }
 
     #[test]
     fn weights_add_up() {
-        let gate = Permits::new("bytes of jobs", 100, SOON);
+        let pool = Permits::new("bytes of jobs", 100, SOON);
         let tenant = Name::from("acme");
-        let first = gate.enter_with_jobs(&tenant, 60).expect("room");
-        let error = gate.enter_with_jobs(&tenant, 41).err().expect("101");
+        let first = pool.enter_with_jobs(&tenant, 60).expect("room");
+        let error = pool.enter_with_jobs(&tenant, 41).err().expect("101");
         assert_eq!(
             error.to_string(),
             "this node has 60 bytes of jobs in flight, and its limit is 100"
         );
-        assert!(gate.enter_with_jobs(&tenant, 40).is_ok());
+        assert!(pool.enter_with_jobs(&tenant, 40).is_ok());
         drop(first);
-        assert!(gate.enter_with_jobs(&tenant, 1_000).is_ok(), "alone");
+        assert!(pool.enter_with_jobs(&tenant, 1_000).is_ok(), "alone");
     }
 
     #[test]
     fn flooding_tenant_leaves_capacity_for_others() {
-        let gate = Permits::new("calls", 1_000, SOON);
+        let pool = Permits::new("calls", 1_000, SOON);
         let (greedy, quiet) = (Name::from("greedy"), Name::from("quiet"));
-        let enqueue = |tenant| gate.enter_with_jobs(tenant, 1);
+        let enqueue = |tenant| pool.enter_with_jobs(tenant, 1);
         let mut held: Vec<_> = (0..1_000).map_while(|_| enqueue(&greedy).ok()).collect();
         assert!((795..=805).contains(&held.len()), "{}", held.len());
         let error = enqueue(&greedy).err().expect("it has its part");
         assert_eq!((error.reason(), error.retry_after()), (Reason::Overloaded, Some(SOON)));
-        let said = error.to_string();
-        assert!(said.contains("tenant greedy has 800 calls in flight"), "{said}");
+        let message = error.to_string();
+        assert!(message.contains("tenant greedy has 800 calls in flight"), "{message}");
         let others: Vec<_> = (0..40).map_while(|_| enqueue(&quiet).ok()).collect();
         assert_eq!(others.len(), 40);
-        let cancels: Vec<_> = (0..40).map_while(|_| gate.enter(&greedy).ok()).collect();
+        let cancels: Vec<_> = (0..40).map_while(|_| pool.enter(&greedy).ok()).collect();
         assert_eq!(cancels.len(), 40, "they end what floods");
         held.truncate(100);
         assert!(enqueue(&greedy).is_ok(), "there is room again");

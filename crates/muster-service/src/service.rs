@@ -15,7 +15,7 @@ use crate::api::Api;
 use crate::caller::audit_context::AuditContext;
 use crate::caller::audit_notes::{Notes, Writer};
 use crate::caller::guard::Guard;
-use crate::caller::{Answers, CallContext, Caller, Frames};
+use crate::caller::{CallContext, Caller, Frames, ResponseStream};
 use crate::errors::Error;
 use crate::leader;
 use crate::options::ApiOptions;
@@ -53,7 +53,7 @@ impl Service {
         request_of: &dyn Fn(&str) -> Option<MessageDescriptor>,
     ) -> Result<(Arc<Self>, Writer), String> {
         let stopping = node.stopping();
-        let (notes, writer) = Notes::keep(node.raft().clone(), stopping.clone());
+        let (notes, writer) = Notes::spawn_writer(node.raft().clone(), stopping.clone());
         let guard = Guard::start(
             node.raft().clone(),
             options.key_required,
@@ -114,7 +114,7 @@ impl Service {
 
     /// Records the outcome and duration of an ordinary call.
     fn end(&self, call: Admitted, error: Option<&Error>) {
-        self.api.notes().ended(call.audit, error);
+        self.api.notes().call_completed(call.audit, error);
         metrics::histogram!("muster_api_call_seconds", "call" => call.verb)
             .record(call.started.elapsed().as_secs_f64());
     }
@@ -161,7 +161,7 @@ macro_rules! run {
             enter: $enter,
         };
         let (caller, admitted) = $service.begin(&RPC, $context, &|| $body.encode_to_vec())?;
-        let result = admitted.audit.clone().under($service.api.$verb(caller, $body)).await;
+        let result = admitted.audit.clone().scope($service.api.$verb(caller, $body)).await;
         $service.end(admitted, result.as_ref().err());
         result
     }};
@@ -211,7 +211,7 @@ macro_rules! long_running_calls {
                         let audited = context.access.is_audited().then(|| context.access.clone());
                         let result = self.api.$verb(context, body).await;
                         if let Some(access) = audited {
-                            self.api.notes().begun(&access, result.as_ref().err());
+                            self.api.notes().call_started(&access, result.as_ref().err());
                         }
                         result
                     })
@@ -222,11 +222,11 @@ macro_rules! long_running_calls {
 }
 
 long_running_calls! {
-    "EnqueueStream" enqueue_stream(Frames<v1::EnqueueStreamRequest>) -> Answers<v1::EnqueueStreamResponse>;
+    "EnqueueStream" enqueue_stream(Frames<v1::EnqueueStreamRequest>) -> ResponseStream<v1::EnqueueStreamResponse>;
     "WaitJob" wait_job(v1::WaitJobRequest) -> v1::WaitJobResponse;
-    "WatchJob" watch_job(v1::WatchJobRequest) -> Answers<v1::WatchJobResponse>;
-    "WatchJobs" watch_jobs(v1::WatchJobsRequest) -> Answers<v1::WatchJobsResponse>;
+    "WatchJob" watch_job(v1::WatchJobRequest) -> ResponseStream<v1::WatchJobResponse>;
+    "WatchJobs" watch_jobs(v1::WatchJobsRequest) -> ResponseStream<v1::WatchJobsResponse>;
     "FetchJobs" fetch_jobs(v1::FetchJobsRequest) -> v1::FetchJobsResponse;
-    "Work" work(Frames<v1::WorkRequest>) -> Answers<v1::WorkResponse>;
-    "CreateBackup" create_backup(v1::CreateBackupRequest) -> Answers<v1::CreateBackupResponse>;
+    "Work" work(Frames<v1::WorkRequest>) -> ResponseStream<v1::WorkResponse>;
+    "CreateBackup" create_backup(v1::CreateBackupRequest) -> ResponseStream<v1::CreateBackupResponse>;
 }

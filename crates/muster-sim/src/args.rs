@@ -42,7 +42,7 @@ pub struct Judge {
     pub json: bool,
     /// The minimum number of successful calls of a kind, in addition to those that the history's header requires,
     /// such as `enqueue=1000`.
-    #[arg(long, value_name = "KIND=COUNT", value_parser = demand)]
+    #[arg(long, value_name = "KIND=COUNT", value_parser = minimum_calls)]
     pub least: Vec<(String, u64)>,
 }
 
@@ -111,7 +111,7 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
     }
 }
 
-fn demand(text: &str) -> Result<(String, u64), String> {
+fn minimum_calls(text: &str) -> Result<(String, u64), String> {
     let (kind, count) = text.split_once('=').ok_or("expected KIND=COUNT")?;
     let count = count.parse().map_err(|fault| format!("{count:?}: {fault}"))?;
     Ok((kind.to_owned(), count))

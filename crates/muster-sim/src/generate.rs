@@ -16,7 +16,7 @@ pub fn write(mut output: impl Write, calls: u64) -> io::Result<u64> {
     };
     let jobs = calls / 2;
     for number in 0..jobs {
-        for record in life(number) {
+        for record in job_records(number) {
             line(&record)?;
         }
     }
@@ -46,7 +46,7 @@ pub fn header() -> Header {
 }
 
 /// Returns all records of the job with the given number.
-fn life(number: u64) -> Vec<Record> {
+fn job_records(number: u64) -> Vec<Record> {
     let job = Id(u128::from(number) << 64 | u128::from(number.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
     let (process, call) = ((number % 64) as u32, (number / 64 * 2 + 1) as u32);
     let start = number * 100;
@@ -137,25 +137,25 @@ fn life(number: u64) -> Vec<Record> {
     records
 }
 
-fn attempt(job: Id, number: u64, began: Micros, fence: u64, attempt: u32, how: How) -> [Record; 3] {
+fn attempt(job: Id, number: u64, started_at: Micros, fence: u64, attempt: u32, how: How) -> [Record; 3] {
     let worker: Name = format!("worker-{}", number % 8).into();
     [
         Record::Started(Started {
-            at: began,
+            at: started_at,
             worker: worker.clone(),
             job,
             fence,
             attempt,
         }),
         Record::Ended(Ended {
-            at: began + 500,
+            at: started_at + 500,
             worker: worker.clone(),
             job,
             fence,
             how,
         }),
         Record::Answered(Answered {
-            at: began + 600,
+            at: started_at + 600,
             worker,
             job,
             fence,

@@ -13,5 +13,5 @@ pub mod sim;
 mod tally;
 pub mod workload;
 
-pub use crate::tally::{Tally, judge_file};
+pub use crate::tally::{Tally, check_file};
 pub use muster_record as history;

@@ -40,7 +40,7 @@ impl Tally {
     }
 
     /// Returns the total number of items that the checkers examined.
-    pub fn judged(&self) -> u64 {
+    pub fn checked(&self) -> u64 {
         self.verdicts.iter().map(|verdict| verdict.judged).sum()
     }
 
@@ -76,7 +76,7 @@ impl fmt::Display for Tally {
 }
 
 /// Reads a history file and runs all checkers on it. `change` can adjust the requirements in the header.
-pub fn judge_file(path: &Path, change: impl FnOnce(&mut Header)) -> Result<Tally, Malformed> {
+pub fn check_file(path: &Path, change: impl FnOnce(&mut Header)) -> Result<Tally, Malformed> {
     let unreadable = |fault: std::io::Error| Malformed {
         line: 0,
         reason: fault.to_string(),

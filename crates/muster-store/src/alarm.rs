@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 use crate::{Error, Result, files};
 
 /// The marker file in the data directory that requests a refill.
-const NOTE: &str = "damage.json";
+const REFILL_MARKER: &str = "damage.json";
 /// The marker file in the data directory that records that the state differs from the majority's.
-const DIVERGENCE: &str = "diverged.json";
+const DIVERGENCE_MARKER: &str = "diverged.json";
 
 /// The contents of a marker file, which both operators and the next start read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,7 +107,7 @@ impl Alarm {
         if damage {
             tracing::error!(%error, "stored data is corrupt; this node is exiting, and will refill its data from the other nodes on its \
                  next start");
-            if let Err(failed) = note(&self.dir, &error.to_string()) {
+            if let Err(failed) = mark_for_refill(&self.dir, &error.to_string()) {
                 tracing::error!(
                     error = %failed,
                     "could not record the corruption; the next start may encounter it again"
@@ -124,8 +124,8 @@ impl Alarm {
 }
 
 /// Marks a directory so that the next start refills it.
-pub(crate) fn note(dir: &Path, reason: &str) -> Result<()> {
-    write(dir, NOTE, reason)
+pub(crate) fn mark_for_refill(dir: &Path, reason: &str) -> Result<()> {
+    write(dir, REFILL_MARKER, reason)
 }
 
 fn write(dir: &Path, name: &str, reason: &str) -> Result<()> {
@@ -139,18 +139,18 @@ fn write(dir: &Path, name: &str, reason: &str) -> Result<()> {
 }
 
 /// Returns the reason why a directory is marked for a refill, if it is. A malformed marker also counts.
-pub(crate) fn noted(dir: &Path) -> Result<Option<String>> {
-    read(dir, NOTE)
+pub(crate) fn refill_reason(dir: &Path) -> Result<Option<String>> {
+    read(dir, REFILL_MARKER)
 }
 
 /// Records that the state differs from the majority's, so that the next start does not use it.
-pub(crate) fn note_divergence(dir: &Path, reason: &str) -> Result<()> {
-    write(dir, DIVERGENCE, reason)
+pub(crate) fn mark_diverged(dir: &Path, reason: &str) -> Result<()> {
+    write(dir, DIVERGENCE_MARKER, reason)
 }
 
 /// Returns how the state differs from the majority's, if a divergence was recorded.
 pub(crate) fn diverged(dir: &Path) -> Result<Option<String>> {
-    read(dir, DIVERGENCE)
+    read(dir, DIVERGENCE_MARKER)
 }
 
 fn read(dir: &Path, name: &str) -> Result<Option<String>> {
@@ -167,8 +167,8 @@ pub(crate) fn reason(name: &str, bytes: &[u8]) -> String {
 }
 
 /// Moves the marker files into `aside`, next to the corrupt data.
-pub(crate) fn forget(dir: &Path, aside: &Path) -> Result<()> {
-    for name in [NOTE, DIVERGENCE] {
+pub(crate) fn move_markers_aside(dir: &Path, aside: &Path) -> Result<()> {
+    for name in [REFILL_MARKER, DIVERGENCE_MARKER] {
         let note = dir.join(name);
         match std::fs::rename(&note, aside.join(name)) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -190,44 +190,47 @@ mod tests {
     fn first_failure_is_reported_once_and_corruption_is_recorded() {
         let dir = tempfile::tempdir().unwrap();
         let alarm = Alarm::new(dir.path());
-        let told = Arc::new(Mutex::new(Vec::new()));
-        let listener = |told: &Arc<Mutex<Vec<(bool, String)>>>| {
-            let told = told.clone();
-            Box::new(move |failure: Failure| told.lock().push((failure.damage, failure.error.to_string()))) as Listener
+        let reported = Arc::new(Mutex::new(Vec::new()));
+        let listener = |reported: &Arc<Mutex<Vec<(bool, String)>>>| {
+            let reported = reported.clone();
+            Box::new(move |failure: Failure| reported.lock().push((failure.damage, failure.error.to_string())))
+                as Listener
         };
-        alarm.listen(listener(&told));
+        alarm.listen(listener(&reported));
         assert!(alarm.read::<()>(Err(Error::Closed)).is_err());
         assert!(
             alarm
                 .write::<()>(Err(Error::io("syncing")(std::io::Error::from_raw_os_error(5))))
                 .is_err()
         );
-        assert_eq!(noted(dir.path()).unwrap(), None, "a failed write is no damage");
+        assert_eq!(refill_reason(dir.path()).unwrap(), None, "a failed write is no damage");
         assert!(alarm.read::<()>(Err(Error::damaged("row", "bad"))).is_err());
-        alarm.listen(listener(&told));
-        let told = told.lock();
-        assert_eq!(told.len(), 2);
+        alarm.listen(listener(&reported));
+        let reported = reported.lock();
+        assert_eq!(reported.len(), 2);
         assert!(
-            told.iter().all(|(damage, text)| !damage && text.starts_with("syncing")),
-            "{told:?}"
+            reported
+                .iter()
+                .all(|(damage, text)| !damage && text.starts_with("syncing")),
+            "{reported:?}"
         );
 
         let alarm = Alarm::new(dir.path());
         assert!(alarm.read::<()>(Err(Error::damaged("row", "bad"))).is_err());
-        assert_eq!(noted(dir.path()).unwrap(), Some("row is corrupt: bad".into()));
-        std::fs::write(dir.path().join(NOTE), "{").unwrap();
-        assert!(noted(dir.path()).unwrap().is_some());
-        note_divergence(dir.path(), "another hash").unwrap();
+        assert_eq!(refill_reason(dir.path()).unwrap(), Some("row is corrupt: bad".into()));
+        std::fs::write(dir.path().join(REFILL_MARKER), "{").unwrap();
+        assert!(refill_reason(dir.path()).unwrap().is_some());
+        mark_diverged(dir.path(), "another hash").unwrap();
         assert_eq!(diverged(dir.path()).unwrap(), Some("another hash".into()));
         let aside = dir.path().join("aside");
         std::fs::create_dir(&aside).unwrap();
         for _ in 0..2 {
-            forget(dir.path(), &aside).unwrap();
+            move_markers_aside(dir.path(), &aside).unwrap();
             assert_eq!(
-                (noted(dir.path()).unwrap(), diverged(dir.path()).unwrap()),
+                (refill_reason(dir.path()).unwrap(), diverged(dir.path()).unwrap()),
                 (None, None)
             );
         }
-        assert!(aside.join(NOTE).exists() && aside.join(DIVERGENCE).exists());
+        assert!(aside.join(REFILL_MARKER).exists() && aside.join(DIVERGENCE_MARKER).exists());
     }
 }

@@ -16,23 +16,27 @@ pub type Target = (&'static str, fn(&[u8]));
 
 /// All fuzz targets of this crate.
 pub const TARGETS: &[Target] = &[
-    ("store-batch", |bytes| again(bytes, decode_batch, encode_batch)),
-    ("store-row", |bytes| again(bytes, decode_row, encode_row)),
-    ("store-job", |bytes| again(bytes, decode_job, encode_job)),
-    ("store-key", |bytes| again(bytes, decode_key, |key| Ok(encode_key(key)))),
+    ("store-batch", |bytes| round_trip(bytes, decode_batch, encode_batch)),
+    ("store-row", |bytes| round_trip(bytes, decode_row, encode_row)),
+    ("store-job", |bytes| round_trip(bytes, decode_job, encode_job)),
+    ("store-key", |bytes| {
+        round_trip(bytes, decode_key, |key| Ok(encode_key(key)))
+    }),
     ("store-replies", |bytes| {
-        again(bytes, decode_replies, |replies| encode_replies(replies));
+        round_trip(bytes, decode_replies, |replies| encode_replies(replies));
     }),
-    ("store-checkpoint", |bytes| again(bytes, decode_meta, encode_meta)),
+    ("store-checkpoint", |bytes| round_trip(bytes, decode_meta, encode_meta)),
     ("store-identity", |bytes| {
-        again(bytes, identity::decode, identity::encode);
+        round_trip(bytes, identity::decode, identity::encode);
     }),
-    ("store-members", |bytes| again(bytes, members::decode, members::encode)),
+    ("store-members", |bytes| {
+        round_trip(bytes, members::decode, members::encode)
+    }),
     ("store-note", |bytes| {
         alarm::reason("note", bytes);
     }),
     ("store-pointer", |bytes| {
-        again(bytes, decode_pointer, |number| Ok(encode_pointer(*number)));
+        round_trip(bytes, decode_pointer, |number| Ok(encode_pointer(*number)));
     }),
     ("store-indexes", state::fuzz::indexes),
     ("store-log", log::fuzz::records),
@@ -40,7 +44,7 @@ pub const TARGETS: &[Target] = &[
 ];
 
 /// Checks that if `bytes` decode to a value, the value survives a round trip.
-pub(crate) fn again<T: PartialEq + Debug, B: AsRef<[u8]>>(
+pub(crate) fn round_trip<T: PartialEq + Debug, B: AsRef<[u8]>>(
     bytes: &[u8],
     decode: impl Fn(&[u8]) -> Result<T>,
     encode: impl Fn(&T) -> Result<B>,

@@ -174,14 +174,14 @@ pub(crate) fn owner(dir: &Path, mark: Option<&HighWaterMark>) -> Result<Ownershi
     };
     let right = |identity: &Identity| (identity.cluster, identity.node) == (owner.cluster, owner.node);
     let found = file.ok().flatten().filter(right);
-    let anew = || Identity {
+    let rebuilt = || Identity {
         predecessor: owner.predecessor,
         instance: owner.instance,
         ..Identity::new(owner.cluster, owner.node)
     };
     Ok(Ownership {
         repaired: found.is_none(),
-        identity: Some(found.unwrap_or_else(anew)),
+        identity: Some(found.unwrap_or_else(rebuilt)),
     })
 }
 

@@ -73,7 +73,7 @@ pub struct Inspection {
 
 impl Inspection {
     /// Returns `true` if no data is corrupt or lost.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_intact(&self) -> bool {
         self.more == 0 && self.findings.iter().all(|finding| !finding.damage)
     }
 
@@ -102,7 +102,7 @@ impl Inspection {
 ///
 /// Fails if `dir` is not a data directory, is in use, or has a newer format than this binary supports.
 pub fn inspect(dir: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Inspection> {
-    let _lock = hold(dir)?;
+    let _lock = lock_existing(dir)?;
     let scratch = Scratch::new()?;
     let mut found = Inspection::default();
     let mark = directory(dir, &mut found)?;
@@ -128,7 +128,7 @@ pub fn inspect(dir: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Inspect
     );
     faults.drain(..).for_each(|fault| found.fault(Part::Log, fault));
     state(dir, &scratch.0, &mut found, progress);
-    joined(&mut found);
+    check_log_meets_state(&mut found);
     Ok(found)
 }
 
@@ -147,7 +147,7 @@ fn collect(faults: &mut Vec<Error>) -> impl FnMut(Error) -> ControlFlow<()> {
 
 /// Inspects the high-water mark, the identity file and the marker files.
 fn directory(dir: &Path, found: &mut Inspection) -> Result<HighWaterMark> {
-    let mark = match HighWaterMarkFiles::look(dir) {
+    let mark = match HighWaterMarkFiles::peek(dir) {
         Ok(mark) => mark,
         Err(error @ Error::MarkLost { .. }) => {
             found.fault(Part::Directory, error);
@@ -174,7 +174,7 @@ fn directory(dir: &Path, found: &mut Inspection) -> Result<HighWaterMark> {
         Err(error @ Error::MarkLost { .. }) => found.fault(Part::Directory, error),
         Err(error) => return Err(error),
     }
-    if let Some(reason) = alarm::noted(dir)? {
+    if let Some(reason) = alarm::refill_reason(dir)? {
         found.note(Part::Directory, format!("the next start refills the node: {reason}"));
     }
     if let Some(reason) = alarm::diverged(dir)? {
@@ -241,7 +241,7 @@ fn state(dir: &Path, scratch: &Path, found: &mut Inspection, progress: &mut dyn 
 }
 
 /// Checks that there is no gap between the state and the log.
-fn joined(found: &mut Inspection) {
+fn check_log_meets_state(found: &mut Inspection) {
     if let Some(purged) = found.log.purged
         && found.applied.is_none_or(|applied| applied.index < purged.index)
     {
@@ -269,7 +269,7 @@ fn joined(found: &mut Inspection) {
 ///
 /// Returns [`Error::LogBelowMark`] if entries in this range had been synced and are missing.
 pub fn dump_log(dir: &Path, from: u64, to: u64, each: &mut dyn FnMut(LogEntry) -> ControlFlow<()>) -> Result<()> {
-    let _lock = hold(dir)?;
+    let _lock = lock_existing(dir)?;
     let scratch = Scratch::new()?;
     let mut last = None;
     let mut stopped = false;
@@ -280,7 +280,7 @@ pub fn dump_log(dir: &Path, from: u64, to: u64, each: &mut dyn FnMut(LogEntry) -
         flow
     })?;
     // Without the high-water mark, the expected end of the log is unknown.
-    let Some(end) = HighWaterMarkFiles::look(dir).ok().flatten().and_then(|mark| mark.end) else {
+    let Some(end) = HighWaterMarkFiles::peek(dir).ok().flatten().and_then(|mark| mark.end) else {
         return Ok(());
     };
     let expected = end.position;
@@ -292,7 +292,7 @@ pub fn dump_log(dir: &Path, from: u64, to: u64, each: &mut dyn FnMut(LogEntry) -
 }
 
 /// Locks an existing data directory, so that no node can start on it during the inspection.
-fn hold(dir: &Path) -> Result<File> {
+fn lock_existing(dir: &Path) -> Result<File> {
     if !dir.join("mark-a").exists() && !dir.join(log::DIR).is_dir() {
         let none = std::io::Error::new(
             std::io::ErrorKind::NotFound,

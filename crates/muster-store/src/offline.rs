@@ -14,7 +14,7 @@ pub fn state_dir(data: &Path) -> PathBuf {
 
 /// Makes the assembled state the active state. The change is durable on return.
 pub fn adopt_state(data: &Path) -> Result<()> {
-    generation::point(data, FIRST)
+    generation::set_current(data, FIRST)
 }
 
 /// Fails unless the data directory is empty or does not exist.

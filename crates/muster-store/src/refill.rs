@@ -20,7 +20,7 @@ use crate::state::{SNAPSHOTS, StateStore, generation};
 use crate::{Error, Identity, LogStore, Result, Store, StoreOptions, alarm, files, log, members};
 
 /// The subdirectory to which corrupt data is moved.
-const ASIDE: &str = "damaged";
+const DAMAGED_DIR: &str = "damaged";
 
 /// A locked data directory that [`Store::open`] found to be corrupt. Its contents have not been modified.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl DamagedStore {
     /// Returns [`Error::MarkLost`] if the mark is also lost, or if the directory was never assigned to a node.
     pub fn open(options: StoreOptions) -> Result<Self> {
         let lock = files::lock(&options.dir)?;
-        let mark = HighWaterMarkFiles::look(&options.dir)?;
+        let mark = HighWaterMarkFiles::peek(&options.dir)?;
         let Ownership { identity, .. } = identity::owner(&options.dir, mark.as_ref())?;
         let (Some(mark), Some(identity)) = (mark, identity) else {
             return Err(Error::MarkLost {
@@ -83,7 +83,7 @@ impl DamagedStore {
         failpoint!("refill.begin.before_mark", Error::injected);
         self.files.sync(&self.mark)?;
         failpoint!("refill.begin.after_mark", Error::injected);
-        alarm::forget(&self.options.dir, &aside(&self.options.dir)?)?;
+        alarm::move_markers_aside(&self.options.dir, &aside(&self.options.dir)?)?;
         Store::open_locked(self.options, self.lock)
     }
 }
@@ -91,7 +91,7 @@ impl DamagedStore {
 /// Marks the data directory of a stopped node so that the next start refills it.
 pub(crate) fn request(options: StoreOptions, reason: &str) -> Result<Identity> {
     let held = DamagedStore::open(options)?;
-    alarm::note(&held.options.dir, reason)?;
+    alarm::mark_for_refill(&held.options.dir, reason)?;
     Ok(held.identity)
 }
 
@@ -138,11 +138,11 @@ pub(crate) fn empty(dir: &Path, files: &HighWaterMarkFiles, mark: &mut HighWater
 
 /// Returns whether corrupt data has been moved aside.
 pub(crate) fn aside_exists(dir: &Path) -> bool {
-    dir.join(ASIDE).exists()
+    dir.join(DAMAGED_DIR).exists()
 }
 
 fn aside(dir: &Path) -> Result<std::path::PathBuf> {
-    let place = dir.join(ASIDE);
+    let place = dir.join(DAMAGED_DIR);
     files::make_dir(&place)?;
     Ok(place)
 }
@@ -163,7 +163,7 @@ fn remove(path: &Path) -> Result<()> {
 
 /// Deletes the data that was moved aside. A failure is harmless, because the next open tries again.
 pub(crate) fn remove_aside(dir: &Path) {
-    let place = dir.join(ASIDE);
+    let place = dir.join(DAMAGED_DIR);
     if let Err(error) = remove(&place) {
         tracing::warn!(%error, "could not delete the corrupt data that was moved aside");
     }
@@ -197,7 +197,7 @@ mod tests {
         wait.recv().unwrap().unwrap();
     }
 
-    fn noted() -> BTreeMap<u64, String> {
+    fn addresses() -> BTreeMap<u64, String> {
         BTreeMap::from([(1, "a:1".to_owned()), (6, "f:1".to_owned())])
     }
 
@@ -206,7 +206,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(options(dir.path())).unwrap();
         store.set_identity(Identity::new(7, 1)).unwrap();
-        store.note_members(&noted()).unwrap();
+        store.save_members(&addresses()).unwrap();
         append(&store, 0..9);
         store.log().save_vote(Bytes::from_static(b"for 2")).unwrap();
         store.close().unwrap();
@@ -218,10 +218,10 @@ mod tests {
     fn corrupt_directory_is_emptied_and_refilled() {
         let dir = damaged();
         assert!(Store::open(options(dir.path())).unwrap_err().is_damage());
-        assert!(!dir.path().join(ASIDE).exists(), "a refusal changes nothing");
+        assert!(!dir.path().join(DAMAGED_DIR).exists(), "a refusal changes nothing");
         let held = DamagedStore::open(options(dir.path())).unwrap();
         assert_eq!((held.identity().cluster, held.identity().node), (7, 1));
-        assert_eq!(held.members(), noted(), "known although log and state are lost");
+        assert_eq!(held.members(), addresses(), "known although log and state are lost");
         assert!(matches!(Store::open(options(dir.path())), Err(Error::Locked { .. })));
         let store = held.empty().unwrap();
         assert!(store.refilling());
@@ -237,7 +237,7 @@ mod tests {
         assert_eq!(store.log().bounds().last.map(|last| last.index), Some(3));
         append(&store, 4..9);
         store.end_refill().unwrap();
-        assert!(!store.refilling() && !dir.path().join(ASIDE).exists());
+        assert!(!store.refilling() && !dir.path().join(DAMAGED_DIR).exists());
         store.close().unwrap();
         let store = Store::open(options(dir.path())).unwrap();
         assert!(!store.refilling());

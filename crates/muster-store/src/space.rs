@@ -88,7 +88,7 @@ impl SpaceGuard {
     pub fn room_for(&self, bytes: u64) -> SpaceLevel {
         match self.measure() {
             Ok((free, reserve, _)) => self
-                .judge(free.saturating_sub(bytes), reserve)
+                .classify(free.saturating_sub(bytes), reserve)
                 .room
                 .max(self.last().room),
             Err(_) => self.last().room,
@@ -96,13 +96,13 @@ impl SpaceGuard {
     }
 
     /// Measures the free space, and creates or deletes the ballast accordingly.
-    pub fn look(&self) -> Result<Space> {
+    pub fn refresh(&self) -> Result<Space> {
         let mut possible = self.ballast.lock();
         let (free, reserve, whole) = self.measure()?;
         let ballast = self.dir.join(FILE);
         let held = ballast.metadata().map_or(0, |found| found.len());
         let size = (reserve / BALLAST).clamp(BALLAST_MIN, BALLAST_MAX);
-        let mut space = self.judge(free, reserve);
+        let mut space = self.classify(free, reserve);
         if space.room == SpaceLevel::Out && held > 0 {
             files::remove(&ballast)?;
             tracing::warn!(
@@ -123,7 +123,7 @@ impl SpaceGuard {
                 *possible = Ballast::Impossible;
             }
             let (free, reserve, _) = self.measure()?;
-            space = self.judge(free, reserve);
+            space = self.classify(free, reserve);
         }
         space.size = whole;
         *self.last.lock() = space;
@@ -140,7 +140,7 @@ impl SpaceGuard {
     }
 
     /// Classifies the free space. A level improves only once there is an extra margin, so that it does not flap.
-    fn judge(&self, free: u64, reserve: u64) -> Space {
+    fn classify(&self, free: u64, reserve: u64) -> Space {
         let spare = reserve / 16;
         let now = self.last().room;
         let needed = |limit: u64, level: SpaceLevel| if now >= level { limit + spare } else { limit };
@@ -179,7 +179,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let guard = SpaceGuard::new(dir.path(), None);
         let at = |free| {
-            let space = guard.judge(free, 1_600);
+            let space = guard.classify(free, 1_600);
             *guard.last.lock() = space;
             space.room
         };
@@ -197,7 +197,7 @@ mod tests {
         ] {
             assert_eq!(at(free), room, "{free}");
         }
-        assert_eq!(guard.judge(0, 0).room, SpaceLevel::Enough, "switched off");
+        assert_eq!(guard.classify(0, 0).room, SpaceLevel::Enough, "switched off");
     }
 
     #[test]
@@ -205,7 +205,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let ballast = dir.path().join(FILE);
         let guard = SpaceGuard::new(dir.path(), Some(16 << 20));
-        let space = guard.look().unwrap();
+        let space = guard.refresh().unwrap();
         assert_eq!((space.room, space.reserve), (SpaceLevel::Enough, 16 << 20));
         let made = ballast.metadata().unwrap();
         assert_eq!(made.len(), 1 << 20);
@@ -215,9 +215,9 @@ mod tests {
         );
 
         let full = SpaceGuard::new(dir.path(), Some(u64::MAX / 4));
-        assert_eq!(full.look().unwrap().room, SpaceLevel::Out);
+        assert_eq!(full.refresh().unwrap().room, SpaceLevel::Out);
         assert!(!ballast.exists());
-        assert_eq!(full.look().unwrap().room, SpaceLevel::Out);
+        assert_eq!(full.refresh().unwrap().room, SpaceLevel::Out);
         assert_eq!(full.last().room, SpaceLevel::Out);
     }
 
@@ -227,9 +227,9 @@ mod tests {
         let ballast = dir.path().join(FILE);
         std::fs::create_dir(&ballast).unwrap();
         let guard = SpaceGuard::new(dir.path(), Some(16 << 20));
-        assert_eq!(guard.look().unwrap().room, SpaceLevel::Enough);
+        assert_eq!(guard.refresh().unwrap().room, SpaceLevel::Enough);
         std::fs::remove_dir(&ballast).unwrap();
-        assert_eq!(guard.look().unwrap().room, SpaceLevel::Enough);
+        assert_eq!(guard.refresh().unwrap().room, SpaceLevel::Enough);
         assert!(!ballast.exists());
     }
 }

@@ -69,10 +69,10 @@ impl Store {
             });
         }
         let Ownership { identity, repaired } = identity::owner(dir, mark.as_ref())?;
-        if let (Some(reason), None) = (alarm::diverged(dir)?, alarm::noted(dir)?) {
+        if let (Some(reason), None) = (alarm::diverged(dir)?, alarm::refill_reason(dir)?) {
             return Err(Error::Diverged { reason });
         }
-        if let Some(reason) = alarm::noted(dir)? {
+        if let Some(reason) = alarm::refill_reason(dir)? {
             return Err(Error::ToRefill { reason });
         }
         if let Some(mark) = &mut mark
@@ -96,7 +96,7 @@ impl Store {
         failpoint!("store.open.between_databases", Error::injected);
         let log = LogStore::open(&options, files, mark, alarm.clone())?;
         failpoint!("store.open.before_check", Error::injected);
-        check_joined(&log, &state)?;
+        check_log_meets_state(&log, &state)?;
         if let (false, Some(identity)) = (bound, &identity) {
             // The process crashed between the two writes of `set_identity`.
             log.bind(owner(identity))?;
@@ -164,7 +164,7 @@ impl Store {
 
     /// Upgrades the directory of an earlier release to the current format, after which that release cannot open it. The
     /// change is synced on return.
-    pub fn take_over(&self) -> Result<()> {
+    pub fn upgrade_format(&self) -> Result<()> {
         let mut held = self.dir.identity.lock();
         if let Some(identity) = held.as_mut().filter(|identity| identity.format < FORMAT) {
             let format = FORMAT;
@@ -176,7 +176,7 @@ impl Store {
 
     /// Saves the members' addresses for use if this directory becomes corrupt ([`crate::DamagedStore::members`]).
     /// Blocks until they are synced, but is cheap if nothing has changed.
-    pub fn note_members(&self, members: &BTreeMap<u64, String>) -> Result<()> {
+    pub fn save_members(&self, members: &BTreeMap<u64, String>) -> Result<()> {
         members::save(&self.dir.path, members)
     }
 
@@ -190,7 +190,7 @@ impl Store {
     ///
     /// Use this only on a working copy that no node uses, because a crash partway through leaves the directory
     /// unusable.
-    pub fn refound(&self, identity: Identity, position: LogPosition, vote: Bytes) -> Result<()> {
+    pub fn start_new_cluster(&self, identity: Identity, position: LogPosition, vote: Bytes) -> Result<()> {
         self.state.flush()?;
         if self.state.durable_applied() != Some(position) {
             return Err(Error::damaged(
@@ -251,8 +251,8 @@ impl Store {
 
     /// Measures the free disk space, and creates or deletes the ballast. Call this several times a second, because the
     /// result determines whether the state is flushed.
-    pub fn look_at_space(&self) -> Result<Space> {
-        self.dir.space.look()
+    pub fn refresh_space(&self) -> Result<Space> {
+        self.dir.space.refresh()
     }
 
     /// Returns the latest measurement of the free disk space.
@@ -272,8 +272,8 @@ impl Store {
 
     /// Records that this node's state differs from the majority's. [`Store::open`] then fails until a refill is
     /// requested.
-    pub fn note_divergence(&self, reason: &str) -> Result<()> {
-        alarm::note_divergence(&self.dir.path, reason)
+    pub fn mark_diverged(&self, reason: &str) -> Result<()> {
+        alarm::mark_diverged(&self.dir.path, reason)
     }
 
     /// Returns the Raft log.
@@ -305,7 +305,7 @@ fn owner(identity: &Identity) -> Owner {
 }
 
 /// Checks that the state covers all purged log entries, because their effects exist nowhere else.
-fn check_joined(log: &LogStore, state: &StateStore) -> Result<()> {
+fn check_log_meets_state(log: &LogStore, state: &StateStore) -> Result<()> {
     let applied = state.durable_applied();
     match log.bounds().purged {
         Some(purged) if applied.is_none_or(|applied| applied.index < purged.index) => {
@@ -398,7 +398,7 @@ mod tests {
             predecessor: Some(7),
             ..Identity::new(8, 1)
         };
-        let early = store.refound(identity, begin, Bytes::from_static(b"vote"));
+        let early = store.start_new_cluster(identity, begin, Bytes::from_static(b"vote"));
         assert!(
             matches!(early, Err(Error::Damaged { .. })),
             "the state must reach there: {early:?}"
@@ -410,7 +410,9 @@ mod tests {
                 ..crate::Checkpoint::default()
             })
             .unwrap();
-        store.refound(identity, begin, Bytes::from_static(b"vote")).unwrap();
+        store
+            .start_new_cluster(identity, begin, Bytes::from_static(b"vote"))
+            .unwrap();
         store.close().unwrap();
 
         let store = open(dir.path()).unwrap();

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer};
 
-use crate::Written;
+use crate::ParseVisitor;
 
 const FORM: &str = "a host and port such as node-1.example.com:7001, 10.0.0.1:7001 or [::1]:7001";
 const NAME_BYTES_MAX: usize = 253;
@@ -93,7 +93,7 @@ impl fmt::Display for Address {
 
 impl<'de> Deserialize<'de> for Address {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_str(Written {
+        deserializer.deserialize_str(ParseVisitor {
             parse: Self::from_str,
             form: FORM,
         })

@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::{Span, SpanRelativeTo};
 use serde::Deserializer;
 
-use crate::Written;
+use crate::ParseVisitor;
 
 /// Unit suffixes and their lengths in milliseconds, longest first.
 const UNITS: [(&str, u64); 5] = [
@@ -17,19 +17,22 @@ const UNITS: [(&str, u64); 5] = [
     ("ms", 1),
 ];
 
-const FORM: &str = "a quoted duration such as 500ms, 30s, 1h30m or 7d";
+const EXPECTED_FORMAT: &str = "a quoted duration such as 500ms, 30s, 1h30m or 7d";
 
 /// Parses a duration such as `500ms`, `1m30s` or `7d`. Also accepts long unit names, fractions and ISO 8601: `1 hour`,
 /// `1.5h`, `PT90S`. A day is 24 hours.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    sum(text)
-        .or_else(|| long_form(text))
+    parse_short_form(text)
+        .or_else(|| parse_long_form(text))
         .ok_or_else(|| format!("{text:?} is not a duration such as 500ms, 30s, 1h30m or 7d"))
 }
 
 /// Deserializes a duration from a string in a configuration file.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-    deserializer.deserialize_str(Written { parse, form: FORM })
+    deserializer.deserialize_str(ParseVisitor {
+        parse,
+        form: EXPECTED_FORMAT,
+    })
 }
 
 /// Formats a duration in a form that [`parse`] accepts, such as `1h30m`.
@@ -52,7 +55,7 @@ pub fn show(length: Duration) -> String {
 }
 
 /// Parses a sequence of integers with short unit suffixes, in any order.
-fn sum(text: &str) -> Option<Duration> {
+fn parse_short_form(text: &str) -> Option<Duration> {
     let mut rest = text.trim();
     let mut total = None;
     while !rest.is_empty() {
@@ -67,7 +70,7 @@ fn sum(text: &str) -> Option<Duration> {
     total.map(Duration::from_millis)
 }
 
-fn long_form(text: &str) -> Option<Duration> {
+fn parse_long_form(text: &str) -> Option<Duration> {
     let span: Span = text.trim().parse().ok()?;
     let length = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
     Duration::try_from(length).ok()

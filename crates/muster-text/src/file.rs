@@ -8,7 +8,7 @@ use std::path::Path;
 
 /// The reason why a file's bytes cannot be decoded as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotText {
+pub enum DecodeError {
     /// The file contains a byte that is invalid in UTF-8, for example because it uses a Windows code page.
     #[error(
         "line {line} contains the byte 0x{byte:02x}, which is not valid UTF-8; save the file as UTF-8, or convert it \
@@ -22,7 +22,7 @@ pub enum NotText {
     },
     /// The file starts like UTF-16, but is not valid UTF-16.
     #[error("it starts with a UTF-16 byte order mark, but is not valid UTF-16; save the file as UTF-8")]
-    BrokenUtf16,
+    InvalidUtf16,
 }
 
 /// Reads a text file.
@@ -77,7 +77,7 @@ pub fn write(path: &Path, text: &str, readers: Readers) -> io::Result<()> {
 }
 
 /// Decodes the contents of a text file and removes any byte-order mark.
-pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
     match bytes {
         [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
         [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
@@ -89,22 +89,22 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     }
 }
 
-fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
     std::str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
         let (text, rest) = bytes.split_at(error.valid_up_to());
-        NotText::NotUtf8 {
+        DecodeError::NotUtf8 {
             line: text.split(|byte| *byte == b'\n').count(),
             byte: rest.first().copied().unwrap_or_default(),
         }
     })
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'static, str>, NotText> {
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'static, str>, DecodeError> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
     match text {
         Ok(text) if rest.is_empty() => Ok(Cow::Owned(text)),
-        _ => Err(NotText::BrokenUtf16),
+        _ => Err(DecodeError::InvalidUtf16),
     }
 }
 
@@ -135,12 +135,16 @@ mod tests {
 
     #[test]
     fn invalid_encodings_are_rejected_with_line_number() {
-        let refused = |bytes: &[u8]| decode(bytes).unwrap_err().to_string();
-        let error = refused(b"a = 1\nb = \"Zo\xeb\"\n");
+        let error_message = |bytes: &[u8]| decode(bytes).unwrap_err().to_string();
+        let error = error_message(b"a = 1\nb = \"Zo\xeb\"\n");
         assert!(error.starts_with("line 2 contains the byte 0xeb"), "{error}");
         assert!(error.contains("save the file as UTF-8"), "{error}");
-        assert_eq!(decode(b"\xff\xfea\0b"), Err(NotText::BrokenUtf16));
-        assert_eq!(decode(b"\xff\xfe\x00\xd8"), Err(NotText::BrokenUtf16), "half a pair");
+        assert_eq!(decode(b"\xff\xfea\0b"), Err(DecodeError::InvalidUtf16));
+        assert_eq!(
+            decode(b"\xff\xfe\x00\xd8"),
+            Err(DecodeError::InvalidUtf16),
+            "half a pair"
+        );
     }
 
     #[test]

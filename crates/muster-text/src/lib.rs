@@ -13,13 +13,13 @@ pub mod file;
 pub mod size;
 
 /// A serde visitor that parses a value from a string.
-struct Written<T> {
+struct ParseVisitor<T> {
     parse: fn(&str) -> Result<T, String>,
     /// Describes the expected format in the error for a value that is not a string, such as a bare number.
     form: &'static str,
 }
 
-impl<T> Visitor<'_> for Written<T> {
+impl<T> Visitor<'_> for ParseVisitor<T> {
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -3,7 +3,7 @@
 
 use serde::Deserializer;
 
-use crate::Written;
+use crate::ParseVisitor;
 
 const UNITS: [(&str, u64); 5] = [
     ("TiB", 1 << 40),
@@ -13,7 +13,7 @@ const UNITS: [(&str, u64); 5] = [
     ("B", 1),
 ];
 
-const FORM: &str = "a quoted size such as 512KiB, 64MiB or 2GiB";
+const EXPECTED_FORMAT: &str = "a quoted size such as 512KiB, 64MiB or 2GiB";
 
 /// Parses an integer followed by a unit, and returns the size in bytes.
 pub fn parse(text: &str) -> Result<u64, String> {
@@ -33,12 +33,12 @@ pub fn parse(text: &str) -> Result<u64, String> {
 
 /// Deserializes a size from a string in a configuration file.
 pub fn deserialize<'de, D: Deserializer<'de>, T: TryFrom<u64>>(deserializer: D) -> Result<T, D::Error> {
-    deserializer.deserialize_str(Written {
+    deserializer.deserialize_str(ParseVisitor {
         parse: |text| {
             let bytes = parse(text)?;
             T::try_from(bytes).map_err(|_| format!("{text:?} exceeds the address space of this machine"))
         },
-        form: FORM,
+        form: EXPECTED_FORMAT,
     })
 }
 

@@ -16,11 +16,11 @@ use crate::name::NodeName;
 use crate::{Certificate, Error};
 
 /// The parent of generated cluster domains. The `.internal` top-level domain is reserved for private use.
-const DOMAINS: &str = "muster.internal";
+const PARENT_DOMAIN: &str = "muster.internal";
 /// The validity period of an authority's certificate, in days.
 const AUTHORITY_DAYS: i64 = 3_650;
 /// How far certificates are backdated, to allow for clock skew between machines.
-const SKEW: Duration = Duration::hours(1);
+const CLOCK_SKEW: Duration = Duration::hours(1);
 
 /// The subject for which a certificate is issued.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,19 +60,19 @@ impl Authority {
         }
         let pair = crate::new_key()?;
         let label = label(&pair);
-        let domain = domain.map_or_else(|| format!("{label}.{DOMAINS}"), str::to_ascii_lowercase);
-        if !is_name(&domain) || NodeName::parse(&domain).is_some() {
+        let domain = domain.map_or_else(|| format!("{label}.{PARENT_DOMAIN}"), str::to_ascii_lowercase);
+        if !is_dns_name(&domain) || NodeName::parse(&domain).is_some() {
             return Err(Error::Value {
                 field: "domain",
                 value: domain,
                 allowed: "but must be a name such as jobs.example.com".to_owned(),
             });
         }
-        let mut params = own(&pair);
+        let mut params = authority_params(&pair);
         params.subject_alt_names = vec![dns(&domain)?];
-        let made = params.self_signed(&pair).map_err(Error::make)?;
+        let created = params.self_signed(&pair).map_err(Error::make)?;
         file::write(key, &pair.serialize_pem(), Readers::Owner)?;
-        file::write(certificate, &made.pem(), Readers::All)?;
+        file::write(certificate, &created.pem(), Readers::All)?;
         Self::open(certificate, key)
     }
 
@@ -89,7 +89,7 @@ impl Authority {
                 return Ok(Self {
                     domain: domain.clone(),
                     until: read.until.into(),
-                    issuer: Issuer::new(own(&pair), pair),
+                    issuer: Issuer::new(authority_params(&pair), pair),
                 });
             }
         }
@@ -108,22 +108,22 @@ impl Authority {
 
     /// Generates a key and a certificate for it, and writes both files. The key is written first, so that a process
     /// that reloads when the certificate changes finds the matching key.
-    pub fn issue(&self, holder: &Subject, days: u32, certificate: &Path, key: &Path) -> Result<Certificate, Error> {
+    pub fn issue(&self, subject: &Subject, days: u32, certificate: &Path, key: &Path) -> Result<Certificate, Error> {
         let pair = crate::new_key()?;
-        let made = self.sign(holder, days, &pair)?;
+        let created = self.sign(subject, days, &pair)?;
         file::write(key, &pair.serialize_pem(), Readers::Owner)?;
-        file::write(certificate, &made.pem(), Readers::All)?;
-        Certificate::parse(made.der()).map_err(Error::Make)
+        file::write(certificate, &created.pem(), Readers::All)?;
+        Certificate::parse(created.der()).map_err(Error::Make)
     }
 
     /// Signs a certificate for a public key, without writing any files.
     pub(crate) fn sign(
         &self,
-        holder: &Subject,
+        subject: &Subject,
         days: u32,
         key: &impl PublicKeyData,
     ) -> Result<rcgen::Certificate, Error> {
-        let (name, purposes, hosts) = match holder {
+        let (name, purposes, hosts) = match subject {
             Subject::Node { node, hosts } => {
                 let name = NodeName {
                     node: *node,
@@ -139,7 +139,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = purposes;
         params.use_authority_key_identifier_extension = true;
-        if let Subject::Node { .. } = holder {
+        if let Subject::Node { .. } = subject {
             params.subject_alt_names.push(dns(&name)?);
         }
         for host in hosts {
@@ -154,7 +154,7 @@ impl Authority {
         }
         // Reject node names as hosts, so that one certificate cannot identify two nodes.
         let is_node = NodeName::parse(host).is_some_and(|name| name.domain == self.domain);
-        if is_node || !is_name(host.strip_prefix("*.").unwrap_or(host)) {
+        if is_node || !is_dns_name(host.strip_prefix("*.").unwrap_or(host)) {
             return Err(Error::Value {
                 field: "host",
                 value: host.to_owned(),
@@ -181,17 +181,17 @@ fn name(pair: &KeyPair) -> String {
 }
 
 /// Returns the parameters of an authority's certificate, except for its domain. They are derived from its key.
-fn own(pair: &KeyPair) -> CertificateParams {
+fn authority_params(pair: &KeyPair) -> CertificateParams {
     let mut params = params(&name(pair), AUTHORITY_DAYS);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
 }
 
-fn is_name(name: &str) -> bool {
-    let known = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
+fn is_dns_name(name: &str) -> bool {
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
     name.split('.')
-        .all(|part| (1..=63).contains(&part.len()) && part.chars().all(known))
+        .all(|part| (1..=63).contains(&part.len()) && part.chars().all(is_allowed))
 }
 
 fn dns(name: &str) -> Result<SanType, Error> {
@@ -204,7 +204,7 @@ fn params(name: &str, days: i64) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    params.not_before = now - SKEW;
+    params.not_before = now - CLOCK_SKEW;
     params.not_after = now + Duration::days(days);
     params
 }
@@ -219,19 +219,19 @@ mod tests {
     fn certificates_identify_subject_and_keys_are_private() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
-        let made = Authority::create(&path("tls/ca.pem"), &path("tls/ca.key"), None).unwrap();
+        let created = Authority::create(&path("tls/ca.pem"), &path("tls/ca.key"), None).unwrap();
         let again = Authority::create(&path("tls/ca.pem"), &path("tls/ca.key"), None)
             .err()
             .unwrap();
         assert!(again.to_string().contains("already exists"), "{again}");
         let authority = Authority::open(&path("tls/ca.pem"), &path("tls/ca.key")).unwrap();
-        assert_eq!(authority.domain(), made.domain());
+        assert_eq!(authority.domain(), created.domain());
 
         let node = |hosts: &[&str]| Subject::Node {
             node: 2,
             hosts: hosts.iter().map(|host| (*host).to_owned()).collect(),
         };
-        let issue = |holder: &Subject| authority.issue(holder, 30, &path("a.pem"), &path("a.key"));
+        let issue = |subject: &Subject| authority.issue(subject, 30, &path("a.pem"), &path("a.key"));
         let certificate = issue(&node(&["10.0.0.2", "jobs.example"])).unwrap();
         let own = format!("node-2.{}", authority.domain());
         assert_eq!(certificate.names, [own.as_str(), "jobs.example"]);
@@ -252,10 +252,10 @@ mod tests {
             let error = issue(&node(&[host])).unwrap_err().to_string();
             assert!(error.contains("host is") && error.contains("10.0.0.1"), "{error}");
         }
-        let refused = Authority::create(&path("b.pem"), &path("b.key"), Some("jobs/example"))
+        let domain_error = Authority::create(&path("b.pem"), &path("b.key"), Some("jobs/example"))
             .err()
             .unwrap();
-        assert!(refused.to_string().contains("domain is"), "{refused}");
+        assert!(domain_error.to_string().contains("domain is"), "{domain_error}");
         let other = Authority::open(&path("a.pem"), &path("a.key")).err().unwrap();
         assert!(
             other.to_string().contains("contains no certificate authority"),

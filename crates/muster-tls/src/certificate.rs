@@ -94,7 +94,7 @@ impl Certificate {
     }
 
     /// The length of the validity period.
-    pub fn life(&self) -> Duration {
+    pub fn validity_period(&self) -> Duration {
         self.until.duration_since(self.from).unwrap_or_default()
     }
 

@@ -8,7 +8,7 @@ use crate::{Authority, Error, Subject, TlsOptions};
 
 /// A member's response to an enrolment request, in PEM format.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Signed {
+pub struct SignedCertificate {
     /// The new node's certificate.
     pub certificate: String,
     /// The certificates of the authorities that the cluster trusts.
@@ -33,12 +33,12 @@ impl Enrolment {
 
     /// Writes the node's key, the trusted authorities and the certificate. The certificate is written last, so its
     /// presence implies that the other files exist.
-    pub fn finish(&self, signed: &Signed, options: &TlsOptions) -> Result<(), Error> {
+    pub fn finish(&self, signed: &SignedCertificate, options: &TlsOptions) -> Result<(), Error> {
         for (path, text) in [
             (&options.certificate, &signed.certificate),
             (&options.authority, &signed.authority),
         ] {
-            file::certificates_in(path, text.as_bytes())?;
+            file::parse_certificates(path, text.as_bytes())?;
         }
         file::write(&options.key, &self.key.serialize_pem(), Readers::Owner)?;
         file::write(&options.authority, &signed.authority, Readers::All)?;
@@ -61,10 +61,10 @@ impl PublicKeyData for Point {
 
 impl Authority {
     /// Signs a certificate for a node's public key, and returns it in PEM format.
-    pub(crate) fn enrol(&self, holder: &Subject, days: u32, public_key: &[u8]) -> Result<String, Error> {
+    pub(crate) fn enrol(&self, subject: &Subject, days: u32, public_key: &[u8]) -> Result<String, Error> {
         let point = public_key.try_into().map(Point).ok().filter(|point| point.0[0] == 4);
         let point = point.ok_or_else(|| Error::make("the node did not present a usable public key"))?;
-        let made = self.sign(holder, days, &point)?;
-        Ok(made.pem())
+        let created = self.sign(subject, days, &point)?;
+        Ok(created.pem())
     }
 }

@@ -30,11 +30,11 @@ pub(crate) fn pem(bytes: &[u8]) -> Vec<u8> {
 
 /// Reads the certificates in a PEM file. Fails if there are none.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    certificates_in(path, &read(path)?)
+    parse_certificates(path, &read(path)?)
 }
 
 /// Parses the certificates in `bytes`, the contents of the file at `path`. Fails if there are none.
-pub(crate) fn certificates_in(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
+pub(crate) fn parse_certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem(bytes)).collect();
     let found =
         found.map_err(|error| Error::file(path, format!("contains a certificate that cannot be parsed: {error}")))?;
@@ -48,7 +48,7 @@ pub(crate) fn certificates_in(path: &Path, bytes: &[u8]) -> Result<Vec<Certifica
 }
 
 /// Parses the private key in `bytes`, the contents of the file at `path`.
-pub(crate) fn key_in(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, Error> {
+pub(crate) fn parse_key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, Error> {
     PrivateKeyDer::from_pem_slice(&pem(bytes)).map_err(|error| {
         Error::file(
             path,
@@ -73,7 +73,10 @@ mod tests {
             std::fs::write(&file, &bytes).unwrap();
             assert_eq!(certificates(file.path()).unwrap(), [certificate.der().clone()]);
             assert_eq!(crate::web_authorities(file.path()).unwrap().len(), 1);
-            assert_eq!(key_in(file.path(), &bytes).unwrap().secret_der(), key.serialize_der());
+            assert_eq!(
+                parse_key(file.path(), &bytes).unwrap().secret_der(),
+                key.serialize_der()
+            );
         }
     }
 }

@@ -20,7 +20,7 @@ pub fn first_contact(authority: Digest) -> Result<Arc<ClientConfig>, Error> {
         .map_err(Error::make)?;
     let mut config = config
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Pinned { authority, provider }))
+        .with_custom_certificate_verifier(Arc::new(PinnedVerifier { authority, provider }))
         .with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config))
@@ -29,26 +29,32 @@ pub fn first_contact(authority: Digest) -> Result<Arc<ClientConfig>, Error> {
 /// Verifies a server certificate against a pinned authority. Nodes include the authority's certificate in the chain
 /// that they present, so the client only needs its digest.
 #[derive(Debug)]
-struct Pinned {
+struct PinnedVerifier {
     authority: Digest,
     provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for Pinned {
+impl ServerCertVerifier for PinnedVerifier {
     fn verify_server_cert(
         &self,
-        own: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let pinned = others.iter().find(|other| digest(other) == self.authority);
+        let pinned = intermediates.iter().find(|other| digest(other) == self.authority);
         let pinned = pinned.ok_or(CertificateError::UnknownIssuer)?;
         let mut roots = RootCertStore::empty();
         roots.add(pinned.clone().into_owned())?;
         let algorithms = self.provider.signature_verification_algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&ParsedCertificate::try_from(own)?, &roots, others, now, algorithms)?;
+        verify_server_cert_signed_by_trust_anchor(
+            &ParsedCertificate::try_from(leaf)?,
+            &roots,
+            intermediates,
+            now,
+            algorithms,
+        )?;
         Ok(ServerCertVerified::assertion())
     }
 

@@ -21,7 +21,7 @@ mod web;
 
 pub use authority::{Authority, Subject};
 pub use certificate::Certificate;
-pub use enrolment::{Enrolment, Signed};
+pub use enrolment::{Enrolment, SignedCertificate};
 pub use error::Error;
 pub use first_contact::first_contact;
 pub use hosts::covers_host;

@@ -58,7 +58,7 @@ pub(crate) struct Material {
     /// The digest of the authority at the root of this node's certificate chain.
     pub(crate) authority: Digest,
     /// Expiry times by metric label. A chain expires with its first certificate or intermediate certificate to expire.
-    pub(crate) ends: Vec<(&'static str, SystemTime)>,
+    pub(crate) expiries: Vec<(&'static str, SystemTime)>,
     /// The configuration for incoming connections from other nodes. It also accepts clients without a certificate,
     /// because a new node connects to request one.
     pub(crate) peer: Arc<ServerConfig>,
@@ -75,11 +75,11 @@ type Chain = Vec<CertificateDer<'static>>;
 impl Material {
     /// Builds the TLS configurations. Fails on any problem that would prevent other nodes from trusting this node.
     pub(crate) fn new(files: &Files, options: &TlsOptions, node: u64) -> Result<Self, Error> {
-        let authorities = file::certificates_in(&options.authority, &files.authority)?;
+        let authorities = file::parse_certificates(&options.authority, &files.authority)?;
         let mut roots = RootCertStore::empty();
         for authority in &authorities {
             let added = roots.add(authority.clone());
-            added.map_err(|error| Error::file(&options.authority, why(&error)))?;
+            added.map_err(|error| Error::file(&options.authority, explain_verification_error(&error)))?;
         }
         let roots = Arc::new(roots);
         let (chain, key) = pair(&files.node, &options.certificate, &options.key)?;
@@ -92,7 +92,7 @@ impl Material {
             );
             Error::file(&options.certificate, reason)
         })?;
-        check(&chain, &name, &roots, options)?;
+        verify_node_certificate(&chain, &name, &roots, options)?;
         let verified = VerifiedChain::build(&chain, &authorities).ok_or_else(|| {
             Error::file(
                 &options.certificate,
@@ -100,15 +100,15 @@ impl Material {
             )
         })?;
         // Present the root as well, because a joining node only knows its digest.
-        let mut shown = chain.clone();
-        shown.push(verified.root_der.clone());
+        let mut presented = chain.clone();
+        presented.push(verified.root_der.clone());
 
-        let mut ends = vec![("node", verified.until), ("authority", verified.root.until)];
+        let mut expiries = vec![("node", verified.until), ("authority", verified.root.until)];
         let (api_chain, api_key) = match (&files.api, &options.api_certificate, &options.api_key) {
             (Some(files), Some(certificate), Some(key)) => {
                 let (chain, key) = pair(files, certificate, key)?;
                 let leaf = read(&chain, certificate)?;
-                ends.push(("api", api_expiry(&chain, &authorities).unwrap_or(leaf.until)));
+                expiries.push(("api", api_expiry(&chain, &authorities).unwrap_or(leaf.until)));
                 (chain, key)
             }
             _ => (chain.clone(), key.clone_key()),
@@ -117,17 +117,23 @@ impl Material {
             domain: name.domain,
             own,
             authority: verified.root.digest,
-            ends,
-            peer: Arc::new(peer(shown, key.clone_key(), &roots, options)?),
+            expiries,
+            peer: Arc::new(peer(presented, key.clone_key(), &roots, options)?),
             dial: Arc::new(dial(chain, key, &roots, options)?),
-            api: Arc::new(public(
+            api: Arc::new(public_server_config(
                 Listener::Api,
                 api_chain.clone(),
                 api_key.clone_key(),
                 &roots,
                 options,
             )?),
-            metrics: Arc::new(public(Listener::Metrics, api_chain, api_key, &roots, options)?),
+            metrics: Arc::new(public_server_config(
+                Listener::Metrics,
+                api_chain,
+                api_key,
+                &roots,
+                options,
+            )?),
         })
     }
 }
@@ -139,8 +145,8 @@ fn api_expiry(chain: &Chain, authorities: &[CertificateDer<'static>]) -> Option<
 }
 
 fn pair(files: &Pair, certificate: &Path, key: &Path) -> Result<(Chain, PrivateKeyDer<'static>), Error> {
-    let chain = file::certificates_in(certificate, &files.certificate)?;
-    Ok((chain, file::key_in(key, &files.key)?))
+    let chain = file::parse_certificates(certificate, &files.certificate)?;
+    Ok((chain, file::parse_key(key, &files.key)?))
 }
 
 fn read(chain: &Chain, path: &Path) -> Result<Certificate, Error> {
@@ -149,7 +155,12 @@ fn read(chain: &Chain, path: &Path) -> Result<Certificate, Error> {
 }
 
 /// Verifies this node's certificate as other nodes will, both as a server and as a client certificate.
-fn check(chain: &Chain, name: &NodeName, roots: &Arc<RootCertStore>, options: &TlsOptions) -> Result<(), Error> {
+fn verify_node_certificate(
+    chain: &Chain,
+    name: &NodeName,
+    roots: &Arc<RootCertStore>,
+    options: &TlsOptions,
+) -> Result<(), Error> {
     let failed = |error: &dyn std::fmt::Display| Error::file(&options.certificate, error);
     let Some((own, others)) = chain.split_first() else {
         return Err(failed(&"is empty"));
@@ -161,16 +172,18 @@ fn check(chain: &Chain, name: &NodeName, roots: &Arc<RootCertStore>, options: &T
     let now = UnixTime::now();
     let as_server = server.verify_server_cert(own, others, &name, &[], now).map(drop);
     let as_client = client.verify_client_cert(own, others, now).map(drop);
-    as_server.and(as_client).map_err(|error| failed(&why(&error)))
+    as_server
+        .and(as_client)
+        .map_err(|error| failed(&explain_verification_error(&error)))
 }
 
 fn verifier(
     roots: &Arc<RootCertStore>,
     options: &TlsOptions,
-    strangers: bool,
+    allow_unauthenticated: bool,
 ) -> Result<Arc<dyn ClientCertVerifier>, Error> {
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider());
-    let verifier = if strangers {
+    let verifier = if allow_unauthenticated {
         verifier.allow_unauthenticated()
     } else {
         verifier
@@ -179,7 +192,7 @@ fn verifier(
 }
 
 /// Explains a verification error in terms of the configured files.
-fn why(error: &rustls::Error) -> String {
+fn explain_verification_error(error: &rustls::Error) -> String {
     use CertificateError::{
         Expired, ExpiredContext, InvalidPurpose, InvalidPurposeContext, NotValidYet, NotValidYetContext, UnknownIssuer,
     };
@@ -201,7 +214,7 @@ fn why(error: &rustls::Error) -> String {
     }
 }
 
-fn mismatch(certificate: &Path) -> impl Fn(rustls::Error) -> Error + '_ {
+fn key_mismatch_error(certificate: &Path) -> impl Fn(rustls::Error) -> Error + '_ {
     move |error| Error::file(certificate, format!("cannot be used with its key: {error}"))
 }
 
@@ -216,7 +229,7 @@ fn peer(
         .map_err(Error::make)?
         .with_client_cert_verifier(verifier(roots, options, true)?)
         .with_single_cert(chain, key)
-        .map_err(mismatch(&options.certificate))?;
+        .map_err(key_mismatch_error(&options.certificate))?;
     // Disable resumption: a resumed session would rely on the certificates of its original handshake, which may have
     // been replaced.
     config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -236,7 +249,7 @@ fn dial(
         .map_err(Error::make)?
         .with_root_certificates(Arc::clone(roots))
         .with_client_auth_cert(chain, key)
-        .map_err(mismatch(&options.certificate))?;
+        .map_err(key_mismatch_error(&options.certificate))?;
     config.resumption = Resumption::disabled();
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(config)
@@ -249,7 +262,7 @@ enum Listener {
     Metrics,
 }
 
-fn public(
+fn public_server_config(
     listener: Listener,
     chain: Chain,
     key: PrivateKeyDer<'static>,
@@ -266,7 +279,9 @@ fn public(
         config.with_no_client_auth()
     };
     let certificate = options.api_certificate.as_ref().unwrap_or(&options.certificate);
-    let mut config = config.with_single_cert(chain, key).map_err(mismatch(certificate))?;
+    let mut config = config
+        .with_single_cert(chain, key)
+        .map_err(key_mismatch_error(certificate))?;
     config.alpn_protocols = match listener {
         Listener::Api => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
         Listener::Metrics => vec![b"http/1.1".to_vec()],
@@ -311,7 +326,7 @@ mod tests {
 
     fn load(chain: &[&Issued], roots: &[&Issued]) -> Result<Material, Error> {
         let dir = tempfile::tempdir().unwrap();
-        let mut options = TlsOptions::default().beside(dir.path()).of_node(1);
+        let mut options = TlsOptions::default().relative_to(dir.path()).for_node(1);
         (options.api_certificate, options.api_key) = (Some(options.certificate.clone()), Some(options.key.clone()));
         let pem = |all: &[&Issued]| all.iter().map(|one| one.certificate.pem()).collect::<String>();
         file::write(&options.authority, &pem(roots), Readers::All)?;
@@ -337,7 +352,7 @@ mod tests {
                 ("authority", root.until),
                 ("api", intermediate.until),
             ];
-            assert_eq!(material.ends, expected);
+            assert_eq!(material.expiries, expected);
             assert_eq!(material.authority, crate::digest(root.certificate.der()));
         }
     }
@@ -348,7 +363,7 @@ mod tests {
             signature_algorithm_id: vec![6, 9, 42, 134, 72, 134, 247, 13, 1, 1, 5],
             supported_algorithms: vec![rustls::pki_types::alg_id::ED25519],
         });
-        let text = why(&error);
+        let text = explain_verification_error(&error);
         assert!(
             text.contains("unsupported signature algorithm") && !text.contains('['),
             "{text}"

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use crate::Error;
 
 /// The placeholder for the node's id in a path, which lets all nodes share one configuration file.
-const NODE: &str = "{node}";
+const NODE_PLACEHOLDER: &str = "{node}";
 
 /// The paths of certificates and keys, and the TLS settings of the listeners. Paths are relative to the configuration
 /// file, and `{node}` in a path is replaced with the node's id.
@@ -75,17 +75,17 @@ impl TlsOptions {
 
     /// Resolves all relative paths against `dir`.
     #[must_use]
-    pub fn beside(mut self, dir: &Path) -> Self {
+    pub fn relative_to(mut self, dir: &Path) -> Self {
         self.paths().for_each(|path| *path = dir.join(&*path));
         self
     }
 
     /// Replaces `{node}` in all paths with the node's id.
     #[must_use]
-    pub fn of_node(mut self, node: u64) -> Self {
+    pub fn for_node(mut self, node: u64) -> Self {
         for path in self.paths() {
-            if let Some(text) = path.to_str().filter(|text| text.contains(NODE)) {
-                *path = text.replace(NODE, &node.to_string()).into();
+            if let Some(text) = path.to_str().filter(|text| text.contains(NODE_PLACEHOLDER)) {
+                *path = text.replace(NODE_PLACEHOLDER, &node.to_string()).into();
             }
         }
         self
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn paths_resolve_directory_and_node_placeholder() {
-        let options = TlsOptions::default().beside(Path::new("/etc/muster")).of_node(3);
+        let options = TlsOptions::default().relative_to(Path::new("/etc/muster")).for_node(3);
         assert_eq!(options.certificate, Path::new("/etc/muster/tls/node-3.pem"));
         assert_eq!(options.authority, Path::new("/etc/muster/tls/ca.pem"));
     }

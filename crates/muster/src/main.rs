@@ -63,7 +63,7 @@ pub(crate) fn main() -> ExitCode {
     if let Some(code) = muster_cli::run_if_worker_guard() {
         return code;
     }
-    let matches = muster_cli::refuse_empty(Cli::command()).try_get_matches();
+    let matches = muster_cli::reject_empty_values(Cli::command()).try_get_matches();
     let command = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli.command,
         Err(error) => return ExitCode::from(muster_cli::report_usage(&error)),
@@ -77,14 +77,14 @@ pub(crate) fn main() -> ExitCode {
     };
     let code = runtime.block_on(async {
         match command {
-            Command::Server(args) => served(muster_server::server(args).await),
-            Command::Dev(args) => served(muster_server::dev(args).await),
+            Command::Server(args) => finish_server(muster_server::server(args).await),
+            Command::Dev(args) => finish_server(muster_server::dev(args).await),
             Command::TestServer(args) => {
                 // The test server has already removed its data, so exit without shutting the nodes down gracefully.
-                let code = served(muster_server::test_server(args).await);
+                let code = finish_server(muster_server::test_server(args).await);
                 signal_hook::low_level::exit(i32::from(code))
             }
-            Command::Node(NodeCommand::Rebuild(args)) => served(muster_server::rebuild(&args)),
+            Command::Node(NodeCommand::Rebuild(args)) => finish_server(muster_server::rebuild(&args)),
             Command::Fsck(args) => muster_server::fsck(&args),
             Command::Log(LogCommand::Dump(args)) => muster_server::dump(&args),
             Command::Bench(args) => match muster_bench::run(args).await {
@@ -111,7 +111,7 @@ pub(crate) fn main() -> ExitCode {
 ///
 /// A failed server skips all cleanup. After a failed write, RocksDB's threads pause for a second, and a normal exit
 /// would wait for them or for a hung disk.
-fn served(outcome: Result<(), muster_server::Error>) -> u8 {
+fn finish_server(outcome: Result<(), muster_server::Error>) -> u8 {
     match outcome {
         Ok(()) => exit::OK,
         Err(error) => {

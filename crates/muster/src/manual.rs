@@ -10,7 +10,7 @@ use super::Cli;
 struct DocumentedCommand {
     page: PathBuf,
     words: Vec<String>,
-    typed: bool,
+    in_code_block: bool,
 }
 
 fn pages(dir: &Path, found: &mut Vec<PathBuf>) {
@@ -25,20 +25,20 @@ fn pages(dir: &Path, found: &mut Vec<PathBuf>) {
 }
 
 /// Returns all `muster` commands in the manual's code blocks and inline code.
-fn shown() -> Vec<DocumentedCommand> {
+fn documented_commands() -> Vec<DocumentedCommand> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut files = vec![root.join("README.md"), root.join("ARCHITECTURE.md")];
     pages(&root.join("docs"), &mut files);
     let mut found = Vec::new();
     for page in files {
         let text = std::fs::read_to_string(&page).expect("a page").replace("\\\n", " ");
-        let mut typed = false;
+        let mut in_code_block = false;
         for line in text.lines() {
             if line.trim_start().starts_with("```") {
-                typed = !typed;
+                in_code_block = !in_code_block;
                 continue;
             }
-            let code: Vec<&str> = if typed {
+            let code: Vec<&str> = if in_code_block {
                 vec![line]
             } else {
                 line.split('`').skip(1).step_by(2).collect()
@@ -47,7 +47,7 @@ fn shown() -> Vec<DocumentedCommand> {
             found.extend(commands.map(|words| DocumentedCommand {
                 page: page.clone(),
                 words,
-                typed,
+                in_code_block,
             }));
         }
     }
@@ -96,7 +96,7 @@ fn is_placeholder(word: &str) -> bool {
 }
 
 /// Returns an error message if a command uses an unknown subcommand or option. Values are not checked.
-fn unknown(root: &clap::Command, words: &[String]) -> Option<String> {
+fn find_unknown_argument(root: &clap::Command, words: &[String]) -> Option<String> {
     let mut command = root;
     let mut value = false;
     for word in &words[1..] {
@@ -124,9 +124,14 @@ fn the_manual_shows_commands_that_exist() {
     root.build();
     let mut wrong = Vec::new();
     let mut checked = 0;
-    for DocumentedCommand { page, words, typed } in shown() {
-        let mut why = unknown(&root, &words);
-        if why.is_none() && typed && !words.iter().any(|word| is_placeholder(word)) {
+    for DocumentedCommand {
+        page,
+        words,
+        in_code_block,
+    } in documented_commands()
+    {
+        let mut why = find_unknown_argument(&root, &words);
+        if why.is_none() && in_code_block && !words.iter().any(|word| is_placeholder(word)) {
             let parsed = Cli::try_parse_from(&words).err();
             why = parsed.filter(clap::Error::use_stderr).map(|error| error.to_string());
         }

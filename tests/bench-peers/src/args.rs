@@ -50,7 +50,7 @@ pub const PAYLOAD_BYTES: usize = 256;
 /// The number of jobs in a batch.
 pub const BATCH: usize = 100;
 /// The number of concurrent callers that enqueue batches. Each has one batch in flight at a time.
-pub const LANES: usize = 8;
+pub const BATCH_CALLERS: usize = 8;
 /// The number of workers. Each has its own connection.
 pub const WORKERS: usize = 4;
 /// The number of jobs that each worker holds at a time.
@@ -71,7 +71,7 @@ impl Args {
     pub fn loads(&self) -> Vec<Load> {
         vec![
             Load::Drain,
-            Load::Life,
+            Load::EndToEnd,
             Load::Paced(500),
             Load::Enqueue(1),
             Load::Enqueue(64),

@@ -10,13 +10,13 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::args::{Args, BATCH, LANES, PAYLOAD_BYTES, PREFETCH, PRODUCERS, WORKERS};
-use crate::crew::Seen;
+use crate::args::{Args, BATCH, BATCH_CALLERS, PAYLOAD_BYTES, PREFETCH, PRODUCERS, WORKERS};
+use crate::crew::OnJobStart;
 use crate::servers::disk_bytes;
 use crate::system::{Queue, System};
 
 /// How long a lagging replica may take to catch up with the majority.
-const CATCH_UP: Duration = Duration::from_secs(20);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A benchmark scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub enum Load {
     /// Workers drain a queue that was filled beforehand.
     Drain,
     /// Producers and workers run concurrently, as fast as they can.
-    Life,
+    EndToEnd,
     /// Producers and workers run concurrently, at the given number of jobs per second.
     Paced(u32),
     /// The given number of callers enqueue single jobs. Each waits for the acknowledgement before its next call.
@@ -37,11 +37,11 @@ impl Load {
     pub fn name(self) -> String {
         match self {
             Self::Drain => "drain".into(),
-            Self::Life => format!("end to end, {PRODUCERS} producers"),
+            Self::EndToEnd => format!("end to end, {PRODUCERS} producers"),
             Self::Paced(rate) => format!("end to end at {rate}/s"),
             Self::Enqueue(1) => "enqueue, 1 caller".into(),
             Self::Enqueue(callers) => format!("enqueue, {callers} callers"),
-            Self::Batch => format!("batches of {BATCH}, {LANES} callers"),
+            Self::Batch => format!("batches of {BATCH}, {BATCH_CALLERS} callers"),
         }
     }
 }
@@ -91,10 +91,10 @@ pub async fn measure(system: &dyn System, load: Load, args: &Args) -> Result<Mea
     };
     let measured = match load {
         Load::Drain => run.drain().await?,
-        Load::Life => run.life().await?,
+        Load::EndToEnd => run.end_to_end().await?,
         Load::Paced(rate) => run.paced(rate).await?,
         Load::Enqueue(callers) => run.enqueue(callers, 1).await?,
-        Load::Batch => run.enqueue(LANES, BATCH).await?,
+        Load::Batch => run.enqueue(BATCH_CALLERS, BATCH).await?,
     };
     queue.remove().await.context("removing the queue")?;
     Ok(measured)
@@ -118,13 +118,16 @@ impl Run<'_> {
     }
 
     async fn drain(&self) -> Result<Measured> {
-        let before = self.written_by_each();
+        let before = self.written_bytes_by_node();
         let budget = Budget {
             left: AtomicU64::new(self.args.queued),
             // The timeout of the whole turn limits the time for filling the queue.
             until: None,
         };
-        let (jobs, _) = self.call(LANES, BATCH, budget).await.context("filling the queue")?;
+        let (jobs, _) = self
+            .call(BATCH_CALLERS, BATCH, budget)
+            .await
+            .context("filling the queue")?;
         let filled = Filled {
             jobs,
             memory_mib: self.system.memory_mib(),
@@ -133,27 +136,27 @@ impl Run<'_> {
         self.check_replicas(jobs, &before).await?;
         self.queue.prepare_drain().await?;
         let meter = self.meter();
-        let mut crew = self.queue.work(Arc::new(|_| {})).await?;
-        crew.until_done(jobs).await?;
+        let mut workers = self.queue.work(Arc::new(|_| {})).await?;
+        workers.until_done(jobs).await?;
         self.queue.settled().await?;
         let mut measured = meter.end(jobs, None, None);
         measured.filled = Some(filled);
         Ok(measured)
     }
 
-    async fn life(&self) -> Result<Measured> {
+    async fn end_to_end(&self) -> Result<Measured> {
         let (seen, started) = self.seen()?;
-        let mut crew = self.queue.work(seen).await?;
+        let mut workers = self.queue.work(seen).await?;
         let meter = self.meter();
         let (jobs, times) = self.call(PRODUCERS, 1, self.budget()).await?;
-        crew.until_done(jobs).await?;
+        workers.until_done(jobs).await?;
         self.queue.settled().await?;
         Ok(meter.end(jobs, times.quantiles(), started()))
     }
 
     async fn paced(&self, rate: u32) -> Result<Measured> {
         let (seen, started) = self.seen()?;
-        let mut crew = self.queue.work(seen).await?;
+        let mut workers = self.queue.work(seen).await?;
         let meter = self.meter();
         let mut clock = Clock::start(rate)?;
         let mut calls = JoinSet::new();
@@ -168,7 +171,7 @@ impl Run<'_> {
             times.add(call??);
             jobs += 1;
         }
-        crew.until_done(jobs).await?;
+        workers.until_done(jobs).await?;
         self.queue.settled().await?;
         Ok(meter.end(jobs, times.quantiles(), started()))
     }
@@ -207,7 +210,7 @@ impl Run<'_> {
 
     /// Returns a callback that records the start latency of each job, and a function that returns the quantiles of
     /// those latencies.
-    fn seen(&self) -> Result<(Seen, impl Fn() -> Option<Quantiles>)> {
+    fn seen(&self) -> Result<(OnJobStart, impl Fn() -> Option<Quantiles>)> {
         let started = Arc::new(Mutex::new(Times::new()?));
         let (times, epoch) = (Arc::clone(&started), self.epoch);
         let seen = Arc::new(move |payload: &[u8]| {
@@ -242,7 +245,7 @@ impl Run<'_> {
         }
     }
 
-    fn written_by_each(&self) -> Vec<Option<u64>> {
+    fn written_bytes_by_node(&self) -> Vec<Option<u64>> {
         let nodes = self.system.pids_by_node();
         nodes.iter().map(|pids| process::written_bytes(pids)).collect()
     }
@@ -251,10 +254,10 @@ impl Run<'_> {
     /// replica, which would make the comparison unfair. A lagging server is given time to catch up.
     async fn check_replicas(&self, jobs: u64, before: &[Option<u64>]) -> Result<()> {
         let payloads = jobs * PAYLOAD_BYTES as u64;
-        let deadline = Instant::now() + CATCH_UP;
+        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         for (at, before) in before.iter().enumerate() {
             loop {
-                let after = self.written_by_each().get(at).copied().flatten();
+                let after = self.written_bytes_by_node().get(at).copied().flatten();
                 let (Some(before), Some(after)) = (before, after) else {
                     break;
                 };
@@ -350,7 +353,7 @@ fn age(payload: &[u8], epoch: Instant) -> Option<Duration> {
 }
 
 /// The number of jobs that all workers together hold at a time.
-pub const IN_HAND: usize = WORKERS * PREFETCH;
+pub const TOTAL_CONCURRENCY: usize = WORKERS * PREFETCH;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]

@@ -29,7 +29,7 @@ use crate::report::{Failure, Report, Turn};
 
 /// The time that a turn may take in addition to its loads, for filling and draining queues and for delays on a busy
 /// machine.
-const SLACK: Duration = Duration::from_secs(90);
+const TURN_TIMEOUT_MARGIN: Duration = Duration::from_secs(90);
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
@@ -58,10 +58,10 @@ async fn run(args: &Args) -> Result<bool> {
     let mut report = Report::new(args);
     for round in 0..args.rounds {
         // Rotate the order in each round, so that drift in the machine's speed does not always favour the same system.
-        for place in 0..kinds.len() {
-            let kind = kinds[(place + round as usize) % kinds.len()];
+        for position in 0..kinds.len() {
+            let kind = kinds[(position + round as usize) % kinds.len()];
             let mut turn = Turn::new(kind, round + 1);
-            let allowed = Duration::from_secs(args.seconds) * loads.len() as u32 + SLACK;
+            let allowed = Duration::from_secs(args.seconds) * loads.len() as u32 + TURN_TIMEOUT_MARGIN;
             let done = match timeout(allowed, take_turn(args, &loads, &mut turn, &bar)).await {
                 Ok(done) => done,
                 Err(_) => Err(anyhow::anyhow!("not done within {} s", allowed.as_secs())),
@@ -71,7 +71,7 @@ async fn run(args: &Args) -> Result<bool> {
                 report.failures.push(Failure::new(kind, round + 1, &error));
             }
             bar.set_position(
-                u64::from(round) * (kinds.len() * loads.len()) as u64 + ((place + 1) * loads.len()) as u64,
+                u64::from(round) * (kinds.len() * loads.len()) as u64 + ((position + 1) * loads.len()) as u64,
             );
             report.turns.push(turn);
         }

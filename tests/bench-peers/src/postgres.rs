@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use tokio_postgres::{Client, NoTls};
 
 use crate::args::Args;
-use crate::servers::{START_TIME, Servers, command};
+use crate::servers::{START_TIMEOUT, Servers, command};
 
 /// The user and group `nobody`. PostgreSQL does not run as root.
 const NOBODY: u32 = 65_534;
@@ -72,7 +72,7 @@ impl Postgres {
             server.args(["-D", &name, "-p", &port.to_string()]);
             server.args(SETTINGS.iter().flat_map(|setting| ["-c", setting]));
             servers.start(&name, &mut server)?;
-            let deadline = Instant::now() + START_TIME;
+            let deadline = Instant::now() + START_TIMEOUT;
             while let Err(error) = connect(&url).await {
                 servers.check()?;
                 ensure!(Instant::now() < deadline, "PostgreSQL did not start: {error:#}");
@@ -121,9 +121,12 @@ pub async fn connect(url: &str) -> Result<Client> {
 
 /// Repeats a query until it returns true.
 pub async fn wait_until(client: &Client, query: &str) -> Result<()> {
-    let deadline = Instant::now() + START_TIME;
+    let deadline = Instant::now() + START_TIMEOUT;
     while !client.query_one(query, &[]).await?.try_get::<_, bool>(0)? {
-        ensure!(Instant::now() < deadline, "still false after {START_TIME:?}: {query}");
+        ensure!(
+            Instant::now() < deadline,
+            "still false after {START_TIMEOUT:?}: {query}"
+        );
         sleep(POLL_INTERVAL).await;
     }
     Ok(())

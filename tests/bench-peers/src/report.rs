@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::args::{Args, PAYLOAD_BYTES, PREFETCH, WORKERS};
 use crate::chart::{self, Panel};
-use crate::load::{IN_HAND, Load, Measured};
+use crate::load::{Load, Measured, TOTAL_CONCURRENCY};
 use crate::system::Kind;
 use crate::table::{Row, Spread, markdown, median, number, spread};
 
@@ -248,8 +248,10 @@ fn caption(load: Load) -> String {
     let name = load.name();
     match load {
         Load::Drain => format!("{name}: {WORKERS} workers with a concurrency of {PREFETCH} each"),
-        Load::Life => {
-            format!("{name}, {WORKERS} workers with a total concurrency of {IN_HAND}: enqueue, fetch, acknowledge")
+        Load::EndToEnd => {
+            format!(
+                "{name}, {WORKERS} workers with a total concurrency of {TOTAL_CONCURRENCY}: enqueue, fetch, acknowledge"
+            )
         }
         Load::Paced(_) => format!("{name}: latency is measured from the scheduled enqueue time"),
         Load::Enqueue(_) | Load::Batch => name,

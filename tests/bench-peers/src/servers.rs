@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
 /// How long a process may take to respond after it starts. An Erlang node on a busy machine needs half of this time.
-pub const START_TIME: Duration = Duration::from_secs(60);
+pub const START_TIMEOUT: Duration = Duration::from_secs(60);
 const LOG_LINES: usize = 20;
 
 /// The processes of a system under test. Dropping this value stops them by process id and removes their data.
@@ -87,11 +87,11 @@ impl Servers {
 
     /// Waits until one of the processes accepts connections on `port`.
     pub async fn until_listening(&mut self, port: u16) -> Result<()> {
-        let deadline = Instant::now() + START_TIME;
+        let deadline = Instant::now() + START_TIMEOUT;
         while TcpStream::connect(("127.0.0.1", port)).await.is_err() {
             self.check()?;
             if Instant::now() > deadline {
-                bail!("nothing listens on port {port} after {START_TIME:?}");
+                bail!("nothing listens on port {port} after {START_TIMEOUT:?}");
             }
             sleep(Duration::from_millis(50)).await;
         }

@@ -41,9 +41,9 @@ pub fn markdown(head: &[&str], rows: &[Row]) -> String {
 /// The minimum, median and maximum of a set of values.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Spread {
-    pub least: f64,
+    pub min: f64,
     pub median: f64,
-    pub most: f64,
+    pub max: f64,
 }
 
 impl Spread {
@@ -52,9 +52,9 @@ impl Spread {
         let mut sorted: Vec<_> = values.into_iter().collect();
         sorted.sort_by(f64::total_cmp);
         Some(Self {
-            least: *sorted.first()?,
+            min: *sorted.first()?,
             median: *sorted.get((sorted.len() - 1) / 2)?,
-            most: *sorted.last()?,
+            max: *sorted.last()?,
         })
     }
 }
@@ -65,8 +65,8 @@ pub fn spread(values: Option<Spread>, digits: usize) -> String {
         Some(values) => format!(
             "{} ({} to {})",
             number(values.median, digits),
-            number(values.least, digits),
-            number(values.most, digits)
+            number(values.min, digits),
+            number(values.max, digits)
         ),
         None => "–".into(),
     }
@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn median_of_even_count_is_lower_middle_value() {
         let found = Spread::of([3.0, 1.0, 2.0, 9.0]).unwrap();
-        assert_eq!((found.least, found.median, found.most), (1.0, 2.0, 9.0));
+        assert_eq!((found.min, found.median, found.max), (1.0, 2.0, 9.0));
         assert_eq!(Spread::of([]), None);
         assert_eq!(spread(Some(found), 0), "2 (1 to 9)");
     }

@@ -6,11 +6,11 @@ use clap::ValueEnum;
 use muster_client::{Client, NewNode};
 use muster_tests::{Cluster, SmallDisk, damage, eventually};
 
-const LONG: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// How long the leader stays frozen. This is longer than any leader lease.
-const FROZEN: Duration = Duration::from_secs(3);
-const DISK: u64 = 640 << 20;
-const SMALL: &str = "\n[store]\ndisk_reserve = \"64MiB\"\nflush_interval = \"2s\"\n";
+const FREEZE_DURATION: Duration = Duration::from_secs(3);
+const DISK_BYTES: u64 = 640 << 20;
+const SMALL_DISK_CONFIG: &str = "\n[store]\ndisk_reserve = \"64MiB\"\nflush_interval = \"2s\"\n";
 
 /// What can happen to a cluster of three nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -38,29 +38,29 @@ pub enum Fault {
 }
 
 /// The timestamps of one injection of a fault.
-pub struct Tried {
+pub struct Injection {
     /// When the fault was injected.
-    pub begun: Instant,
+    pub injected: Instant,
     /// When recovery could start, because the node was restarted or the fault ended.
     pub repaired: Instant,
     /// When every member had applied all entries that were committed before the repair.
-    pub whole: Instant,
+    pub recovered: Instant,
 }
 
 /// The cluster under test and its disks.
-pub struct Site {
+pub struct Testbed {
     // Declared first, so that the nodes stop before their disks are unmounted.
     pub cluster: Cluster,
     disks: Vec<SmallDisk>,
     newest: u64,
 }
 
-impl Site {
+impl Testbed {
     pub async fn new(fault: Fault) -> Self {
         let small = fault == Fault::DiskFull;
-        let mut cluster = Cluster::prepare(if small { SMALL } else { "" });
+        let mut cluster = Cluster::prepare(if small { SMALL_DISK_CONFIG } else { "" });
         let ids = cluster.ids();
-        let mount = |id: &u64| SmallDisk::mount(&cluster.data(*id), DISK);
+        let mount = |id: &u64| SmallDisk::mount(&cluster.data(*id), DISK_BYTES);
         let disks = if small {
             ids.iter().map(mount).collect()
         } else {
@@ -76,13 +76,13 @@ impl Site {
     }
 
     /// Waits until every node has applied all entries that were committed at the time of the call.
-    async fn whole(&self, client: &Client) -> Instant {
-        let target = eventually("the cluster answers", LONG, || async {
+    async fn wait_until_recovered(&self, client: &Client) -> Instant {
+        let target = eventually("the cluster answers", TIMEOUT, || async {
             Some(client.cluster_status().await.ok()?.applied_index)
         })
         .await;
         for id in self.cluster.ids() {
-            eventually("the node has caught up", LONG, || async {
+            eventually("the node has caught up", TIMEOUT, || async {
                 let status = self.cluster.status(id).await?;
                 (status.applied_index >= target && !status.storage.refilling).then_some(())
             })
@@ -92,11 +92,11 @@ impl Site {
     }
 
     fn kill(&mut self, ids: &[u64]) -> Instant {
-        let begun = Instant::now();
+        let injected = Instant::now();
         for id in ids {
             self.cluster.kill(*id);
         }
-        begun
+        injected
     }
 
     fn start(&mut self, ids: &[u64]) -> Instant {
@@ -114,73 +114,77 @@ impl Fault {
     }
 
     /// Returns the requirement of this fault that the machine does not meet, if any.
-    pub fn lacking(self) -> Option<&'static str> {
+    pub fn missing_requirement(self) -> Option<&'static str> {
         if self == Self::DiskFull {
-            SmallDisk::lacking()
+            SmallDisk::missing_requirement()
         } else {
             None
         }
     }
 
     /// Injects the fault once and waits until the cluster has recovered.
-    pub async fn inject(self, site: &mut Site, client: &Client) -> Tried {
-        let leader = site.cluster.leader().await;
-        let follower = site.cluster.follower().await;
-        let (begun, repaired) = match self {
-            Self::FollowerKilled => (site.kill(&[follower]), site.start(&[follower])),
-            Self::LeaderKilled => (site.kill(&[leader]), site.start(&[leader])),
+    pub async fn inject(self, testbed: &mut Testbed, client: &Client) -> Injection {
+        let leader = testbed.cluster.leader().await;
+        let follower = testbed.cluster.follower().await;
+        let (injected, repaired) = match self {
+            Self::FollowerKilled => (testbed.kill(&[follower]), testbed.start(&[follower])),
+            Self::LeaderKilled => (testbed.kill(&[leader]), testbed.start(&[leader])),
             Self::MajorityKilled => {
                 let ids = [leader, follower];
-                (site.kill(&ids), site.start(&ids))
+                (testbed.kill(&ids), testbed.start(&ids))
             }
             Self::AllKilled => {
-                let begun = Instant::now();
-                site.cluster.kill_all();
-                (begun, site.start(&site.cluster.ids()))
+                let injected = Instant::now();
+                testbed.cluster.kill_all();
+                (injected, testbed.start(&testbed.cluster.ids()))
             }
             Self::RollingRestart => {
-                let begun = Instant::now();
-                for id in site.cluster.ids() {
-                    let code = site.cluster.terminate(id).await;
+                let injected = Instant::now();
+                for id in testbed.cluster.ids() {
+                    let code = testbed.cluster.terminate(id).await;
                     assert_eq!(code, Some(0), "node {id} ends well");
-                    site.start(&[id]);
-                    site.whole(client).await;
+                    testbed.start(&[id]);
+                    testbed.wait_until_recovered(client).await;
                 }
-                (begun, begun)
+                (injected, injected)
             }
             Self::LeaderFrozen => {
-                let begun = Instant::now();
-                site.cluster.pause(leader);
-                tokio::time::sleep(FROZEN).await;
-                site.cluster.resume(leader);
-                (begun, Instant::now())
+                let injected = Instant::now();
+                testbed.cluster.pause(leader);
+                tokio::time::sleep(FREEZE_DURATION).await;
+                testbed.cluster.resume(leader);
+                (injected, Instant::now())
             }
             Self::LogDamaged => {
-                let begun = site.kill(&[follower]);
-                damage::break_log(&site.cluster.data(follower));
-                (begun, site.start(&[follower]))
+                let injected = testbed.kill(&[follower]);
+                damage::corrupt_log(&testbed.cluster.data(follower));
+                (injected, testbed.start(&[follower]))
             }
             Self::StateDamaged => {
-                let begun = site.kill(&[leader]);
-                damage::break_state(&site.cluster.data(leader));
-                (begun, site.start(&[leader]))
+                let injected = testbed.kill(&[leader]);
+                damage::corrupt_state(&testbed.cluster.data(leader));
+                (injected, testbed.start(&[leader]))
             }
-            Self::DiskLost => replace(site, client, follower).await,
-            Self::DiskFull => fill(site, leader).await,
+            Self::DiskLost => replace(testbed, client, follower).await,
+            Self::DiskFull => fill(testbed, leader).await,
         };
-        let whole = site.whole(client).await;
-        Tried { begun, repaired, whole }
+        let recovered = testbed.wait_until_recovered(client).await;
+        Injection {
+            injected,
+            repaired,
+            recovered,
+        }
     }
 }
 
 /// Wipes a node's disk and replaces the node with a new one.
-async fn replace(site: &mut Site, client: &Client, lost: u64) -> (Instant, Instant) {
-    let begun = site.kill(&[lost]);
-    let cluster = &mut site.cluster;
+async fn replace(testbed: &mut Testbed, client: &Client, lost: u64) -> (Instant, Instant) {
+    let injected = testbed.kill(&[lost]);
+    let cluster = &mut testbed.cluster;
     cluster.wipe(lost);
     cluster.forget(lost);
-    site.newest += 1;
-    let node = site.newest;
+    testbed.newest += 1;
+    let node = testbed.newest;
     cluster.prepare_node(node);
     let new = NewNode {
         node_id: node,
@@ -190,31 +194,31 @@ async fn replace(site: &mut Site, client: &Client, lost: u64) -> (Instant, Insta
     let token = client.create_join_token(&new).await.expect("a token");
     cluster.start_joining(node, &token.token);
     let repaired = Instant::now();
-    eventually("the node votes", LONG, || async {
+    eventually("the node votes", TIMEOUT, || async {
         let status = client.cluster_status().await.ok()?;
         let last = status.last_change.filter(|change| change.node_id == node)?;
         last.is_done().then_some(())
     })
     .await;
-    (begun, repaired)
+    (injected, repaired)
 }
 
 /// Fills the leader's disk, waits until it transfers leadership, and frees the space again.
-async fn fill(site: &mut Site, leader: u64) -> (Instant, Instant) {
-    let begun = Instant::now();
-    let disk = &site.disks[leader as usize - 1];
+async fn fill(testbed: &mut Testbed, leader: u64) -> (Instant, Instant) {
+    let injected = Instant::now();
+    let disk = &testbed.disks[leader as usize - 1];
     disk.fill();
-    let cluster = &site.cluster;
-    eventually("another leads", LONG, || async {
+    let cluster = &testbed.cluster;
+    eventually("another leads", TIMEOUT, || async {
         let status = cluster.status(leader).await?;
         (status.leader_id.is_some() && status.leader_id != Some(leader)).then_some(())
     })
     .await;
     disk.free();
     let repaired = Instant::now();
-    eventually("the node sees its room", LONG, || async {
+    eventually("the node sees its room", TIMEOUT, || async {
         (cluster.status(leader).await?.storage.room != "out").then_some(())
     })
     .await;
-    (begun, repaired)
+    (injected, repaired)
 }

@@ -12,13 +12,13 @@ use clap::{Parser, ValueEnum};
 use muster_client::RawJob;
 use muster_tests::{Call, PacedLoad, states};
 
-use fault::{Fault, Site, Tried};
+use fault::{Fault, Injection, Testbed};
 
 /// The number of concurrent callers. Each waits for `PAUSE` between calls.
 const CALLERS: u32 = 8;
 const PAUSE: Duration = Duration::from_millis(10);
 /// How long the load runs undisturbed between two injections.
-const QUIET: Duration = Duration::from_millis(500);
+const QUIET_PERIOD: Duration = Duration::from_millis(500);
 
 #[derive(Parser)]
 struct Args {
@@ -37,7 +37,7 @@ struct Row {
     acknowledged: usize,
     lost: usize,
     gaps: Vec<f64>,
-    whole: Vec<f64>,
+    recovered: Vec<f64>,
 }
 
 /// Returns the longest gap between acknowledgements that overlaps the period from `from` to `to`, in seconds.
@@ -49,31 +49,31 @@ fn gap(calls: &[Call], from: Instant, to: Instant) -> f64 {
 }
 
 async fn measure(fault: Fault, times: u32) -> Row {
-    let mut site = Site::new(fault).await;
-    let client = site.cluster.client().await;
+    let mut testbed = Testbed::new(fault).await;
+    let client = testbed.cluster.client().await;
     let load = PacedLoad::start(&client, CALLERS, PAUSE, &RawJob::new("measured", vec![7; 256]));
-    let mut tries: Vec<Tried> = Vec::new();
+    let mut injections: Vec<Injection> = Vec::new();
     for number in 1..=times {
-        tokio::time::sleep(QUIET).await;
-        tries.push(fault.inject(&mut site, &client).await);
+        tokio::time::sleep(QUIET_PERIOD).await;
+        injections.push(fault.inject(&mut testbed, &client).await);
         eprintln!("{} {number} of {times}", fault.name());
     }
-    tokio::time::sleep(QUIET).await;
+    tokio::time::sleep(QUIET_PERIOD).await;
     let calls = load.stop().await;
     let ids: BTreeSet<_> = calls.iter().map(|call| call.id.clone()).collect();
     let found: BTreeSet<_> = states(&client).await.into_iter().map(|(id, _)| id).collect();
     Row {
         fault,
-        tried: tries.len(),
+        tried: injections.len(),
         acknowledged: ids.len(),
         lost: ids.difference(&found).count(),
-        gaps: tries
+        gaps: injections
             .iter()
-            .map(|tried| gap(&calls, tried.begun, tried.whole))
+            .map(|tried| gap(&calls, tried.injected, tried.recovered))
             .collect(),
-        whole: tries
+        recovered: injections
             .iter()
-            .map(|tried| (tried.whole - tried.repaired).as_secs_f64())
+            .map(|tried| (tried.recovered - tried.repaired).as_secs_f64())
             .collect(),
     }
 }
@@ -103,7 +103,7 @@ fn main() {
     println!("| Fault | Tried | Acknowledged meanwhile | Lost | Nothing acknowledged for | Whole again after |");
     println!("|---|---|---|---|---|---|");
     for fault in faults {
-        if let Some(need) = fault.lacking() {
+        if let Some(need) = fault.missing_requirement() {
             println!("| {} | skipped: needs {need} | | | | |", fault.name());
             continue;
         }
@@ -116,7 +116,7 @@ fn main() {
             row.acknowledged,
             row.lost,
             spread(&row.gaps),
-            spread(&row.whole)
+            spread(&row.recovered)
         );
     }
     assert_eq!(lost, 0, "acknowledged jobs are gone");

@@ -25,14 +25,14 @@ pub type Bugs = BTreeMap<String, Bug>;
 struct Change<'a> {
     bug: &'a str,
     at: usize,
-    was: &'a str,
-    becomes: String,
+    original: &'a str,
+    replacement: String,
 }
 
 /// Reads `tests/mutants/bugs.toml`.
 pub fn read(repository: &Path) -> Result<Bugs, String> {
     let text = read_file(&repository.join("tests/mutants/bugs.toml"))?;
-    toml::from_str(&text).map_err(|fault| format!("tests/mutants/bugs.toml: {fault}"))
+    toml::from_str(&text).map_err(|error| format!("tests/mutants/bugs.toml: {error}"))
 }
 
 /// Returns the contents of the core's affected files with all bugs inserted, keyed by path. Fails if a bug's original
@@ -40,7 +40,7 @@ pub fn read(repository: &Path) -> Result<Bugs, String> {
 pub fn sources(bugs: &Bugs, repository: &Path) -> Result<BTreeMap<String, String>, String> {
     let mut files: BTreeMap<String, (String, Vec<Change<'_>>)> = BTreeMap::new();
     for (number, (bug, Bug { changes, .. })) in (1..).zip(bugs) {
-        for (file, was, becomes) in changes {
+        for (file, original, replacement) in changes {
             let path = format!("src/{file}");
             if !files.contains_key(&path) {
                 let source = read_file(&repository.join("crates/muster-core").join(&path))?;
@@ -49,20 +49,25 @@ pub fn sources(bugs: &Bugs, repository: &Path) -> Result<BTreeMap<String, String
             let Some((source, changes)) = files.get_mut(&path) else {
                 continue;
             };
-            let places: Vec<usize> = source.match_indices(was.as_str()).map(|(at, _)| at).collect();
-            let [at] = places[..] else {
-                let count = places.len();
-                return Err(format!("{bug}: {path} has this {count} times and not once: {was}"));
+            let offsets: Vec<usize> = source.match_indices(original.as_str()).map(|(at, _)| at).collect();
+            let [at] = offsets[..] else {
+                let count = offsets.len();
+                return Err(format!("{bug}: {path} has this {count} times and not once: {original}"));
             };
-            let becomes = becomes.replace("BUG", &format!("crate::mutant::on({number})"));
-            changes.push(Change { bug, at, was, becomes });
+            let replacement = replacement.replace("BUG", &format!("crate::mutant::on({number})"));
+            changes.push(Change {
+                bug,
+                at,
+                original,
+                replacement,
+            });
         }
     }
     let files = files.into_iter().map(|(path, (mut source, mut changes))| {
         changes.sort_by_key(|change| change.at);
         if let Some(pair) = changes
             .windows(2)
-            .find(|pair| pair[0].at + pair[0].was.len() > pair[1].at)
+            .find(|pair| pair[0].at + pair[0].original.len() > pair[1].at)
         {
             return Err(format!(
                 "{} and {} change the same text of {path}",
@@ -70,7 +75,7 @@ pub fn sources(bugs: &Bugs, repository: &Path) -> Result<BTreeMap<String, String
             ));
         }
         for change in changes.iter().rev() {
-            source.replace_range(change.at..change.at + change.was.len(), &change.becomes);
+            source.replace_range(change.at..change.at + change.original.len(), &change.replacement);
         }
         Ok((path, source))
     });
@@ -78,5 +83,5 @@ pub fn sources(bugs: &Bugs, repository: &Path) -> Result<BTreeMap<String, String
 }
 
 fn read_file(path: &Path) -> Result<String, String> {
-    std::fs::read_to_string(path).map_err(|fault| format!("{}: {fault}", path.display()))
+    std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
 }

@@ -66,11 +66,11 @@ pub fn build(tree: &mut Tree, with_simulator: bool) -> anyhow::Result<Built> {
         }
         eprintln!("    {} mutants do not compile so far", tree.dropped.len());
     }
-    programs(tree, &["--lib", "--tests"], with_simulator)
+    build_binaries(tree, &["--lib", "--tests"], with_simulator)
 }
 
 /// Builds the selected test targets of the core, and optionally the simulator.
-pub fn programs(tree: &Tree, tests: &[&str], with_simulator: bool) -> anyhow::Result<Built> {
+pub fn build_binaries(tree: &Tree, tests: &[&str], with_simulator: bool) -> anyhow::Result<Built> {
     let lines = cargo(tree, &[&["test", "--no-run", "--package", CRATE], tests].concat())?;
     let tests = lines.into_iter().filter_map(|line| {
         let (target, program) = (line.target?, line.executable?);

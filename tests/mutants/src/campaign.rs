@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::mutate::Mutant;
-use crate::suite::{End, Ring, Test};
-use crate::{Args, each, lock};
+use crate::suite::{Ring, Test, TestResult};
+use crate::{Args, for_each_parallel, lock};
 
 /// The result of testing a mutant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub enum MutantOutcome {
 
 impl MutantOutcome {
     /// Returns whether a test detected the mutant.
-    pub fn is_found(self) -> bool {
+    pub fn is_detected(self) -> bool {
         matches!(self, Self::Killed(_) | Self::OutOfTime(_))
     }
 }
@@ -44,10 +44,10 @@ struct Line {
 }
 
 /// The outcome of each mutant, keyed by its name.
-pub type Fates = BTreeMap<String, MutantOutcome>;
+pub type Outcomes = BTreeMap<String, MutantOutcome>;
 
 /// Reads the outcomes that earlier runs recorded.
-pub fn read(file: &Path) -> Fates {
+pub fn read(file: &Path) -> Outcomes {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     // The last line is truncated if the run was interrupted.
     let lines = text.lines().filter_map(|line| serde_json::from_str::<Line>(line).ok());
@@ -55,8 +55,8 @@ pub fn read(file: &Path) -> Fates {
 }
 
 /// Overwrites the results file with the given outcomes.
-pub fn write(file: &Path, fates: &Fates) -> anyhow::Result<()> {
-    let lines = fates.iter().map(|(mutant, fate)| {
+pub fn write(file: &Path, outcomes: &Outcomes) -> anyhow::Result<()> {
+    let lines = outcomes.iter().map(|(mutant, fate)| {
         let (mutant, fate) = (mutant.clone(), *fate);
         serde_json::to_string(&Line { mutant, fate }).map(|line| line + "\n")
     });
@@ -65,8 +65,14 @@ pub fn write(file: &Path, fates: &Fates) -> anyhow::Result<()> {
 }
 
 /// Tests the mutants that have no final outcome yet, and appends their outcomes to the results file.
-pub fn run(args: &Args, tests: &[Test], mutants: &[&Mutant], file: &Path, fates: &mut Fates) -> anyhow::Result<()> {
-    let again = |mutant: &Mutant| fates.get(&mutant.name()).map(|fate| *fate == MutantOutcome::Again);
+pub fn run(
+    args: &Args,
+    tests: &[Test],
+    mutants: &[&Mutant],
+    file: &Path,
+    outcomes: &mut Outcomes,
+) -> anyhow::Result<()> {
+    let again = |mutant: &Mutant| outcomes.get(&mutant.name()).map(|fate| *fate == MutantOutcome::Again);
     let left = mutants.iter().filter(|mutant| again(mutant) != Some(false));
     let mut left: Vec<_> = left.collect();
     // Interleave the mutants of all files, so that early results are representative.
@@ -74,31 +80,31 @@ pub fn run(args: &Args, tests: &[Test], mutants: &[&Mutant], file: &Path, fates:
     let file = OpenOptions::new().create(true).append(true).open(file)?;
     let progress = Mutex::new(Progress {
         left: left.len(),
-        began: Instant::now(),
-        said: Instant::now(),
+        started: Instant::now(),
+        last_printed: Instant::now(),
         file,
-        fates,
+        outcomes,
     });
-    each(args.jobs, left.len(), |number| {
+    for_each_parallel(args.jobs, left.len(), |number| {
         let mutant = left[number];
         let line = Line {
             mutant: mutant.name(),
-            fate: try_one(args, tests, mutant)?,
+            fate: test_mutant(args, tests, mutant)?,
         };
         lock(&progress).add(line)
     })?;
-    lock(&progress).say(true);
+    lock(&progress).print_progress(true);
     Ok(())
 }
 
 /// Runs the tests that reach a mutant, until one of them detects it.
-fn try_one(args: &Args, tests: &[Test], mutant: &Mutant) -> anyhow::Result<MutantOutcome> {
+fn test_mutant(args: &Args, tests: &[Test], mutant: &Mutant) -> anyhow::Result<MutantOutcome> {
     let mut fate = MutantOutcome::NotReached;
     for test in tests.iter().filter(|test| test.reached.contains(&mutant.id)) {
         match test.run(args, mutant.id)? {
-            End::Passed => fate = MutantOutcome::Survived,
-            End::Failed => return Ok(MutantOutcome::Killed(test.ring)),
-            End::OutOfTime => return Ok(MutantOutcome::OutOfTime(test.ring)),
+            TestResult::Passed => fate = MutantOutcome::Survived,
+            TestResult::Failed => return Ok(MutantOutcome::Killed(test.ring)),
+            TestResult::OutOfTime => return Ok(MutantOutcome::OutOfTime(test.ring)),
         }
     }
     Ok(fate)
@@ -106,10 +112,10 @@ fn try_one(args: &Args, tests: &[Test], mutant: &Mutant) -> anyhow::Result<Mutan
 
 struct Progress<'a> {
     left: usize,
-    began: Instant,
-    said: Instant,
+    started: Instant,
+    last_printed: Instant,
     file: File,
-    fates: &'a mut Fates,
+    outcomes: &'a mut Outcomes,
 }
 
 impl Progress<'_> {
@@ -117,30 +123,30 @@ impl Progress<'_> {
         let mut text = serde_json::to_string(&line)?;
         text.push('\n');
         self.file.write_all(text.as_bytes())?;
-        self.fates.insert(line.mutant, line.fate);
+        self.outcomes.insert(line.mutant, line.fate);
         self.left -= 1;
-        self.say(false);
+        self.print_progress(false);
         Ok(())
     }
 
     /// Prints the progress. A terminal gets frequent updates of a single line, and a file gets an occasional new line.
-    fn say(&mut self, last: bool) {
+    fn print_progress(&mut self, last: bool) {
         let mut out = std::io::stderr();
         let pause = if out.is_terminal() {
             Duration::from_millis(200)
         } else {
             Duration::from_secs(20)
         };
-        if !last && self.said.elapsed() < pause {
+        if !last && self.last_printed.elapsed() < pause {
             return;
         }
-        self.said = Instant::now();
-        let found = self.fates.values().filter(|fate| fate.is_found()).count();
+        self.last_printed = Instant::now();
+        let found = self.outcomes.values().filter(|fate| fate.is_detected()).count();
         let line = format!(
             "    {} mutants tried, {found} found, {} to go, {:.0} s",
-            self.fates.len(),
+            self.outcomes.len(),
             self.left,
-            self.began.elapsed().as_secs_f64()
+            self.started.elapsed().as_secs_f64()
         );
         let _ = if out.is_terminal() && !last {
             write!(out, "\r{line}\x1b[K")

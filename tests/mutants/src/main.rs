@@ -84,7 +84,7 @@ fn run(mut args: Args) -> anyhow::Result<usize> {
         let sources = bugs::sources(&bugs, &args.repository).map_err(anyhow::Error::msg)?;
         let mut tree = Tree::make(&args.repository, work.join("tree"), Some(&sources))?;
         tree.write()?;
-        let built = build::programs(&tree, &["--test", "properties"], true)?;
+        let built = build::build_binaries(&tree, &["--test", "properties"], true)?;
         return prove::prove(&args, &bugs, names, &built);
     }
 
@@ -101,39 +101,43 @@ fn run(mut args: Args) -> anyhow::Result<usize> {
     let tests = suite::all(&args, &built, &tree, &work)?;
 
     let file = work.join("fates.jsonl");
-    let mut fates = known(&args, &tree, &work, &file)?;
+    let mut outcomes = load_previous_outcomes(&args, &tree, &work, &file)?;
     let chosen = tree.mutants.iter().filter(|mutant| {
         !tree.dropped.contains(&mutant.id)
             && mutant.id.is_multiple_of(args.sample)
             && (args.only.is_empty() || args.only.iter().any(|part| mutant.file.contains(part)))
     });
     let chosen: Vec<_> = chosen.collect();
-    campaign::run(&args, &tests, &chosen, &file, &mut fates)?;
-    let report = report::report(&chosen, &fates)?;
+    campaign::run(&args, &tests, &chosen, &file, &mut outcomes)?;
+    let report = report::report(&chosen, &outcomes)?;
     println!("{}", report.text);
     Ok(report.survivors.saturating_sub(chosen.len() * args.budget / 100))
 }
 
 /// Loads the earlier outcomes that are still valid, so that an interrupted run can resume. Outcomes are valid if the
 /// sources and tests are unchanged.
-fn known(args: &Args, tree: &Tree, work: &Path, file: &Path) -> anyhow::Result<campaign::Fates> {
+fn load_previous_outcomes(args: &Args, tree: &Tree, work: &Path, file: &Path) -> anyhow::Result<campaign::Outcomes> {
     let now = format!("{:x} {} {}", tree.fingerprint, args.cases, args.seeds);
     let mark = work.join("tried-with");
     let same = std::fs::read_to_string(&mark).is_ok_and(|before| before == now);
-    let mut fates = campaign::read(file);
+    let mut outcomes = campaign::read(file);
     if !same {
-        fates.retain(|_, _| args.survivors);
-        for fate in fates.values_mut().filter(|fate| !fate.is_found()) {
+        outcomes.retain(|_, _| args.survivors);
+        for fate in outcomes.values_mut().filter(|fate| !fate.is_detected()) {
             *fate = campaign::MutantOutcome::Again;
         }
-        campaign::write(file, &fates)?;
+        campaign::write(file, &outcomes)?;
         std::fs::write(mark, now)?;
     }
-    Ok(fates)
+    Ok(outcomes)
 }
 
 /// Calls `work` for each number below `count`, on `jobs` threads. Stops at the first error.
-fn each(jobs: usize, count: usize, work: impl Fn(usize) -> anyhow::Result<()> + Sync) -> anyhow::Result<()> {
+fn for_each_parallel(
+    jobs: usize,
+    count: usize,
+    work: impl Fn(usize) -> anyhow::Result<()> + Sync,
+) -> anyhow::Result<()> {
     let next = AtomicUsize::new(0);
     let fault = Mutex::new(Ok(()));
     std::thread::scope(|scope| {

@@ -6,8 +6,8 @@ use anyhow::{Context, bail};
 
 use crate::bugs::{Bug, Bugs};
 use crate::build::Built;
-use crate::suite::LIMITED;
-use crate::{Args, each};
+use crate::suite::RUN_WITH_LIMITS;
+use crate::{Args, for_each_parallel};
 
 /// The CPU time limit for one bug, in seconds.
 const SECONDS_MAX: &str = "900";
@@ -23,7 +23,7 @@ pub fn prove(args: &Args, bugs: &Bugs, names: &[String], built: &Built) -> anyho
     let wanted = wanted.filter(|(_, (name, _))| names.is_empty() || names.contains(name));
     let wanted: Vec<(u32, (&String, &Bug))> = wanted.collect();
     let missed = std::sync::atomic::AtomicUsize::new(0);
-    each(args.jobs, wanted.len(), |at| {
+    for_each_parallel(args.jobs, wanted.len(), |at| {
         let (number, (name, bug)) = wanted[at];
         if let Some(by) = found_by(args, built, number, bug)? {
             println!("{name:24} {by}");
@@ -49,7 +49,7 @@ fn found_by(args: &Args, built: &Built, number: u32, bug: &Bug) -> anyhow::Resul
         (built.simulator.as_ref(), &run.clone(), 1)
     };
     let output = Command::new("sh")
-        .args(["-c", LIMITED, "sh", SECONDS_MAX])
+        .args(["-c", RUN_WITH_LIMITS, "sh", SECONDS_MAX])
         .arg(program.context("what looks for it was not built")?)
         .args(arguments)
         .env("MUSTER_MUTANT", number.to_string())

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::campaign::{Fates, MutantOutcome};
+use crate::campaign::{MutantOutcome, Outcomes};
 use crate::mutate::Mutant;
 use crate::suite::Ring;
 
@@ -21,9 +21,9 @@ struct Counts {
 }
 
 impl Counts {
-    fn add(&mut self, fate: MutantOutcome) {
+    fn add(&mut self, outcome: MutantOutcome) {
         self.mutants += 1;
-        match fate {
+        match outcome {
             MutantOutcome::Killed(ring) | MutantOutcome::OutOfTime(ring) => {
                 *match ring {
                     Ring::Unit => &mut self.unit,
@@ -34,7 +34,7 @@ impl Counts {
             MutantOutcome::Survived => self.survived += 1,
             MutantOutcome::NotReached | MutantOutcome::Again => self.not_reached += 1,
         }
-        self.out_of_time += u64::from(matches!(fate, MutantOutcome::OutOfTime(_)));
+        self.out_of_time += u64::from(matches!(outcome, MutantOutcome::OutOfTime(_)));
     }
 
     fn row(&self, name: &str) -> String {
@@ -62,7 +62,7 @@ pub struct Report {
 }
 
 /// Summarizes the outcomes by file and by kind of mutation, and lists the survivors.
-pub fn report(mutants: &[&Mutant], fates: &Fates) -> anyhow::Result<Report> {
+pub fn report(mutants: &[&Mutant], outcomes: &Outcomes) -> anyhow::Result<Report> {
     let mut all = Counts::default();
     let mut files: BTreeMap<&str, Counts> = BTreeMap::new();
     let mut kinds: BTreeMap<&'static str, Counts> = BTreeMap::new();
@@ -70,15 +70,15 @@ pub fn report(mutants: &[&Mutant], fates: &Fates) -> anyhow::Result<Report> {
     let mut count = 0;
     for mutant in mutants {
         let name = mutant.name();
-        let Some(fate) = fates.get(&name).copied() else {
+        let Some(outcome) = outcomes.get(&name).copied() else {
             continue;
         };
-        all.add(fate);
-        files.entry(&mutant.file).or_default().add(fate);
-        kinds.entry(mutant.kind.what()).or_default().add(fate);
-        if !fate.is_found() {
+        all.add(outcome);
+        files.entry(&mutant.file).or_default().add(outcome);
+        kinds.entry(mutant.kind.description()).or_default().add(outcome);
+        if !outcome.is_detected() {
             count += 1;
-            let reached = if fate == MutantOutcome::NotReached {
+            let reached = if outcome == MutantOutcome::NotReached {
                 ", not reached"
             } else {
                 ""

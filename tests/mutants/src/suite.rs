@@ -11,24 +11,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::build::Built;
 use crate::tree::Tree;
-use crate::{Args, each, lock};
+use crate::{Args, for_each_parallel, lock};
 
 /// A shell script that runs a test with resource limits. It limits CPU time instead of wall-clock time, so that a busy
 /// machine does not kill mutants. The memory limit stops loops that allocate endlessly.
-pub const LIMITED: &str = "ulimit -t \"$1\" && ulimit -v 4000000 && shift && exec \"$@\"";
+pub const RUN_WITH_LIMITS: &str = "ulimit -t \"$1\" && ulimit -v 4000000 && shift && exec \"$@\"";
 
 /// A shell script that runs a test with the same memory limit, and then prints its user and system CPU time on the last
 /// line.
-const MEASURED: &str = "ulimit -v 4000000 && \"$@\" >/dev/null && times";
+const RUN_WITH_TIMING: &str = "ulimit -v 4000000 && \"$@\" >/dev/null && times";
 
 /// The exit codes with which the test harness and the simulator report a failure.
-const FOUND: [i32; 2] = [101, 1];
+const FAILURE_EXIT_CODES: [i32; 2] = [101, 1];
 /// SIGILL, SIGABRT, SIGBUS and SIGSEGV: the signals that indicate a crash.
-const DIED: [i32; 4] = [4, 6, 7, 11];
+const CRASH_SIGNALS: [i32; 4] = [4, 6, 7, 11];
 
 /// The test that checks the quality of the random histories. It is skipped, because it is the slowest test and detects
 /// no additional mutants.
-const OF_HISTORIES: &str = "effort::random_histories_are_not_idle";
+const SKIPPED_TEST: &str = "effort::random_histories_are_not_idle";
 
 /// A group of tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -59,7 +59,7 @@ pub struct Test {
 
 /// The result of running a test against a mutant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum TestResult {
     /// The test passed.
     Passed,
     /// The test failed or crashed.
@@ -83,7 +83,7 @@ pub fn all(args: &Args, built: &Built, tree: &Tree, work: &Path) -> anyhow::Resu
         let output = Command::new(program).args(["--list", "--format", "terse"]).output()?;
         let text = String::from_utf8(output.stdout)?;
         let names = text.lines().filter_map(|line| line.strip_suffix(": test"));
-        for name in names.filter(|name| *name != OF_HISTORIES) {
+        for name in names.filter(|name| *name != SKIPPED_TEST) {
             tests.push(Test {
                 name: format!("{binary} {name}"),
                 ring: if binary == "lib" { Ring::Unit } else { Ring::Properties },
@@ -107,8 +107,8 @@ pub fn all(args: &Args, built: &Built, tree: &Tree, work: &Path) -> anyhow::Resu
         }
     }));
     let tests: Vec<_> = tests.into_iter().map(Mutex::new).collect();
-    each(args.jobs, tests.len(), |number| {
-        lock(&tests[number]).look(args, &work.join(format!("reached-{number}")))
+    for_each_parallel(args.jobs, tests.len(), |number| {
+        lock(&tests[number]).profile(args, &work.join(format!("reached-{number}")))
     })?;
     let tests = tests
         .into_iter()
@@ -121,9 +121,9 @@ pub fn all(args: &Args, built: &Built, tree: &Tree, work: &Path) -> anyhow::Resu
 
 impl Test {
     /// Runs the test without a mutant, to record the mutants that it reaches and its CPU time.
-    fn look(&mut self, args: &Args, file: &Path) -> anyhow::Result<()> {
+    fn profile(&mut self, args: &Args, file: &Path) -> anyhow::Result<()> {
         std::fs::write(file, "")?;
-        let mut command = self.command(args, &[MEASURED, "sh"]);
+        let mut command = self.command(args, &[RUN_WITH_TIMING, "sh"]);
         let output = command.env("MUSTER_MUTANTS_REACHED", file).output()?;
         if !output.status.success() {
             bail!("{} fails without a mutant: {}", self.name, output.status);
@@ -137,19 +137,19 @@ impl Test {
     }
 
     /// Runs the test with the given mutant active.
-    pub fn run(&self, args: &Args, mutant: u32) -> anyhow::Result<End> {
+    pub fn run(&self, args: &Args, mutant: u32) -> anyhow::Result<TestResult> {
         let seconds = 1 + (3.0 * self.seconds) as u64;
-        let mut command = self.command(args, &[LIMITED, "sh", &seconds.to_string()]);
+        let mut command = self.command(args, &[RUN_WITH_LIMITS, "sh", &seconds.to_string()]);
         let status = command
             .env("MUSTER_MUTANT", mutant.to_string())
             .stdout(Stdio::null())
             .status()?;
         match (status.code(), status.signal()) {
-            (Some(0), _) => Ok(End::Passed),
-            (Some(code), _) if FOUND.contains(&code) => Ok(End::Failed),
-            (_, Some(signal)) if DIED.contains(&signal) => Ok(End::Failed),
+            (Some(0), _) => Ok(TestResult::Passed),
+            (Some(code), _) if FAILURE_EXIT_CODES.contains(&code) => Ok(TestResult::Failed),
+            (_, Some(signal)) if CRASH_SIGNALS.contains(&signal) => Ok(TestResult::Failed),
             // The kernel enforces the CPU time limit with SIGKILL and SIGXCPU.
-            (_, Some(9 | 24)) => Ok(End::OutOfTime),
+            (_, Some(9 | 24)) => Ok(TestResult::OutOfTime),
             _ => bail!("{} cannot be run: {status}", self.name),
         }
     }

@@ -11,10 +11,10 @@ use crate::mutate::{self, Mutant, Segment, Site};
 /// The crate under test.
 pub const CRATE: &str = "muster-core";
 /// The other crates that the workspace needs.
-const OTHERS: [&str; 4] = ["muster-cron", "muster-encoding", "muster-record", "muster-sim"];
+const OTHER_CRATES: [&str; 4] = ["muster-cron", "muster-encoding", "muster-record", "muster-sim"];
 /// Path fragments of files that are not mutated: tests, and the consistency checks that they run on the state. A mutant
 /// that disables a check has no effect while the state is correct, so it reveals nothing about the tests.
-const LEFT_OUT: &[&str] = &["src/testing.rs", "/check", "/tests/", "tests.rs"];
+const EXCLUDED_PATHS: &[&str] = &["src/testing.rs", "/check", "/tests/", "tests.rs"];
 
 /// The file that lists the names of mutants that do not compile.
 const DROPPED: &str = "dropped";
@@ -63,8 +63,8 @@ impl Tree {
         tree.put("Cargo.toml", &members.collect::<Vec<_>>().join("\n"))?;
         tree.put("Cargo.lock", &read(&repository.join("Cargo.lock"))?)?;
         let mut hasher = DefaultHasher::new();
-        let mut there = BTreeSet::new();
-        for name in [CRATE].into_iter().chain(OTHERS) {
+        let mut current_files = BTreeSet::new();
+        for name in [CRATE].into_iter().chain(OTHER_CRATES) {
             let from = repository.join("crates").join(name);
             let mut paths = Vec::new();
             list(&from, &mut paths)?;
@@ -72,12 +72,12 @@ impl Tree {
             for path in paths {
                 let text = read(&path)?;
                 let relative = path.strip_prefix(&from)?.to_string_lossy().into_owned();
-                there.insert(format!("crates/{name}/{relative}"));
+                current_files.insert(format!("crates/{name}/{relative}"));
                 if name == CRATE {
                     (&relative, &text).hash(&mut hasher);
                 }
-                let left_out = LEFT_OUT.iter().any(|part| relative.contains(part));
-                if name == CRATE && relative.starts_with("src/") && !left_out {
+                let excluded = EXCLUDED_PATHS.iter().any(|part| relative.contains(part));
+                if name == CRATE && relative.starts_with("src/") && !excluded {
                     match bugs {
                         Some(bugs) => tree.add_plain(relative.clone(), bugs.get(&relative).cloned().unwrap_or(text)),
                         None => tree.add(relative, text)?,
@@ -88,8 +88,8 @@ impl Tree {
             }
         }
         tree.put(&format!("crates/{CRATE}/src/mutant.rs"), include_str!("../switch.rs"))?;
-        there.insert(format!("crates/{CRATE}/src/mutant.rs"));
-        tree.tidy(&there)?;
+        current_files.insert(format!("crates/{CRATE}/src/mutant.rs"));
+        tree.remove_stale_files(&current_files)?;
         let names: Vec<_> = tree.mutants.iter().map(Mutant::name).collect();
         names.hash(&mut hasher);
         tree.fingerprint = hasher.finish();
@@ -178,11 +178,11 @@ impl Tree {
     }
 
     /// Removes the files that no longer exist in the repository.
-    fn tidy(&self, there: &BTreeSet<String>) -> anyhow::Result<()> {
+    fn remove_stale_files(&self, current_files: &BTreeSet<String>) -> anyhow::Result<()> {
         let mut paths = Vec::new();
         list(&self.root.join("crates"), &mut paths)?;
         for path in paths {
-            if !there.contains(&*path.strip_prefix(&self.root)?.to_string_lossy()) {
+            if !current_files.contains(&*path.strip_prefix(&self.root)?.to_string_lossy()) {
                 std::fs::remove_file(path)?;
             }
         }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::Parser;
 use muster_net::files::raise_limit;
-use muster_sim::judge_file;
-use muster_tests::chaos::{Fault, Options, enter_own_network, lacking, run};
+use muster_sim::check_file;
+use muster_tests::chaos::{Fault, Options, enter_private_namespace, missing_requirement, run};
 
 /// Runs a cluster of real processes under load and faults, and judges what clients and workers saw.
 /// Exit status: 0 nothing wrong, 1 something is, 2 it could not run.
@@ -55,10 +55,10 @@ fn main() -> ExitCode {
     if faults.is_empty() {
         faults = Fault::ALL.into_iter().filter(|fault| !fault.is_special()).collect();
     }
-    let loses = |fault: &Fault| fault.needs_own_network() && lacking(*fault).is_none();
+    let drops_packets = |fault: &Fault| fault.needs_own_network() && missing_requirement(*fault).is_none();
     // Enter the network namespace before starting any threads, which would remain in the old one.
-    if faults.iter().any(loses)
-        && let Err(fault) = enter_own_network()
+    if faults.iter().any(drops_packets)
+        && let Err(fault) = enter_private_namespace()
     {
         eprintln!("muster-chaos: a network of its own: {fault}");
         return ExitCode::from(2);
@@ -75,11 +75,11 @@ fn main() -> ExitCode {
     };
     let seed = args.seed.unwrap_or_else(|| rand::random_range(0..1_000_000));
     faults.retain(|fault| {
-        let lacks = lacking(*fault);
-        if let Some(lacks) = lacks {
-            eprintln!("{fault} skipped: needs {lacks}");
+        let missing = missing_requirement(*fault);
+        if let Some(missing) = missing {
+            eprintln!("{fault} skipped: needs {missing}");
         }
-        lacks.is_none()
+        missing.is_none()
     });
     if faults.is_empty() {
         return ExitCode::from(2);
@@ -107,7 +107,7 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     };
     println!("\n{report}");
-    if !report.is_good() {
+    if !report.passed() {
         println!("the same faults and load again: {}", options.command());
     }
     if let Some(kept) = &report.kept {
@@ -115,11 +115,11 @@ fn main() -> ExitCode {
         println!("  muster-chaos --judge {}", kept.join("history.jsonl").display());
     }
     runtime.shutdown_timeout(Duration::from_secs(1));
-    ExitCode::from(u8::from(!report.is_good()))
+    ExitCode::from(u8::from(!report.passed()))
 }
 
 fn judge(file: &Path) -> ExitCode {
-    match judge_file(file, |_| {}) {
+    match check_file(file, |_| {}) {
         Ok(tally) => {
             print!("{tally}");
             ExitCode::from(u8::from(tally.violations() > 0))

@@ -65,14 +65,14 @@ fn main() -> ExitCode {
         return done(Err(format!("interrupted; seed {}", settings.seed)));
     };
     println!("\n{outcome}");
-    if !outcome.is_good() {
+    if !outcome.passed() {
         println!("the same again: {}", settings.command());
     }
     for kept in outcome.kept() {
         println!("kept in {}", kept.display());
     }
     runtime.shutdown_timeout(Duration::from_secs(1));
-    ExitCode::from(u8::from(!outcome.is_good()))
+    ExitCode::from(u8::from(!outcome.passed()))
 }
 
 fn done(result: Result<(), String>) -> ExitCode {

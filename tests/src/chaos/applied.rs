@@ -36,7 +36,7 @@ impl AppliedLogs {
         let mut effects: HashMap<u64, (u64, u64)> = HashMap::new();
         let mut all = 0;
         for id in 1..=last {
-            let mut own = 0_u64;
+            let mut node_records = 0_u64;
             let mut before = 0;
             for entry in AppliedReader::open(&self.0, id) {
                 let mut applied = match entry {
@@ -46,7 +46,7 @@ impl AppliedLogs {
                         break;
                     }
                 };
-                own += 1;
+                node_records += 1;
                 if applied.at < before {
                     world.complaints.add(format!(
                         "node {id} recorded log index {} earlier than the one before: checkers cannot go by its times",
@@ -67,12 +67,12 @@ impl AppliedLogs {
                 }
                 recorder.record(&Record::Applied(applied));
             }
-            if own == 0 && ids.contains(&id) {
+            if node_records == 0 && ids.contains(&id) {
                 world
                     .complaints
                     .add(format!("node {id} recorded nothing of what it applied"));
             }
-            all += own;
+            all += node_records;
         }
         all
     }

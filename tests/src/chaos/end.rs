@@ -14,12 +14,12 @@ use crate::chaos::world::World;
 
 /// How long the drain may continue without the number of live jobs decreasing, allowing for slow machines. The whole
 /// drain may take longer, because longer runs leave more jobs waiting for rate limits.
-pub(crate) const DRAIN: Duration = Duration::from_mins(4);
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_mins(4);
 
 /// Waits until no job is live. Returns `false` if the drain stalls.
 pub(crate) async fn drain(world: &Arc<World>) -> bool {
     let client = world.client(0);
-    let mut end = Instant::now() + DRAIN;
+    let mut end = Instant::now() + DRAIN_TIMEOUT;
     let mut process = world.recorder.process();
     let mut live = None;
     while Instant::now() < end {
@@ -49,7 +49,7 @@ pub(crate) async fn drain(world: &Arc<World>) -> bool {
                 .map(|tenant| tenant.scheduled + tenant.blocked + tenant.available + tenant.running + tenant.retrying);
             let count: u64 = count.sum();
             if live.is_none_or(|fewest| count < fewest) {
-                (live, end) = (Some(count), Instant::now() + DRAIN);
+                (live, end) = (Some(count), Instant::now() + DRAIN_TIMEOUT);
             }
             if count == 0 && redrives_finished {
                 return true;
@@ -58,7 +58,7 @@ pub(crate) async fn drain(world: &Arc<World>) -> bool {
         tokio::time::sleep(Duration::from_millis(250)).await;
     }
     world.complaints.add(format!(
-        "live jobs did not become fewer for {DRAIN:?} after the last fault: {live:?}"
+        "live jobs did not become fewer for {DRAIN_TIMEOUT:?} after the last fault: {live:?}"
     ));
     false
 }
@@ -145,7 +145,7 @@ async fn nodes(observer: &Observer, ids: &[u64]) -> Vec<FinalNode> {
     loop {
         let mut nodes = Vec::new();
         for node in ids {
-            if let Some(status) = observer.ask(*node).await {
+            if let Some(status) = observer.fetch_status(*node).await {
                 nodes.push(FinalNode {
                     node: *node,
                     index: status.applied_index,

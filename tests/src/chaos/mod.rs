@@ -16,12 +16,12 @@ mod work;
 mod world;
 
 pub use faults::Fault;
-pub use net::enter_own_network;
+pub use net::enter_private_namespace;
 pub use options::Options;
 pub use report::{FaultCount, Report};
 pub use run::run;
 
 /// Returns a requirement of the fault that this machine does not meet, or `None` if the fault can be injected.
-pub fn lacking(fault: Fault) -> Option<&'static str> {
-    faults::lacking(fault)
+pub fn missing_requirement(fault: Fault) -> Option<&'static str> {
+    faults::missing_requirement(fault)
 }

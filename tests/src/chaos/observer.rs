@@ -11,9 +11,9 @@ use tokio::task::JoinHandle;
 use crate::chaos::world::Complaints;
 
 /// The interval between two status requests to a node.
-const EVERY: Duration = Duration::from_millis(150);
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// The timeout of a status request.
-const ANSWER: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Polls the status of all nodes. Clones share their observations.
 #[derive(Clone)]
@@ -26,7 +26,7 @@ pub(crate) struct Observer {
 
 struct Watched {
     address: String,
-    looks: JoinHandle<()>,
+    poller: JoinHandle<()>,
 }
 
 #[derive(Default)]
@@ -56,31 +56,31 @@ impl Observer {
     /// Starts polling a node.
     pub(crate) fn watch(&self, id: u64, address: String) {
         let (observer, client, own) = (self.clone(), client(&address), address.clone());
-        let looks = tokio::spawn(async move {
+        let poller = tokio::spawn(async move {
             loop {
                 if let Ok(status) = client.node_status(&own).await {
                     observer.take(id, &status);
                 }
-                tokio::time::sleep(EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         });
-        self.watched().insert(id, Watched { address, looks });
+        self.watched().insert(id, Watched { address, poller });
     }
 
     /// Stops polling a node that has left the cluster.
     pub(crate) fn unwatch(&self, id: u64) {
         if let Some(watched) = self.watched().remove(&id) {
-            watched.looks.abort();
+            watched.poller.abort();
         }
     }
 
     /// Stops polling all nodes.
     pub(crate) fn end(&self) {
-        self.watched().values().for_each(|watched| watched.looks.abort());
+        self.watched().values().for_each(|watched| watched.poller.abort());
     }
 
     /// Requests a node's current status over a new connection.
-    pub(crate) async fn ask(&self, id: u64) -> Option<ClusterStatus> {
+    pub(crate) async fn fetch_status(&self, id: u64) -> Option<ClusterStatus> {
         let address = self.watched().get(&id)?.address.clone();
         let status = client(&address).node_status(&address).await.ok()?;
         self.take(id, &status);
@@ -135,8 +135,8 @@ impl Observer {
 fn client(address: &str) -> Client {
     let client = Client::builder()
         .addresses([address])
-        .connect_timeout(ANSWER)
-        .attempt_timeout(ANSWER)
-        .deadline(ANSWER);
+        .connect_timeout(RESPONSE_TIMEOUT)
+        .attempt_timeout(RESPONSE_TIMEOUT)
+        .deadline(RESPONSE_TIMEOUT);
     client.connect_lazy().expect("a good address")
 }

@@ -36,8 +36,8 @@ impl Options {
             "scripts/chaos --minutes {minutes} --nodes {} --seed {} --rate {}",
             self.nodes, self.seed, self.rate
         );
-        let usual: Vec<Fault> = Fault::ALL.into_iter().filter(|fault| !fault.is_special()).collect();
-        if self.faults != usual {
+        let default_faults: Vec<Fault> = Fault::ALL.into_iter().filter(|fault| !fault.is_special()).collect();
+        if self.faults != default_faults {
             let names: Vec<&str> = self.faults.iter().map(|fault| fault.name()).collect();
             command.push_str(" --faults ");
             command.push_str(&names.join(","));

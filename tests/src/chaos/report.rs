@@ -51,7 +51,7 @@ pub struct Report {
 
 impl Report {
     /// Returns whether the run found no violations and no other problems.
-    pub fn is_good(&self) -> bool {
+    pub fn passed(&self) -> bool {
         self.tally.violations() == 0 && self.complaints.is_empty()
     }
 
@@ -108,7 +108,7 @@ impl fmt::Display for Report {
             gap.as_secs_f64(),
             at.as_secs_f64()
         )?;
-        if self.is_good() {
+        if self.passed() {
             write!(f, "Nothing is wrong. Seed {}.", self.seed)
         } else {
             write!(

@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use muster_sim::check_file;
 use muster_sim::history::{Demands, Header, OperationKind, Record, Recorder};
-use muster_sim::judge_file;
 use tempfile::TempDir;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::chaos::applied::AppliedLogs;
-use crate::chaos::end::{self, DRAIN};
+use crate::chaos::end::{self, DRAIN_TIMEOUT};
 use crate::chaos::failpoints;
 use crate::chaos::faults::{Fault, Injector, Log, Machines, memory_limit};
 use crate::chaos::load;
@@ -27,17 +27,17 @@ use crate::{Cluster, NodePorts, eventually, free_ports};
 
 /// How far the clocks of nodes and the deliveries to workers may deviate from the recorder's clock. A frozen node
 /// delivers its pending jobs only when it resumes.
-const SLACK: Duration = Duration::from_secs(25);
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(25);
 /// The interval between two progress lines.
-const PROGRESS: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// The startup timeout, which allows for a five-node cluster on a busy machine.
-const START: Duration = Duration::from_mins(1);
+const START_TIMEOUT: Duration = Duration::from_mins(1);
 /// Additional configuration, which soon disconnects the workers that remain on a drained node.
-const TABLES: &str = "\n[server]\nsession_drain = \"4s\"\n";
+const EXTRA_CONFIG: &str = "\n[server]\nsession_drain = \"4s\"\n";
 /// In a run of this length, every feature of the workload must take effect.
 const ALL_FEATURES: Duration = Duration::from_mins(5);
 /// The assumed maximum interval between two faults.
-const FAULT_EVERY: Duration = Duration::from_secs(4);
+const MAX_FAULT_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Runs a cluster under load and faults, and checks the recorded history.
 pub async fn run(options: &Options) -> Report {
@@ -50,7 +50,7 @@ pub async fn run(options: &Options) -> Report {
 /// A chaos run in progress: a cluster under load.
 pub(super) struct Running {
     options: Options,
-    place: RunDirectory,
+    dir: RunDirectory,
     history: PathBuf,
     world: Arc<World>,
     pub(super) injector: Arc<Injector>,
@@ -62,14 +62,14 @@ pub(super) struct Running {
 
 impl Running {
     pub(super) async fn begin(options: &Options) -> Self {
-        let place = RunDirectory::new(options);
-        let history = place.path.join("history.jsonl");
-        let (world, injector, applied) = start(options, &place.path, &history).await;
+        let dir = RunDirectory::new(options);
+        let history = dir.path.join("history.jsonl");
+        let (world, injector, applied) = start(options, &dir.path, &history).await;
         let clients = load::start(&world, options.rate);
         world.calls.begin();
         Self {
             options: options.clone(),
-            place,
+            dir,
             history,
             clients,
             progress: tokio::spawn(progress(Arc::clone(&injector), options.clone())),
@@ -84,7 +84,7 @@ impl Running {
     pub(super) async fn end(self) -> Report {
         let Self {
             options,
-            place,
+            dir,
             history,
             world,
             injector,
@@ -98,9 +98,9 @@ impl Running {
         // queue.
         injector.heal().await;
         let healed = Instant::now();
-        let resting = tokio::spawn({
+        let stabilizing = tokio::spawn({
             let injector = Arc::clone(&injector);
-            async move { injector.rest().await }
+            async move { injector.wait_for_stable_membership().await }
         });
         world.recorder.record(&Record::Healed {
             at: world.recorder.now(),
@@ -111,7 +111,7 @@ impl Running {
                 world.complaints.add("a client ended in a panic".into());
             }
         }
-        if resting.await.is_err() {
+        if stabilizing.await.is_err() {
             world.complaints.add("the wait for rest ended in a panic".into());
         }
         let gap = world.calls.gap();
@@ -121,8 +121,8 @@ impl Running {
         let ids = injector.net.ids();
         end::scan(&world, &injector.observer, &injector.staying()).await;
         progress.abort();
-        injector.look_after();
-        injector.look_for_panics();
+        injector.check_exits();
+        injector.check_logs_for_panics();
         injector.end();
         if options.progress {
             eprintln!("reading what the nodes recorded");
@@ -135,7 +135,7 @@ impl Running {
         if options.progress {
             eprintln!("judging");
         }
-        let tally = judge_file(&history, |_| {}).expect("a history that this process wrote");
+        let tally = check_file(&history, |_| {}).expect("a history that this process wrote");
         if time >= ALL_FEATURES && !options.failpoints {
             for (feature, _) in tally.coverage.iter().filter(|(_, count)| **count == 0) {
                 world
@@ -167,7 +167,7 @@ impl Running {
             kept: None,
         };
         applied.remove();
-        report.kept = place.end(report.is_good());
+        report.kept = dir.end(report.passed());
         report
     }
 }
@@ -198,9 +198,9 @@ impl RunDirectory {
     }
 
     /// Removes a temporary directory if the run passed. Returns the path if the directory is kept.
-    fn end(self, good: bool) -> Option<PathBuf> {
+    fn end(self, passed_checks: bool) -> Option<PathBuf> {
         match self.temporary {
-            Some(dir) if good => {
+            Some(dir) if passed_checks => {
                 drop(dir);
                 None
             }
@@ -221,7 +221,7 @@ async fn start(options: &Options, path: &Path, history: &Path) -> (Arc<World>, A
     std::fs::create_dir(&payloads).expect("the directory is writable");
     let (url, limit) = (payloads.display(), memory_limit(&options.faults) >> 20);
     // The failpoint settings continue the last table.
-    let mut tables = format!("{TABLES}\n[payloads]\nurl = \"{url}\"\n\n[raft]\nmemory_limit = \"{limit}MiB\"\n");
+    let mut tables = format!("{EXTRA_CONFIG}\n[payloads]\nurl = \"{url}\"\n\n[raft]\nmemory_limit = \"{limit}MiB\"\n");
     if options.failpoints {
         tables.push_str(&failpoints::tables(path));
     }
@@ -250,8 +250,11 @@ async fn start(options: &Options, path: &Path, history: &Path) -> (Arc<World>, A
     for node in &nodes {
         observer.watch(node.id, cluster.address(node.id));
     }
-    eventually("a leader", START, || async { observer.leader() }).await;
-    eventually("the tenants", START, || async { load::create(&world).await.ok() }).await;
+    eventually("a leader", START_TIMEOUT, || async { observer.leader() }).await;
+    eventually("the tenants", START_TIMEOUT, || async {
+        load::create(&world).await.ok()
+    })
+    .await;
     let injector = Arc::new(Injector {
         workers: Workers::start(&world),
         world: Arc::clone(&world),
@@ -287,7 +290,7 @@ fn header(options: &Options) -> Header {
     // In a run that is too short for all faults, only the injected faults must take effect. A longer run must include
     // all of them.
     let cards: usize = options.faults.iter().map(|fault| fault.weight()).sum();
-    let long = options.time >= FAULT_EVERY * 2 * cards as u32;
+    let long = options.time >= MAX_FAULT_INTERVAL * 2 * cards as u32;
     let kinds = options.faults.iter().map(|fault| fault.kind());
     let mut kinds: Vec<_> = if long { kinds.collect() } else { Vec::new() };
     kinds.sort_unstable();
@@ -295,7 +298,7 @@ fn header(options: &Options) -> Header {
     let seconds = options.time.as_secs();
     Header {
         epoch_ms: since.as_millis() as u64,
-        slack_us: SLACK.as_micros() as u64,
+        slack_us: CLOCK_TOLERANCE.as_micros() as u64,
         demands: Demands {
             operations: [
                 (OperationKind::Enqueue, 10 * seconds),
@@ -312,7 +315,7 @@ fn header(options: &Options) -> Header {
             .into(),
             faults: kinds,
             // The backlog behind rate limits grows with the length of the run.
-            drained_within_us: Some((DRAIN + Duration::from_secs(120 + seconds)).as_micros() as u64),
+            drained_within_us: Some((DRAIN_TIMEOUT + Duration::from_secs(120 + seconds)).as_micros() as u64),
         },
         limits_memory: options.faults.contains(&Fault::KillFull),
         ..Header::new(source)
@@ -322,26 +325,26 @@ fn header(options: &Options) -> Header {
 /// Periodically checks for exited nodes and excessive memory use, and prints the progress.
 async fn progress(injector: Arc<Injector>, options: Options) {
     let began = Instant::now();
-    let mut said = began;
+    let mut last_printed = began;
     loop {
         tokio::time::sleep(Duration::from_millis(300)).await;
-        injector.look_after();
+        injector.check_exits();
         injector.check_memory(memory_limit(&options.faults));
-        if options.progress && said.elapsed() >= PROGRESS {
-            said = Instant::now();
-            say(&injector, &options, began.elapsed());
+        if options.progress && last_printed.elapsed() >= PROGRESS_INTERVAL {
+            last_printed = Instant::now();
+            print_progress(&injector, &options, began.elapsed());
         }
     }
 }
 
-fn say(injector: &Injector, options: &Options, passed: Duration) {
+fn print_progress(injector: &Injector, options: &Options, elapsed: Duration) {
     let faults = injector.log.counts();
     let took_effect: u64 = faults.values().map(|[_, took_effect]| took_effect).sum();
     let calls = injector.world.calls.by_kind();
     let sum = |outcome: usize| calls.values().map(|counts| counts[outcome]).sum::<u64>();
     let line = format!(
         "{:>4.0} of {:.0} s: {took_effect} faults, {} calls done, {} not done, {} unknown, {} leaders, leader {:?}",
-        passed.as_secs_f64(),
+        elapsed.as_secs_f64(),
         options.time.as_secs_f64(),
         sum(0),
         sum(1),

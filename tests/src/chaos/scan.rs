@@ -16,11 +16,11 @@ pub(crate) async fn jobs_and_tenants(client: &Client, tenants: &[&str], recorder
             ..ListJobs::default()
         };
         for queue in owner.queues().await? {
-            recorder.record(&Record::Queue(last_of_queue(tenant, &queue)));
+            recorder.record(&Record::Queue(final_queue(tenant, &queue)));
         }
         loop {
             let page = owner.list(&filter).await?;
-            for job in page.jobs.iter().filter_map(last_of_job) {
+            for job in page.jobs.iter().filter_map(final_job) {
                 recorder.record(&Record::Job(job));
             }
             match page.next {
@@ -31,7 +31,7 @@ pub(crate) async fn jobs_and_tenants(client: &Client, tenants: &[&str], recorder
     }
     for tenant in client.tenants().await? {
         if tenants.contains(&tenant.name.as_str()) {
-            recorder.record(&Record::Tenant(last_of_tenant(&tenant)));
+            recorder.record(&Record::Tenant(final_tenant(&tenant)));
         }
     }
     Ok(())
@@ -39,8 +39,8 @@ pub(crate) async fn jobs_and_tenants(client: &Client, tenants: &[&str], recorder
 
 /// Converts a job to its final record. The API does not report the number of failed attempts, so it is derived from the
 /// other counts.
-fn last_of_job(job: &JobInfo) -> Option<FinalJob> {
-    let good = matches!(job.state, JobState::Succeeded | JobState::Running);
+fn final_job(job: &JobInfo) -> Option<FinalJob> {
+    let last_attempt_ok = matches!(job.state, JobState::Succeeded | JobState::Running);
     let ended_at = job.ended_at.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     Some(FinalJob {
         job: job.id.parse().ok()?,
@@ -49,7 +49,7 @@ fn last_of_job(job: &JobInfo) -> Option<FinalJob> {
         key: job.idempotency_key.as_deref().map(Into::into),
         state: state(job.state),
         attempts: job.attempts,
-        failures: job.attempts.saturating_sub(job.crashes + u32::from(good)),
+        failures: job.attempts.saturating_sub(job.crashes + u32::from(last_attempt_ok)),
         crashes: job.crashes,
         max_attempts: job.max_attempts,
         max_crashes: job.max_crashes,
@@ -58,7 +58,7 @@ fn last_of_job(job: &JobInfo) -> Option<FinalJob> {
     })
 }
 
-fn last_of_queue(tenant: &str, queue: &QueueInfo) -> FinalQueue {
+fn final_queue(tenant: &str, queue: &QueueInfo) -> FinalQueue {
     FinalQueue {
         tenant: tenant.into(),
         queue: queue.name.as_str().into(),
@@ -72,7 +72,7 @@ fn last_of_queue(tenant: &str, queue: &QueueInfo) -> FinalQueue {
     }
 }
 
-fn last_of_tenant(tenant: &TenantInfo) -> FinalTenant {
+fn final_tenant(tenant: &TenantInfo) -> FinalTenant {
     let totals = &tenant.totals;
     FinalTenant {
         tenant: tenant.name.as_str().into(),

@@ -234,9 +234,9 @@ impl Calls {
 pub(crate) struct Complaints(Arc<Mutex<Vec<String>>>);
 
 impl Complaints {
-    pub(crate) fn add(&self, what: String) {
-        eprintln!("\nwrong: {what}");
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(what);
+    pub(crate) fn add(&self, message: String) {
+        eprintln!("\nwrong: {message}");
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(message);
     }
 
     pub(crate) fn all(&self) -> Vec<String> {

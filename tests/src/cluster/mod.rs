@@ -18,7 +18,7 @@ pub use config::NodePorts;
 use crate::wait::eventually;
 
 /// The maximum time for a node to start on a busy machine, including the replay of its log.
-const START: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The environment variable that names the directory in which a node records its applied entries. Must match the
 /// constant in `muster-server`.
@@ -29,17 +29,17 @@ pub const RECORD_APPLIED: &str = "MUSTER_RECORD_APPLIED";
 /// Cargo provides a binary's path only to the tests of its own package, so the binary is located relative to the test
 /// executable.
 pub fn binary() -> PathBuf {
-    beside("muster").unwrap_or_else(|missing| {
+    find_binary("muster").unwrap_or_else(|missing| {
         panic!("{missing}; build it first: cargo build --release -p muster (scripts/test does)")
     })
 }
 
 /// Returns the path of the binary with failpoints, or an error that explains how to build it.
 pub(crate) fn binary_with_failpoints() -> Result<PathBuf, String> {
-    beside("muster-failpoints").map_err(|missing| format!("{missing}; scripts/failpoints builds it"))
+    find_binary("muster-failpoints").map_err(|missing| format!("{missing}; scripts/failpoints builds it"))
 }
 
-fn beside(name: &str) -> Result<PathBuf, String> {
+fn find_binary(name: &str) -> Result<PathBuf, String> {
     // Use another build, such as an earlier release, to check that a new test fails on it.
     if let Some(folder) = std::env::var_os("MUSTER_PROGRAMS") {
         return Ok(Path::new(&folder).join(name));
@@ -53,7 +53,7 @@ fn beside(name: &str) -> Result<PathBuf, String> {
 }
 
 /// Creates a command that runs `program` with a limit on open files. A shell sets the limit and then calls `exec`.
-fn limited(program: &Path, files_max: Option<u32>) -> Command {
+fn command_with_file_limit(program: &Path, files_max: Option<u32>) -> Command {
     let Some(max) = files_max else {
         return Command::new(program);
     };
@@ -140,12 +140,12 @@ impl Cluster {
             failpoints: None,
         };
         for own in nodes {
-            cluster.place(*own, nodes, &dial(own.id));
+            cluster.add_process(*own, nodes, &dial(own.id));
         }
         cluster
     }
 
-    fn place(&mut self, own: NodePorts, nodes: &[NodePorts], dial: &[(u64, String)]) {
+    fn add_process(&mut self, own: NodePorts, nodes: &[NodePorts], dial: &[(u64, String)]) {
         self.processes.push(Process {
             ports: own,
             config: config::write(&self.path, own.id, nodes, dial, &self.tables),
@@ -160,7 +160,7 @@ impl Cluster {
     /// Prepares another three-node cluster in a subdirectory of this cluster's directory, without starting it. Its
     /// files are removed together with this cluster's.
     #[must_use]
-    pub fn prepare_beside(&self, name: &str, tables: &str) -> Self {
+    pub fn prepare_nested(&self, name: &str, tables: &str) -> Self {
         let path = self.path.join(name);
         std::fs::create_dir(&path).expect("a new directory");
         Self::prepare_in(&path, &NodePorts::choose(3), tables, |_| Vec::new())
@@ -286,7 +286,7 @@ impl Cluster {
     }
 
     /// Scrapes a node's Prometheus metrics. Returns `None` if the node does not respond.
-    pub async fn figures(&self, id: u64) -> Option<String> {
+    pub async fn metrics(&self, id: u64) -> Option<String> {
         let port = self.process(id).ports.metrics;
         let mut stream = TcpStream::connect(("127.0.0.1", port)).await.ok()?;
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.ok()?;
@@ -345,7 +345,7 @@ impl Cluster {
             .append(true)
             .open(&process.log)
             .expect("a log file");
-        let child = limited(&program, process.files_max)
+        let child = command_with_file_limit(&program, process.files_max)
             .envs(armed)
             .arg("server")
             .arg("--config")
@@ -410,7 +410,7 @@ impl Cluster {
     pub async fn terminate(&mut self, id: u64) -> Option<i32> {
         self.signal(id, "TERM");
         let mut child = self.process_mut(id).child.take().expect("the node runs");
-        let status = eventually("a node ends after SIGTERM", START, || {
+        let status = eventually("a node ends after SIGTERM", START_TIMEOUT, || {
             let ended = child.try_wait().expect("a child of ours");
             async move { ended }
         });
@@ -450,7 +450,7 @@ impl Cluster {
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
             .kill_on_drop(true);
-        let output = tokio::time::timeout(START, command.output()).await;
+        let output = tokio::time::timeout(START_TIMEOUT, command.output()).await;
         let output = output
             .expect("a node that cannot start ends")
             .expect("the muster binary starts");
@@ -472,7 +472,7 @@ impl Cluster {
 
     /// Waits for a leader that a majority of the nodes follows, and returns its id.
     pub async fn leader(&self) -> u64 {
-        eventually("a leader", START, || async {
+        eventually("a leader", START_TIMEOUT, || async {
             let mut seen = Vec::new();
             for id in self.ids() {
                 seen.extend(
@@ -498,7 +498,7 @@ impl Cluster {
     /// Waits until all nodes have applied the same index, and asserts that their state hashes are equal.
     pub async fn agree(&self) {
         let ids = self.ids();
-        let hashes = eventually("all nodes at one index", START, || async {
+        let hashes = eventually("all nodes at one index", START_TIMEOUT, || async {
             let mut states = Vec::new();
             for id in &ids {
                 let status = self.status(*id).await?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Cluster, Exit, NodePorts, START};
+use super::{Cluster, Exit, NodePorts, START_TIMEOUT};
 use crate::wait::eventually;
 
 impl Cluster {
@@ -18,7 +18,7 @@ impl Cluster {
     pub fn prepare_node_with(&mut self, own: NodePorts, members: &[NodePorts], dial: &[(u64, String)]) {
         let mut nodes = members.to_vec();
         nodes.push(own);
-        self.place(own, &nodes, dial);
+        self.add_process(own, &nodes, dial);
     }
 
     /// Starts a node that joins with a token. The token remains in its environment for later starts.
@@ -60,7 +60,7 @@ impl Cluster {
 
     /// Waits until a node exits on its own.
     pub async fn exit(&mut self, id: u64) -> Exit {
-        self.exit_within(id, START).await
+        self.exit_within(id, START_TIMEOUT).await
     }
 
     /// Like `exit`, but with the timeout `limit`.

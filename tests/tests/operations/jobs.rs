@@ -95,31 +95,39 @@ async fn api_key_actions_are_attributed_and_limited_to_its_tenant() {
     )
     .await;
     node.enqueue([json!({ "kind": "theirs" })]).await;
-    cluster.muster("tenant create shop").await.good();
+    cluster.muster("tenant create shop").await.assert_success();
     let created = cluster
         .muster("key create --tenant shop --role tenant-admin --name checkout")
         .await
-        .good();
+        .assert_success();
     let environment = [("MUSTER_ADDRESS", &*address), ("MUSTER_KEY", created.stdout.trim())];
     let run = async |line: &str| muster(&line.split(' ').collect::<Vec<_>>(), &environment).await;
 
-    let id = run("job enqueue mail").await.good().stdout.trim().to_owned();
-    assert!(run(&format!("job get {id}")).await.good().stdout.contains("checkout"));
-    run("queue pause default").await.good();
-    assert!(run("queue list").await.good().stdout.contains("checkout"));
+    let id = run("job enqueue mail").await.assert_success().stdout.trim().to_owned();
+    assert!(
+        run(&format!("job get {id}"))
+            .await
+            .assert_success()
+            .stdout
+            .contains("checkout")
+    );
+    run("queue pause default").await.assert_success();
+    assert!(run("queue list").await.assert_success().stdout.contains("checkout"));
     for line in ["stats --by kind", "usage", "alert list"] {
-        assert!(!run(line).await.good().stdout.contains("theirs"), "{line}");
+        assert!(!run(line).await.assert_success().stdout.contains("theirs"), "{line}");
         assert!(
             cluster
                 .muster(&format!("{line} --all-tenants"))
                 .await
-                .good()
+                .assert_success()
                 .stdout
                 .contains("theirs"),
             "{line}"
         );
-        run(&format!("{line} --all-tenants")).await.bad(&["right"]);
+        run(&format!("{line} --all-tenants")).await.assert_failure(&["right"]);
     }
-    run("rollout promote --kind mail --all-tenants").await.bad(&["right"]);
-    run("usage set-prices --slot-hour 1").await.bad(&["right"]);
+    run("rollout promote --kind mail --all-tenants")
+        .await
+        .assert_failure(&["right"]);
+    run("usage set-prices --slot-hour 1").await.assert_failure(&["right"]);
 }

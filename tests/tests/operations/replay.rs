@@ -149,5 +149,5 @@ async fn replay_command_fails_if_jobs_are_purged_before_replay() {
         advance(&server, 60 * MINUTE).await;
     };
     let (ran, ()) = tokio::join!(command, purge);
-    ran.bad(&["4 of 5 counted job(s) left the history"]);
+    ran.assert_failure(&["4 of 5 counted job(s) left the history"]);
 }

@@ -1,6 +1,6 @@
 //! Rollouts with polling workers.
 
-use muster_tests::{Ran, muster};
+use muster_tests::{CommandOutput, muster};
 
 use super::*;
 
@@ -68,9 +68,11 @@ async fn a_failing_canary_is_rolled_back_and_its_successor_is_promoted() {
 }
 
 impl Node {
-    async fn muster(&self, line: &str) -> Ran {
+    async fn muster(&self, line: &str) -> CommandOutput {
         let arguments: Vec<_> = line.split(' ').collect();
-        muster(&arguments, &[("MUSTER_ADDRESS", &self.0)]).await.good()
+        muster(&arguments, &[("MUSTER_ADDRESS", &self.0)])
+            .await
+            .assert_success()
     }
 }
 

@@ -132,7 +132,7 @@ async fn metered(cluster: &Cluster, ids: &[u64]) -> Vec<(u64, u64)> {
 async fn usage_is_exact_across_a_failover_a_restart_and_a_restore() {
     let dir = tempfile::tempdir().unwrap();
     let key = dir.path().join("nodes.key").display().to_string();
-    muster(&["backup", "keygen", &key], &[]).await.good();
+    muster(&["backup", "keygen", &key], &[]).await.assert_success();
     let url = dir.path().join("backups").display().to_string();
     let tables = format!("\n[backup]\nurl = \"{url}\"\nsign_key = \"{key}\"\ninterval = \"0s\"\n");
     let mut cluster = Cluster::start_with(&tables).await;
@@ -152,13 +152,13 @@ async fn usage_is_exact_across_a_failover_a_restart_and_a_restore() {
     cluster.agree().await;
     assert_eq!(metered(&cluster, &cluster.ids()).await, [(10, 10); 3]);
 
-    cluster.muster("backup create").await.good();
+    cluster.muster("backup create").await.assert_success();
     cluster.kill_all();
-    let mut restored = cluster.prepare_beside("restored", &tables);
+    let mut restored = cluster.prepare_nested("restored", &tables);
     let file = restored.config_file(1).display().to_string();
     muster(&["backup", "restore", "--all-nodes", "--config", &file], &[])
         .await
-        .good();
+        .assert_success();
     restored.start_all();
     work(&restored).await;
     restored.agree().await;

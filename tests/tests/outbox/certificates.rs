@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 
 use muster_bench::Postgres;
-use muster_tests::{Ran, free_ports, muster};
+use muster_tests::{CommandOutput, free_ports, muster};
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 
@@ -61,7 +61,7 @@ impl Server {
         postgres.write_file("postgresql.auto.conf", "fsync = off").unwrap();
         postgres.write_file("pg_hba.conf", ACCESS).unwrap();
         postgres.start().await.unwrap();
-        let schema = muster(&["outbox", "schema"], &[]).await.good().stdout;
+        let schema = muster(&["outbox", "schema"], &[]).await.assert_success().stdout;
         let statements = schema + "CREATE USER certified IN ROLE postgres";
         let connection = postgres.connect().await.unwrap();
         connection.client.batch_execute(&statements).await.unwrap();
@@ -106,7 +106,7 @@ impl Server {
     }
 }
 
-async fn outbox(command: &str, url: &str, options: &[&str]) -> Ran {
+async fn outbox(command: &str, url: &str, options: &[&str]) -> CommandOutput {
     let arguments = [&["outbox", command, "--database", url], options].concat();
     muster(&arguments, &[("MUSTER_ADDRESS", "127.0.0.1:1")]).await
 }
@@ -184,7 +184,9 @@ async fn weaker_ssl_modes_follow_libpq_only_with_flag() {
     ] {
         let url = server.url("other.test", query);
         server.compare(&url, &libpq, accepted).await;
-        outbox("list", &url, &[]).await.bad(&["invalid peer certificate"]);
+        outbox("list", &url, &[])
+            .await
+            .assert_failure(&["invalid peer certificate"]);
     }
 }
 
@@ -192,14 +194,14 @@ async fn weaker_ssl_modes_follow_libpq_only_with_flag() {
 async fn relay_exits_and_suggests_fix_for_wrong_tls_setting() {
     let mut server = Server::start().await;
     let url = server.url("db.shop.test", "sslmode=require");
-    outbox("relay", &url, &[]).await.bad(&["sslmode=disable"]);
+    outbox("relay", &url, &[]).await.assert_failure(&["sslmode=disable"]);
     server.present("renamed", "").await;
     for (host, root, remedy) in [
         ("other.test", "impostor", "set sslrootcert"),
         ("db.shop.test", "ca", "--libpq-sslmode"),
     ] {
         let url = server.url(host, &format!("sslmode=verify-ca&sslrootcert=~/{root}.crt"));
-        outbox("relay", &url, &[]).await.bad(&[remedy]);
+        outbox("relay", &url, &[]).await.assert_failure(&[remedy]);
     }
 }
 
@@ -215,7 +217,7 @@ async fn libpq_parameters_are_accepted_or_named_in_the_error() {
         ("connect_timeout", "soon"),
     ] {
         let url = server.url("db.shop.test", &format!("{name}={value}"));
-        outbox("list", &url, &[]).await.bad(&[name]);
+        outbox("list", &url, &[]).await.assert_failure(&[name]);
     }
 }
 

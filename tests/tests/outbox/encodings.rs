@@ -19,8 +19,14 @@ async fn create_database(outbox: &Outbox, encoding: &str) -> String {
 async fn relay_around(outbox: &Outbox, encoding: &str, rows: &str) -> BTreeMap<String, String> {
     let url = create_database(outbox, encoding).await;
     let database = Database::parse(&url).unwrap().connect().await.unwrap();
-    outbox.cluster.muster(&format!("tenant create {encoding}")).await.good();
-    let schema = muster(&["outbox", "schema", "--tenant", encoding], &[]).await.good();
+    outbox
+        .cluster
+        .muster(&format!("tenant create {encoding}"))
+        .await
+        .assert_success();
+    let schema = muster(&["outbox", "schema", "--tenant", encoding], &[])
+        .await
+        .assert_success();
     let valid = |first: u32| {
         format!(
             r#"INSERT INTO muster_outbox (kind, ordering_key, payload, options)
@@ -118,6 +124,6 @@ async fn extreme_values_do_not_stop_the_relay() {
         assert_ordered(&all_jobs(&outbox.cluster.client().await).await),
         [1, 2, 3]
     );
-    assert_eq!(outbox.command("list").await.good().stdout.lines().count(), 7);
+    assert_eq!(outbox.command("list").await.assert_success().stdout.lines().count(), 7);
     assert!(!relay.log().contains("the database"), "{}", relay.log());
 }

@@ -64,5 +64,7 @@ async fn fail_over(processes: &str) {
     assert!(relay.is_active().await);
     let jobs = all_jobs(&outbox.cluster.client().await).await;
     assert_eq!(assert_ordered(&jobs), (1..=20).collect::<Vec<_>>());
-    muster(&["outbox", "list", "--database", &url], &[]).await.good();
+    muster(&["outbox", "list", "--database", &url], &[])
+        .await
+        .assert_success();
 }

@@ -204,7 +204,7 @@ async fn a_row_that_is_unconfirmed_for_a_day_is_set_aside() {
     outbox
         .command(&format!("retry {}", listed[0]["id"].as_str().unwrap()))
         .await
-        .good();
+        .assert_success();
     outbox.relayed("true").await;
     assert_eq!(outbox.count("muster_outbox").await, 0);
     assert_eq!(all_jobs(&client).await.len(), 3);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use muster_bench::Postgres;
 use muster_client::{Client, JobInfo, ListJobs};
 use muster_outbox::Connection;
-use muster_tests::{Cluster, Ran, binary, eventually, free_ports, muster};
+use muster_tests::{Cluster, CommandOutput, binary, eventually, free_ports, muster};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 pub const WAIT: Duration = Duration::from_mins(1);
@@ -38,7 +38,7 @@ impl Outbox {
             cluster,
             postgres,
         };
-        let schema = muster(&["outbox", "schema"], &[]).await.good().stdout;
+        let schema = muster(&["outbox", "schema"], &[]).await.assert_success().stdout;
         outbox.sql(&schema).await;
         outbox
     }
@@ -75,7 +75,7 @@ impl Outbox {
     }
 
     /// Runs a `muster outbox` command.
-    pub async fn command(&self, line: &str) -> Ran {
+    pub async fn command(&self, line: &str) -> CommandOutput {
         let words: Vec<_> = ["outbox"].into_iter().chain(line.split(' ')).collect();
         muster(&words, &[("MUSTER_OUTBOX_DATABASE", &self.postgres.url("postgres"))]).await
     }

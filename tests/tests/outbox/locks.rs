@@ -6,7 +6,7 @@ use crate::harness::{Outbox, all_jobs, assert_ordered};
 async fn a_locked_row_blocks_no_other_row() {
     let outbox = Outbox::start().await;
     let client = outbox.cluster.client().await;
-    outbox.cluster.muster("tenant create other").await.good();
+    outbox.cluster.muster("tenant create other").await.assert_success();
     outbox.insert_ordered("default", 1, 2, 1).await;
     outbox
         .sql("INSERT INTO muster_outbox (kind) VALUES ('not a name')")

@@ -100,7 +100,9 @@ async fn a_pooler_that_shares_sessions_is_rejected_before_any_session_changes() 
         // The other commands do not need a dedicated session.
         for line in ["outbox list", "outbox retry --all", "outbox discard --all"] {
             let words: Vec<_> = line.split(' ').collect();
-            muster(&words, &[("MUSTER_OUTBOX_DATABASE", &pooler.url)]).await.good();
+            muster(&words, &[("MUSTER_OUTBOX_DATABASE", &pooler.url)])
+                .await
+                .assert_success();
         }
         assert_eq!(pooler.sessions(size).await, before, "{settings}");
         assert_eq!(outbox.count("pg_locks WHERE locktype = 'advisory'").await, 0);

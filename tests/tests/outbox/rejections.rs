@@ -12,7 +12,7 @@ async fn rejected_rows_are_set_aside_and_block_no_others() {
         .cluster
         .muster("tenant create tiny --bytes-max 1KiB")
         .await
-        .good();
+        .assert_success();
     outbox.insert_ordered("default", 1, 50, 1).await;
     outbox
         .sql(
@@ -54,15 +54,15 @@ async fn rejected_rows_are_set_aside_and_block_no_others() {
         .metric_reaches("muster_outbox_set_aside_rows", |rows| rows > 7.0)
         .await;
 
-    outbox.cluster.muster("tenant create later").await.good();
-    let retried = outbox.command("retry --reason TENANT_NOT_FOUND").await.good();
+    outbox.cluster.muster("tenant create later").await.assert_success();
+    let retried = outbox.command("retry --reason TENANT_NOT_FOUND").await.assert_success();
     assert_eq!(retried.stdout, "1 row retried\n");
     outbox.relayed("true").await;
     let jobs = all_jobs(&client.with_tenant("later").unwrap()).await;
     assert_eq!(jobs[0].id, text(&rows["early"]["id"]));
 
     let discard = format!("discard {}", text(&rows["typo"]["id"]));
-    outbox.command(&discard).await.good();
+    outbox.command(&discard).await.assert_success();
     assert_eq!(outbox.command(&discard).await.code, Some(3));
     let discarded = outbox.command("discard --all --tenant tiny -o json").await.json();
     assert_eq!(discarded["discarded"], 1);
@@ -83,7 +83,7 @@ async fn temporary_errors_delay_one_tenant_and_preserve_its_order() {
         "tenant create unpaid",
         "tenant suspend unpaid",
     ] {
-        outbox.cluster.muster(line).await.good();
+        outbox.cluster.muster(line).await.assert_success();
     }
     // The second row exceeds the quota, but the small rows behind it would fit, including those in the next batch.
     outbox.insert_ordered("full", 1, 2_000, 1).await;
@@ -110,8 +110,12 @@ async fn temporary_errors_delay_one_tenant_and_preserve_its_order() {
     // A definite rejection does not start the 24-hour window.
     assert_eq!(outbox.count("muster_outbox WHERE sent_at IS NULL").await, 7_999);
 
-    outbox.cluster.muster("tenant set full --bytes-max none").await.good();
-    outbox.cluster.muster("tenant resume unpaid").await.good();
+    outbox
+        .cluster
+        .muster("tenant set full --bytes-max none")
+        .await
+        .assert_success();
+    outbox.cluster.muster("tenant resume unpaid").await.assert_success();
     outbox.relayed("true").await;
     for (tenant, last) in [("default", 10), ("full", 2_000), ("slow", 4_000), ("unpaid", 6_000)] {
         assert_eq!(numbers(tenant).await, (1..=last).collect::<Vec<_>>(), "{tenant}");

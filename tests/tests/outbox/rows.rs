@@ -49,9 +49,9 @@ async fn committed_rows_become_jobs_even_if_they_commit_out_of_order() {
 async fn columns_and_options_describe_the_job() {
     let outbox = Outbox::start().await;
     let client = outbox.cluster.client().await;
-    outbox.cluster.muster("tenant create shop").await.good();
+    outbox.cluster.muster("tenant create shop").await.assert_success();
     let arguments = ["outbox", "schema", "--table", "app.order", "--tenant", "shop"];
-    let schema = muster(&arguments, &[]).await.good().stdout;
+    let schema = muster(&arguments, &[]).await.assert_success().stdout;
     // The schema can be applied twice.
     outbox.sql(&format!("CREATE SCHEMA app; {schema} {schema}")).await;
     let relay = format!(

@@ -18,7 +18,7 @@ async fn the_schema_of_release_0_3_works_and_can_be_upgraded() {
     drop(relay);
 
     outbox
-        .sql(&muster(&["outbox", "schema"], &[]).await.good().stdout)
+        .sql(&muster(&["outbox", "schema"], &[]).await.assert_success().stdout)
         .await;
     let disabled = "pg_trigger WHERE tgname = 'notify_relay' AND tgenabled = 'D'";
     assert_eq!(outbox.count(disabled).await, 1);

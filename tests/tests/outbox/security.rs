@@ -21,7 +21,10 @@ async fn the_relay_uses_tls_and_least_privilege_and_never_prints_secrets() {
         "tls issue 3 --host 127.0.0.1",
         "tls issue --client relay",
     ] {
-        cluster.muster_beside(&line.split(' ').collect::<Vec<_>>()).await.good();
+        cluster
+            .muster_in_dir(&line.split(' ').collect::<Vec<_>>())
+            .await
+            .assert_success();
     }
     let dir = cluster.path().to_owned();
     let path = |name: &str| dir.join(name).display().to_string();
@@ -48,17 +51,17 @@ async fn the_relay_uses_tls_and_least_privilege_and_never_prints_secrets() {
         .await;
     let admin = eventually("an administrator key", WAIT, || async {
         let arguments = ["admin", "init", "--config", outbox.cluster.config_file(1).to_str()?];
-        let ran = outbox.cluster.muster_beside(&arguments).await;
+        let ran = outbox.cluster.muster_in_dir(&arguments).await;
         (ran.code == Some(0)).then_some(ran.stdout)
     })
     .await;
     let (address, ca) = (format!("https://{}", outbox.cluster.api(1)), path("tls/ca.pem"));
     let environment = |key| [("MUSTER_ADDRESS", &*address), ("MUSTER_CA", &*ca), ("MUSTER_KEY", key)];
     let as_admin = async |line: &str| muster(&line.split(' ').collect::<Vec<_>>(), &environment(admin.trim())).await;
-    as_admin("tenant create other").await.good();
+    as_admin("tenant create other").await.assert_success();
     let key = as_admin("key create --tenant default --role producer")
         .await
-        .good()
+        .assert_success()
         .stdout;
     let url = |user: &str, ca: &str| {
         let (certificate, key) = (path("tls/client-relay.pem"), path("tls/client-relay.key"));
@@ -81,7 +84,9 @@ async fn the_relay_uses_tls_and_least_privilege_and_never_prints_secrets() {
         (wrong_name, "not valid for name"),
         (plain_text.clone(), "no encryption"),
     ] {
-        let ran = muster(&["outbox", "list", "--database", &url], &[]).await.bad(&[error]);
+        let ran = muster(&["outbox", "list", "--database", &url], &[])
+            .await
+            .assert_failure(&[error]);
         assert!(!ran.stderr.contains(PASSWORD), "{ran:?}");
     }
     let help = muster(
@@ -89,7 +94,7 @@ async fn the_relay_uses_tls_and_least_privilege_and_never_prints_secrets() {
         &[("MUSTER_OUTBOX_DATABASE", &plain_text)],
     )
     .await;
-    assert!(!help.good().stdout.contains(PASSWORD));
+    assert!(!help.assert_success().stdout.contains(PASSWORD));
     let mut misconfigured = outbox.relay_with(&plain_text, &environment(key.trim()));
     assert_eq!(misconfigured.exit_code().await, Some(1));
     let missing = as_admin(&format!(
@@ -97,7 +102,7 @@ async fn the_relay_uses_tls_and_least_privilege_and_never_prints_secrets() {
         outbox.postgres.url("postgres")
     ))
     .await;
-    missing.bad(&["missing", "muster outbox schema"]);
+    missing.assert_failure(&["missing", "muster outbox schema"]);
 
     // Rows wait, and are not set aside, while the relay's key is invalid.
     let invalid = outbox.relay_with(&url(&user, "tls/ca.pem"), &environment("mst_invalid"));
@@ -113,7 +118,7 @@ async fn the_relay_uses_tls_and_least_privilege_and_never_prints_secrets() {
     assert_eq!(
         as_admin("job list -o json")
             .await
-            .good()
+            .assert_success()
             .stdout
             .matches("\"mail\"")
             .count(),

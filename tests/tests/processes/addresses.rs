@@ -81,7 +81,7 @@ async fn clients_work_when_the_advertised_addresses_are_unreachable() {
         assert_eq!(client.get(job.id).await.unwrap().kind, "mail");
         assert_eq!(client.addresses().len(), if discovery { 4 } else { 1 });
     }
-    let status = cluster.muster("cluster status --no-discovery").await.good();
+    let status = cluster.muster("cluster status --no-discovery").await.assert_success();
     assert!(
         status.stdout.contains(&format!("localhost:{}", closed[2])),
         "{}",
@@ -92,28 +92,33 @@ async fn clients_work_when_the_advertised_addresses_are_unreachable() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn address_errors_name_the_setting_and_the_fix() {
     let cluster = Cluster::prepare("[tls]\n");
-    cluster.muster_beside(&["tls", "init"]).await.good();
+    cluster.muster_in_dir(&["tls", "init"]).await.assert_success();
     cluster
-        .muster_beside(&["tls", "issue", "1", "--host", "127.0.0.1"])
+        .muster_in_dir(&["tls", "issue", "1", "--host", "127.0.0.1"])
         .await
-        .good();
+        .assert_success();
     let check = async |config: String| {
         std::fs::write(cluster.path().join("check.toml"), config).unwrap();
         cluster
-            .muster_beside(&["server", "--config", "check.toml", "--node", "1", "--check"])
+            .muster_in_dir(&["server", "--config", "check.toml", "--node", "1", "--check"])
             .await
     };
     let config = cluster.config_of(1);
-    check(config.clone()).await.good();
+    check(config.clone()).await.assert_success();
 
     let named = config.replace("api = \"127.0.0.1", "api = \"localhost");
     check(named)
         .await
-        .bad(&["api of node 1", "muster tls issue 1 --host localhost"]);
+        .assert_failure(&["api of node 1", "muster tls issue 1 --host localhost"]);
     let mistyped = config.replace(&cluster.peer(2), "node 2:7101");
-    check(mistyped).await.bad(&["peer", "node 2:7101", "a host and port"]);
+    check(mistyped)
+        .await
+        .assert_failure(&["peer", "node 2:7101", "a host and port"]);
 
     let _taken = std::net::TcpListener::bind(cluster.peer(1)).unwrap();
     let start = ["server", "--config", "cluster-1.toml", "--node", "1"];
-    cluster.muster_beside(&start).await.bad(&["in use", "change peer"]);
+    cluster
+        .muster_in_dir(&start)
+        .await
+        .assert_failure(&["in use", "change peer"]);
 }

@@ -48,10 +48,10 @@ async fn retry_does_not_undo_later_change_by_another_client() {
     service.pause_queue(request(first, pause("mail"))).await.unwrap();
     assert!(!is_paused(&cluster, "mail").await, "the repeat undid the resume");
     // A request id cannot be reused for a different request.
-    let refused = service.pause_queue(request(first, pause("news"))).await.unwrap_err();
-    assert_eq!(refused.code(), Code::AlreadyExists, "{refused}");
-    let refused = service.pause_queue(request("mail-1", pause("news"))).await.unwrap_err();
-    assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
+    let rejected = service.pause_queue(request(first, pause("news"))).await.unwrap_err();
+    assert_eq!(rejected.code(), Code::AlreadyExists, "{rejected}");
+    let rejected = service.pause_queue(request("mail-1", pause("news"))).await.unwrap_err();
+    assert_eq!(rejected.code(), Code::InvalidArgument, "{rejected}");
     // The same request with a new id is a new command.
     let second = "0195f0e2-7c1e-7000-8000-000000000002";
     service.pause_queue(request(second, pause("mail"))).await.unwrap();

@@ -23,7 +23,7 @@ async fn enqueue(client: &Client, count: usize) -> Vec<JobId> {
 
 /// Waits until a new cluster has activated its feature level on all nodes. State hashes are compared only from then on,
 /// and activation resets the hash, which would erase a difference introduced earlier.
-async fn compares(cluster: &mut Cluster, client: &Client) {
+async fn wait_for_hash_comparison(cluster: &mut Cluster, client: &Client) {
     eventually("the level of the new cluster", LONG, || async {
         let info = client.upgrade_info().await.ok()?;
         (info.level == LEVEL_MAX).then_some(())
@@ -66,7 +66,7 @@ async fn divergent_node_exits_and_can_be_rebuilt() {
         let mut cluster = Cluster::start_with(tables).await;
         let client = cluster.client().await;
         let mut ids = enqueue(&client, 50).await;
-        compares(&mut cluster, &client).await;
+        wait_for_hash_comparison(&mut cluster, &client).await;
         let victim = if leads {
             cluster.leader().await
         } else {
@@ -93,7 +93,7 @@ async fn divergent_node_exits_and_can_be_rebuilt() {
             "{exit:?}"
         );
         let rebuilt = cluster
-            .muster_beside(&[
+            .muster_in_dir(&[
                 "node",
                 "rebuild",
                 "--config",
@@ -121,7 +121,7 @@ async fn divergence_without_majority_is_logged_and_stops_no_node() {
     let mut cluster = Cluster::start_with("\n[store]\nflush_interval = \"200ms\"\n").await;
     let client = cluster.client().await;
     enqueue(&client, 20).await;
-    compares(&mut cluster, &client).await;
+    wait_for_hash_comparison(&mut cluster, &client).await;
     let (victim, third) = {
         let leader = cluster.leader().await;
         let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).collect();

@@ -15,13 +15,13 @@ use tokio::process::{Child, Command};
 const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_secs(40);
 
-/// Returns a `[backup]` table for the repository at `url`, followed by the settings in `more`. Generates the signing
+/// Returns a `[backup]` table for the repository at `url`, followed by the settings in `wait_for_more`. Generates the signing
 /// key in `dir` if it does not exist yet.
 async fn table(dir: &Path, url: &str, more: &str) -> String {
     let key = dir.join("backup.key");
     if !key.exists() {
-        let made = muster(&["backup", "keygen", &text(&key)], &[]).await;
-        assert_eq!(made.code, Some(0), "{}", made.stderr);
+        let generated = muster(&["backup", "keygen", &text(&key)], &[]).await;
+        assert_eq!(generated.code, Some(0), "{}", generated.stderr);
     }
     format!(
         "\n[backup]\nurl = \"{url}\"\nsign_key = \"{}\"\ninterval = \"0s\"\narchive_interval = \"200ms\"\n{more}",
@@ -55,19 +55,19 @@ fn job(kind: &str) -> RawJob {
 
 /// Producers that enqueue jobs until they are stopped, and record the acknowledged ids.
 struct Load {
-    over: Arc<AtomicBool>,
+    stopped: Arc<AtomicBool>,
     count: Arc<AtomicUsize>,
     callers: Vec<tokio::task::JoinHandle<BTreeSet<String>>>,
 }
 
 impl Load {
     fn start(client: &Client, callers: usize) -> Self {
-        let (over, count) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+        let (stopped, count) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
         let caller = |_| {
-            let (client, over, count) = (client.clone(), over.clone(), count.clone());
+            let (client, stopped, count) = (client.clone(), stopped.clone(), count.clone());
             tokio::spawn(async move {
                 let mut ids = BTreeSet::new();
-                while !over.load(Ordering::Relaxed) {
+                while !stopped.load(Ordering::Relaxed) {
                     let enqueued = client.enqueue_raw(job("load"), Enqueue::new()).await;
                     ids.insert(enqueued.expect("done within 30 s").id.to_string());
                     count.fetch_add(1, Ordering::Relaxed);
@@ -76,10 +76,14 @@ impl Load {
             })
         };
         let callers = (0..callers).map(caller).collect();
-        Self { over, count, callers }
+        Self {
+            stopped,
+            count,
+            callers,
+        }
     }
 
-    async fn more(&self, jobs: usize) {
+    async fn wait_for_more(&self, jobs: usize) {
         let until = self.count.load(Ordering::Relaxed) + jobs;
         eventually("the load goes on", LONG, || async {
             (self.count.load(Ordering::Relaxed) >= until).then_some(())
@@ -88,7 +92,7 @@ impl Load {
     }
 
     async fn stop(self) -> BTreeSet<String> {
-        self.over.store(true, Ordering::Relaxed);
+        self.stopped.store(true, Ordering::Relaxed);
         let mut ids = BTreeSet::new();
         for caller in self.callers {
             ids.extend(caller.await.unwrap());
@@ -149,8 +153,8 @@ fn create(cluster: &Cluster, id: u64) -> Child {
         .unwrap()
 }
 
-async fn created(making: Child) -> serde_json::Value {
-    let output = tokio::time::timeout(LONG, making.wait_with_output())
+async fn created(backup_process: Child) -> serde_json::Value {
+    let output = tokio::time::timeout(LONG, backup_process.wait_with_output())
         .await
         .unwrap()
         .unwrap();
@@ -169,26 +173,26 @@ async fn restore_reproduces_exact_cluster_state() {
     old.leader().await;
     let client = old.client().await;
     let load = Load::start(&client, 8);
-    load.more(500).await;
+    load.wait_for_more(500).await;
     let at = old.leader().await;
     let first = created(create(&old, at)).await;
-    load.more(500).await;
+    load.wait_for_more(500).await;
     // Kill the leader, which archives the log. The new leader continues from the end of the archive.
     old.kill(at);
-    load.more(500).await;
+    load.wait_for_more(500).await;
     old.start_node(at);
     let leader = old.leader().await;
     // Kill the leader while it is creating a backup.
-    let making = create(&old, leader);
+    let backup_process = create(&old, leader);
     eventually("the backup has begun", LONG, || async {
         let running = old.log(leader).contains("backup completed") || running(dir.path());
         running.then_some(())
     })
     .await;
     old.kill(leader);
-    let interrupted = making.wait_with_output().await.unwrap();
+    let interrupted = backup_process.wait_with_output().await.unwrap();
     old.start_node(leader);
-    load.more(500).await;
+    load.wait_for_more(500).await;
     // One job is running at the restore point.
     let held = client.enqueue_raw(job("held"), Enqueue::new()).await.unwrap();
     let mut worker = hold(&old.address(old.leader().await)).await;
@@ -196,7 +200,7 @@ async fn restore_reproduces_exact_cluster_state() {
     assert_eq!(lease.id, held.id.to_string());
     let mut ids = load.stop().await;
     ids.insert(held.id.to_string());
-    worker.fall_silent();
+    worker.stop_heartbeats();
     let (index, state_hash) = settled(&old).await;
     archived(&client, index).await;
 
@@ -204,16 +208,16 @@ async fn restore_reproduces_exact_cluster_state() {
     let list = muster(&["backup", "list", "-o", "json", "--config", &file], &[])
         .await
         .json();
-    let whole = list[0]["backups"].as_array().unwrap().len();
+    let complete = list[0]["backups"].as_array().unwrap().len();
     let expected = 1 + usize::from(interrupted.status.success());
-    assert_eq!(whole, expected, "a backup that was interrupted is not there: {list}");
+    assert_eq!(complete, expected, "a backup that was interrupted is not there: {list}");
     let id = first["id"].as_str().unwrap();
     let verified = muster(&["backup", "verify", id, "-o", "json", "--config", &file], &[])
         .await
         .json();
     assert!(verified["reaches_index"].as_u64().unwrap() >= index, "{verified}");
 
-    let mut new = old.prepare_beside("new", &table);
+    let mut new = old.prepare_nested("new", &table);
     let file = text(new.config_file(1));
     let index_text = index.to_string();
     let restore = [
@@ -334,12 +338,12 @@ async fn client_disconnect_aborts_backup() {
             .await
             .unwrap();
     }
-    let mut making = create(&cluster, leader);
+    let mut backup_process = create(&cluster, leader);
     eventually("the backup has begun", LONG, || async {
         running(dir.path()).then_some(())
     })
     .await;
-    making.kill().await.unwrap();
+    backup_process.kill().await.unwrap();
     eventually("the backup is given up", LONG, || async {
         (!running(dir.path())).then_some(())
     })
@@ -361,32 +365,32 @@ async fn missing_backup_configuration_is_reported() {
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let address = cluster.address(leader);
-    let refused = muster(&["backup", "create", "-o", "json", "--address", &address], &[]).await;
-    assert_eq!(refused.code, Some(1), "{refused:?}");
-    let error: serde_json::Value = serde_json::from_str(&refused.stderr).unwrap();
+    let rejected = muster(&["backup", "create", "-o", "json", "--address", &address], &[]).await;
+    assert_eq!(rejected.code, Some(1), "{rejected:?}");
+    let error: serde_json::Value = serde_json::from_str(&rejected.stderr).unwrap();
     assert_eq!(error["error"]["reason"], "BACKUPS_NOT_CONFIGURED");
     let status = muster(&["backup", "status", "-o", "json", "--address", &address], &[])
         .await
         .json();
     assert!(status["location"].is_null());
     let file = text(cluster.config_file(1));
-    let nowhere = muster(&["backup", "list", "--config", &file], &[]).await;
+    let without_url = muster(&["backup", "list", "--config", &file], &[]).await;
     assert!(
-        nowhere.code == Some(2) && nowhere.stderr.contains("--url"),
-        "{nowhere:?}"
+        without_url.code == Some(2) && without_url.stderr.contains("--url"),
+        "{without_url:?}"
     );
-    let place = text(&cluster.path().join("nothing"));
-    let empty = ["backup", "verify", "--url", &place, "--any-signer"];
+    let location = text(&cluster.path().join("nothing"));
+    let empty = ["backup", "verify", "--url", &location, "--any-signer"];
     let missing = muster(&empty, &[]).await;
     assert!(
         missing.code == Some(2) && missing.stderr.contains("the directory does not exist"),
         "{missing:?}"
     );
-    std::fs::create_dir(&place).unwrap();
-    let nobody = muster(&["backup", "verify", "--config", &file, "--url", &place], &[]).await;
+    std::fs::create_dir(&location).unwrap();
+    let without_key = muster(&["backup", "verify", "--config", &file, "--url", &location], &[]).await;
     assert!(
-        nobody.code == Some(2) && nobody.stderr.contains("--verify-key"),
-        "{nobody:?}"
+        without_key.code == Some(2) && without_key.stderr.contains("--verify-key"),
+        "{without_key:?}"
     );
     let empty = muster(&empty, &[]).await;
     assert!(
@@ -447,9 +451,9 @@ impl Moto {
              SignedHeaders=host, Signature=0\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
         );
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     }
 }
 
@@ -469,9 +473,9 @@ async fn backup_and_restore_work_with_s3() {
     let leader = old.leader().await;
     let client = old.client().await;
     let load = Load::start(&client, 4);
-    load.more(200).await;
+    load.wait_for_more(200).await;
     let backup = created(create(&old, leader)).await;
-    load.more(200).await;
+    load.wait_for_more(200).await;
     let ids = load.stop().await;
     let (index, state_hash) = settled(&old).await;
     archived(&client, index).await;
@@ -480,7 +484,7 @@ async fn backup_and_restore_work_with_s3() {
         .await
         .json();
     assert_eq!(verified["id"], backup["id"]);
-    let mut new = old.prepare_beside("new", &table);
+    let mut new = old.prepare_nested("new", &table);
     for id in new.ids() {
         for (name, value) in &environment {
             new.set_environment(id, name, value);

@@ -11,7 +11,7 @@ use muster_client::{
     Batch, BatchState, Client, Context, Enqueue, FetchJobs, FetchedJob, JobError, JobId, JobState, Need, NewJob,
     RawJob, RawPayload, Worker, Workflow,
 };
-use muster_tests::{Cluster, Working};
+use muster_tests::{BackgroundWorker, Cluster};
 
 const LONG: Duration = Duration::from_secs(40);
 
@@ -47,7 +47,7 @@ async fn batch_extended_by_workers_fails_then_succeeds_after_retry() {
     let opened = cluster
         .muster("batch open import --on-success good --on-complete over --on-failure bad")
         .await
-        .good();
+        .assert_success();
     let id = opened.stdout.trim();
     let file = cluster.path().join("files.jsonl");
     std::fs::write(&file, "\u{feff}1\r\n2\r\n").unwrap();
@@ -62,12 +62,12 @@ async fn batch_extended_by_workers_fails_then_succeeds_after_retry() {
     cluster
         .muster(&format!("job enqueue late --batch {id}"))
         .await
-        .bad(&["is sealed"]);
+        .assert_failure(&["is sealed"]);
 
     let key = cluster
         .muster("key create --tenant default --role worker --name w")
         .await
-        .good();
+        .assert_success();
     let as_worker = Client::builder()
         .addresses(cluster.addresses())
         .key(key.stdout.trim())
@@ -82,8 +82,8 @@ async fn batch_extended_by_workers_fails_then_succeeds_after_retry() {
         context.enqueue_on_success_with(job("row", payload.data))?;
         Ok::<_, JobError>(Bytes::new())
     };
-    let mended = Arc::new(AtomicBool::new(false));
-    let seen = Arc::clone(&mended);
+    let fixed = Arc::new(AtomicBool::new(false));
+    let seen = Arc::clone(&fixed);
     let row = move |payload: RawPayload, context: Context| {
         // `a b` is not a valid kind name, so the child job is rejected.
         let wrong = payload.data == "2" && !seen.load(Ordering::SeqCst);
@@ -94,7 +94,7 @@ async fn batch_extended_by_workers_fails_then_succeeds_after_retry() {
         };
         std::future::ready(done.map(|()| Bytes::new()))
     };
-    let worker = Working::run(
+    let worker = BackgroundWorker::run(
         Worker::builder(&as_worker)
             .raw_handler("split", split)
             .raw_handler("row", row)
@@ -113,9 +113,12 @@ async fn batch_extended_by_workers_fails_then_succeeds_after_retry() {
     assert_eq!(dead[0]["error"]["class"], "ChildRefused");
     assert_eq!(kinds(&cluster, "job list --origin callback").await, ["bad", "over"]);
 
-    mended.store(true, Ordering::SeqCst);
-    cluster.muster(&format!("batch retry {id}")).await.good();
-    cluster.muster(&format!("batch wait {id} --timeout 40s")).await.good();
+    fixed.store(true, Ordering::SeqCst);
+    cluster.muster(&format!("batch retry {id}")).await.assert_success();
+    cluster
+        .muster(&format!("batch wait {id} --timeout 40s"))
+        .await
+        .assert_success();
     assert_eq!(
         kinds(&cluster, "job list --origin callback").await,
         ["bad", "good", "over"]
@@ -128,8 +131,12 @@ async fn batch_extended_by_workers_fails_then_succeeds_after_retry() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn callbacks_children_and_dependants_are_as_durable_as_report() {
-    let place = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start_with(&format!("[payloads]\nurl = {:?}", place.path().display().to_string())).await;
+    let payload_dir = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start_with(&format!(
+        "[payloads]\nurl = {:?}",
+        payload_dir.path().display().to_string()
+    ))
+    .await;
     let client = cluster.client().await;
     let large = Bytes::from(vec![7; (1 << 20) + 1]);
     let batch = client
@@ -157,11 +164,11 @@ async fn callbacks_children_and_dependants_are_as_durable_as_report() {
         fence: first.fence - 1,
         ..first.clone()
     };
-    let refused = client
+    let rejected = client
         .report_with_children(&stale, "", [job("stale", "")])
         .await
         .unwrap_err();
-    assert_eq!(refused.reason().unwrap().reason, "LEASE_LOST");
+    assert_eq!(rejected.reason().unwrap().reason, "LEASE_LOST");
     let report = async || {
         client.report(&member, Ok("")).await.unwrap();
         client

@@ -77,18 +77,18 @@ async fn wait_timeout_is_distinguished_from_rejection() {
     let address = cluster.address(1);
     let sent = r#"{"price": 12.10, "id":9007199254740993123, "b":1, "a":1, "a":2}"#;
     let ran = muster(&["job", "enqueue", "bill", "-p", sent], &[("MUSTER_ADDRESS", &address)]).await;
-    let id = ran.good().stdout;
+    let id = ran.assert_success().stdout;
     let payload = cluster
         .muster(&format!("job get --payload {}", id.trim_end()))
         .await
-        .good();
+        .assert_success();
     assert_eq!(payload.stdout, sent);
     let json = cluster
         .muster(&format!("job get -o json {}", id.trim_end()))
         .await
-        .good();
+        .assert_success();
     assert!(json.stdout.contains(sent), "{json:?}");
-    let ran = cluster.muster("queue pause Default").await.good();
+    let ran = cluster.muster("queue pause Default").await.assert_success();
     assert!(
         ran.stderr
             .contains("queue Default currently has no jobs; similar names: default"),
@@ -107,10 +107,10 @@ async fn config_check_detects_missing_backup_signing_key() {
 }
 
 /// Waits until node `observer` reports exactly the given members as unreachable, and returns all members.
-async fn until_silent(cluster: &Cluster, asked: u64, silent: &[u64]) -> Vec<MemberInfo> {
+async fn wait_until_unreachable(cluster: &Cluster, observer: u64, unreachable_ids: &[u64]) -> Vec<MemberInfo> {
     eventually("a node knows which others answer", LONG, || async {
-        let members = cluster.status(asked).await?.members;
-        let right = |member: &MemberInfo| member.reachable == Some(!silent.contains(&member.node_id));
+        let members = cluster.status(observer).await?.members;
+        let right = |member: &MemberInfo| member.reachable == Some(!unreachable_ids.contains(&member.node_id));
         members.iter().all(right).then_some(members)
     })
     .await
@@ -120,16 +120,16 @@ async fn until_silent(cluster: &Cluster, asked: u64, silent: &[u64]) -> Vec<Memb
 async fn commands_report_cluster_state_as_nodes_fail_in_turn() {
     let mut cluster = Cluster::start().await;
     let first = cluster.leader().await;
-    let figures = cluster.figures(first).await.unwrap();
+    let metrics = cluster.metrics(first).await.unwrap();
     assert!(
-        figures.contains("\nmuster_backup_failures_total 0\n"),
+        metrics.contains("\nmuster_backup_failures_total 0\n"),
         "a counter waits for its first event"
     );
-    until_silent(&cluster, cluster.follower().await, &[]).await;
+    wait_until_unreachable(&cluster, cluster.follower().await, &[]).await;
 
     cluster.kill(first);
     let last = cluster.leader().await;
-    let members = until_silent(&cluster, last, &[first]).await;
+    let members = wait_until_unreachable(&cluster, last, &[first]).await;
     let gone = members.iter().find(|member| member.node_id == first).unwrap();
     assert_eq!(gone.matched_index, None, "the new leader has never heard of its log");
 
@@ -142,13 +142,13 @@ async fn commands_report_cluster_state_as_nodes_fail_in_turn() {
     let log = cluster.log(second);
     let (_, stop) = log.split_once("stopping").unwrap();
     assert!(!stop.contains("ERROR"), "{stop}");
-    until_silent(&cluster, last, &[first, second]).await;
+    wait_until_unreachable(&cluster, last, &[first, second]).await;
     let removed = cluster.muster(&format!("cluster remove {first}")).await;
-    removed.bad(&["muster cluster recover"]);
+    removed.assert_failure(&["muster cluster recover"]);
 
     cluster.kill(last);
-    let status = cluster.begin_at(&cluster.address(last), "cluster status --timeout 3s");
-    status.end().await.bad(&["no response yet", "start a node"]);
+    let status = cluster.spawn_muster_at(&cluster.address(last), "cluster status --timeout 3s");
+    status.end().await.assert_failure(&["no response yet", "start a node"]);
     let file = cluster.config_file(last).display().to_string();
     let inspect = [
         "cluster",
@@ -159,7 +159,7 @@ async fn commands_report_cluster_state_as_nodes_fail_in_turn() {
         "--node",
         &last.to_string(),
     ];
-    let ran = muster(&inspect, &[]).await.good();
+    let ran = muster(&inspect, &[]).await.assert_success();
     assert!(ran.stderr.contains("comparing the three numbers"), "{ran:?}");
 }
 
@@ -169,14 +169,14 @@ async fn interrupted_benchmark_leaves_no_jobs_behind() {
     let client = cluster.client().await;
     let live = async || client.get_tenant("default").await.unwrap().live();
     // Pause the kind so that the benchmark cannot finish on its own.
-    cluster.muster("kind pause muster-bench").await.good();
+    cluster.muster("kind pause muster-bench").await.assert_success();
     let bench = cluster.begin("bench drain --jobs 100 --seconds 600");
     eventually("the queue is filled", LONG, || async {
         (live().await == 100).then_some(())
     })
     .await;
     bench.interrupt();
-    bench.end().await.bad(&["interrupted"]);
+    bench.end().await.assert_failure(&["interrupted"]);
     assert_eq!(live().await, 0);
 }
 
@@ -187,6 +187,6 @@ async fn schedule_and_workflow_files_can_be_utf16_with_crlf() {
     std::fs::write(&file, utf16.collect::<Vec<_>>()).unwrap();
     for [noun, verb] in [["schedule", "apply"], ["workflow", "run"]] {
         let ran = muster(&[noun, verb, file.path().to_str().unwrap()], &[]).await;
-        ran.bad(&["unknown field `colour`"]);
+        ran.assert_failure(&["unknown field `colour`"]);
     }
 }

@@ -51,7 +51,7 @@ async fn refilled(cluster: &Cluster, node: u64) {
     .await;
 }
 
-async fn all_there(client: &Client, ids: &[JobId]) {
+async fn assert_all_exist(client: &Client, ids: &[JobId]) {
     for id in ids {
         client.get(*id).await.expect("an acknowledged job is there");
     }
@@ -63,9 +63,9 @@ async fn corrupt_nodes_are_refilled_automatically() {
     let client = cluster.client().await;
     let mut ids = enqueue(&client, 300).await;
     for (what, leads, broken) in [
-        ("log of a follower", false, damage::break_log as fn(&std::path::Path)),
-        ("log of the leader", true, damage::break_log),
-        ("state of the leader", true, damage::break_state),
+        ("log of a follower", false, damage::corrupt_log as fn(&std::path::Path)),
+        ("log of the leader", true, damage::corrupt_log),
+        ("state of the leader", true, damage::corrupt_state),
     ] {
         let leader = cluster.leader().await;
         let victim = if leads { leader } else { cluster.follower().await };
@@ -78,10 +78,10 @@ async fn corrupt_nodes_are_refilled_automatically() {
         broken(&cluster.data(victim));
         // The other nodes continue to accept jobs.
         ids.extend(enqueue(&client, 20).await);
-        let begun = Instant::now();
+        let started = Instant::now();
         cluster.start_node(victim);
         refilled(&cluster, victim).await;
-        println!("{what}: whole again after {:?}", begun.elapsed());
+        println!("{what}: whole again after {:?}", started.elapsed());
         cluster.agree().await;
         let log = cluster.log(victim);
         assert!(
@@ -101,7 +101,7 @@ async fn corrupt_nodes_are_refilled_automatically() {
         cluster.start_node(third);
     }
     cluster.agree().await;
-    all_there(&client, &ids).await;
+    assert_all_exist(&client, &ids).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -111,7 +111,7 @@ async fn refill_resumes_after_node_is_killed() {
     let ids = enqueue(&client, 200).await;
     let victim = cluster.follower().await;
     cluster.kill(victim);
-    damage::break_log(&cluster.data(victim));
+    damage::corrupt_log(&cluster.data(victim));
     // Kill the node at each stage: just after the corrupt data has been moved aside, midway, and near the end.
     for pause in [0, 5, 40, 160] {
         cluster.start_node(victim);
@@ -130,7 +130,7 @@ async fn refill_resumes_after_node_is_killed() {
     })
     .await;
     cluster.agree().await;
-    all_there(&client, &ids).await;
+    assert_all_exist(&client, &ids).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -140,15 +140,15 @@ async fn a_node_that_lost_its_votes_must_be_replaced() {
     let ids = enqueue(&client, 10).await;
     let victim = cluster.follower().await;
     cluster.kill(victim);
-    let (data, kept) = (cluster.data(victim), cluster.path().join("kept"));
-    damage::copy(&data, &kept);
-    damage::break_marks(&data);
+    let (data, saved) = (cluster.data(victim), cluster.path().join("kept"));
+    damage::copy(&data, &saved);
+    damage::corrupt_marks(&data);
     let exit = cluster.run_to_exit(&cluster.config(), victim).await;
     assert_eq!(exit.code, Some(4), "{exit:?}");
     let command = format!("muster cluster replace {victim} NEW_ID");
     assert!(exit.stderr.contains(&command), "{exit:?}");
     let rebuilt = cluster
-        .muster_beside(&[
+        .muster_in_dir(&[
             "node",
             "rebuild",
             "--config",
@@ -163,22 +163,22 @@ async fn a_node_that_lost_its_votes_must_be_replaced() {
     // An outdated copy of the whole directory is rejected too, although only the peers can detect it. Run the node from
     // the copy first, so that the copy becomes outdated.
     std::fs::remove_dir_all(&data).unwrap();
-    damage::copy(&kept, &data);
+    damage::copy(&saved, &data);
     cluster.start_node(victim);
     cluster.agree().await;
-    all_there(&client, &enqueue(&client, 10).await).await;
+    assert_all_exist(&client, &enqueue(&client, 10).await).await;
     cluster.agree().await;
     cluster.kill(victim);
-    all_there(&client, &enqueue(&client, 10).await).await;
+    assert_all_exist(&client, &enqueue(&client, 10).await).await;
     std::fs::remove_dir_all(&data).unwrap();
-    damage::copy(&kept, &data);
+    damage::copy(&saved, &data);
     let exit = cluster.run_to_exit(&cluster.config(), victim).await;
     assert_eq!(exit.code, Some(4), "{exit:?}");
     assert!(
         exit.stderr.contains("is an outdated copy") && exit.stderr.contains(&command),
         "{exit:?}"
     );
-    all_there(&client, &ids).await;
+    assert_all_exist(&client, &ids).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -187,10 +187,10 @@ async fn corrupt_majority_waits_and_deletes_no_data() {
     let client = cluster.client().await;
     let ids = enqueue(&client, 50).await;
     cluster.kill_all();
-    let kept = cluster.path().join("kept");
+    let saved = cluster.path().join("kept");
     for victim in [2, 3] {
-        damage::copy(&cluster.data(victim), &kept.join(victim.to_string()));
-        damage::break_log(&cluster.data(victim));
+        damage::copy(&cluster.data(victim), &saved.join(victim.to_string()));
+        damage::corrupt_log(&cluster.data(victim));
     }
     cluster.start_all();
     for victim in [2, 3] {
@@ -199,22 +199,22 @@ async fn corrupt_majority_waits_and_deletes_no_data() {
         })
         .await;
     }
-    let refused = client
+    let rejected = client
         .enqueue_raw(
             RawJob::new("echo", &b""[..]),
             Enqueue::new().deadline(Duration::from_secs(2)),
         )
         .await;
-    assert!(refused.is_err(), "there is no majority: {refused:?}");
+    assert!(rejected.is_err(), "there is no majority: {rejected:?}");
     // Simulate a transient read error: once node 2 has its intact data again, there is a majority that can refill
     // node 3.
     cluster.kill(2);
     std::fs::remove_dir_all(cluster.data(2)).unwrap();
-    damage::copy(&kept.join("2"), &cluster.data(2));
+    damage::copy(&saved.join("2"), &cluster.data(2));
     cluster.start_node(2);
     refilled(&cluster, 3).await;
     cluster.agree().await;
-    all_there(&client, &ids).await;
+    assert_all_exist(&client, &ids).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -233,7 +233,7 @@ async fn corruption_at_runtime_stops_node_and_restart_refills_it() {
     let data = cluster.data(victim);
     let at = cluster.client_at(victim).await;
     let mut broken = BTreeSet::new();
-    let begun = Instant::now();
+    let started = Instant::now();
     let code = eventually("the node ends", LONG, || {
         // Also corrupt any tables that have been flushed in the meantime.
         for table in damage::files(&damage::state(&data), &["sst"]) {
@@ -242,7 +242,7 @@ async fn corruption_at_runtime_stops_node_and_restart_refills_it() {
             }
         }
         let ended = cluster.ended(victim);
-        let (at, id) = (at.clone(), ids[begun.elapsed().subsec_nanos() as usize % ids.len()]);
+        let (at, id) = (at.clone(), ids[started.elapsed().subsec_nanos() as usize % ids.len()]);
         async move {
             // A read may fail or be served from intact data, but must never return a wrong result.
             if let Ok(job) = at.get(id).await {
@@ -277,16 +277,16 @@ async fn fsck_and_log_dump_inspect_stopped_node() {
     let ids = enqueue(&client, 30).await;
     let victim = cluster.follower().await;
     let data = cluster.data(victim).display().to_string();
-    let running = cluster.muster_beside(&["fsck", "--data", &data]).await;
+    let running = cluster.muster_in_dir(&["fsck", "--data", &data]).await;
     assert_eq!(running.code, Some(4), "{running:?}");
     assert!(running.stderr.contains("in use by another process"), "{running:?}");
     cluster.agree().await;
     cluster.terminate(victim).await;
 
-    let whole = cluster.muster_beside(&["fsck", "--data", &data]).await;
-    assert_eq!(whole.code, Some(0), "{whole:?}");
-    assert!(whole.stdout.contains("No corruption was found."), "{whole:?}");
-    let json = cluster.muster_beside(&["fsck", "--data", &data, "-o", "json"]).await;
+    let intact = cluster.muster_in_dir(&["fsck", "--data", &data]).await;
+    assert_eq!(intact.code, Some(0), "{intact:?}");
+    assert!(intact.stdout.contains("No corruption was found."), "{intact:?}");
+    let json = cluster.muster_in_dir(&["fsck", "--data", &data, "-o", "json"]).await;
     let found: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
     assert_eq!(
         (&found["whole"], &found["node"]),
@@ -296,7 +296,7 @@ async fn fsck_and_log_dump_inspect_stopped_node() {
     let last = found["log"]["last"]["index"].as_u64().unwrap();
     assert!(last >= 30);
 
-    let dump = cluster.muster_beside(&["log", "dump", "--data", &data]).await;
+    let dump = cluster.muster_in_dir(&["log", "dump", "--data", &data]).await;
     assert_eq!(dump.code, Some(0), "{dump:?}");
     assert_eq!(
         dump.stdout.lines().count() as u64,
@@ -308,7 +308,7 @@ async fn fsck_and_log_dump_inspect_stopped_node() {
         "{dump:?}"
     );
     let json = cluster
-        .muster_beside(&[
+        .muster_in_dir(&[
             "log",
             "dump",
             "--data",
@@ -333,18 +333,18 @@ async fn fsck_and_log_dump_inspect_stopped_node() {
         assert!(text.contains(&id.to_string().replace('-', "")), "{id}");
     }
 
-    damage::break_log(&cluster.data(victim));
-    let damaged = cluster.muster_beside(&["fsck", "--data", &data]).await;
-    assert_eq!(damaged.code, Some(1), "{damaged:?}");
+    damage::corrupt_log(&cluster.data(victim));
+    let corrupt = cluster.muster_in_dir(&["fsck", "--data", &data]).await;
+    assert_eq!(corrupt.code, Some(1), "{corrupt:?}");
     assert!(
-        damaged.stdout.contains("DAMAGE") && damaged.stdout.contains("refills its data from the other nodes"),
-        "{damaged:?}"
+        corrupt.stdout.contains("DAMAGE") && corrupt.stdout.contains("refills its data from the other nodes"),
+        "{corrupt:?}"
     );
     assert_eq!(
-        cluster.muster_beside(&["log", "dump", "--data", &data]).await.code,
+        cluster.muster_in_dir(&["log", "dump", "--data", &data]).await.code,
         Some(1)
     );
-    let nothing = cluster.muster_beside(&["fsck", "--data", "/nonexistent"]).await;
+    let nothing = cluster.muster_in_dir(&["fsck", "--data", "/nonexistent"]).await;
     assert_eq!(nothing.code, Some(4), "{nothing:?}");
     // The inspection changed nothing, so the node still refills itself.
     cluster.start_node(victim);
@@ -361,17 +361,17 @@ async fn node_rebuild_command_triggers_one_refill() {
     let config = format!("cluster-{victim}.toml");
     let number = victim.to_string();
     let command = ["node", "rebuild", "--config", &config, "--node", &number];
-    let refused = cluster.muster_beside(&command).await;
-    assert_eq!(refused.code, Some(4), "{refused:?}");
-    assert!(refused.stderr.contains("in use by another process"), "{refused:?}");
+    let rejected = cluster.muster_in_dir(&command).await;
+    assert_eq!(rejected.code, Some(4), "{rejected:?}");
+    assert!(rejected.stderr.contains("in use by another process"), "{rejected:?}");
     cluster.terminate(victim).await;
-    let marked = cluster.muster_beside(&command).await;
+    let marked = cluster.muster_in_dir(&command).await;
     assert_eq!(marked.code, Some(0), "{marked:?}");
     assert!(marked.stdout.contains("muster server --config"), "{marked:?}");
     cluster.start_node(victim);
     refilled(&cluster, victim).await;
     cluster.agree().await;
-    all_there(&cluster.client_at(victim).await, &ids).await;
+    assert_all_exist(&cluster.client_at(victim).await, &ids).await;
     // A second restart does not rebuild the node again.
     cluster.terminate(victim).await;
     cluster.start_node(victim);

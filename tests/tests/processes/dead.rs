@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use muster_client::{Client, Context, Enqueue, JobError, JobSearch, JobState, RawJob, RawPayload, Worker};
-use muster_tests::{Cluster, Working, eventually};
+use muster_tests::{BackgroundWorker, Cluster, eventually};
 use serde_json::Value;
 
 const LONG: Duration = Duration::from_mins(1);
 
 /// Starts a worker that fails every job permanently until `healed` is set. The error message contains the order number.
-fn worker(client: &Client, healed: &Arc<AtomicBool>) -> Working {
+fn worker(client: &Client, healed: &Arc<AtomicBool>) -> BackgroundWorker {
     let healed = Arc::clone(healed);
     let handler = move |payload: RawPayload, _: Context| {
         let healed = healed.load(Ordering::Relaxed);
@@ -28,7 +28,7 @@ fn worker(client: &Client, healed: &Arc<AtomicBool>) -> Working {
         }
     };
     let builder = Worker::builder(client).concurrency(32).raw_handler("bill", handler);
-    Working::run(builder.build().unwrap())
+    BackgroundWorker::run(builder.build().unwrap())
 }
 
 async fn groups(cluster: &Cluster) -> Vec<Value> {
@@ -77,11 +77,11 @@ async fn dead_jobs_are_grouped_and_redriven_once_across_failover() {
         .await;
     assert_eq!(counted.json()["jobs"], JOBS);
     healed.store(true, Ordering::Relaxed);
-    let begun = cluster
+    let started = cluster
         .muster(&format!("dead redrive --group {large} --rate 60/s --no-wait -o json"))
         .await
         .json();
-    assert_eq!(begun["state"], "under_way");
+    assert_eq!(started["state"], "under_way");
     // The new leader continues the redrive.
     let leader = cluster.leader().await;
     cluster.kill(leader);

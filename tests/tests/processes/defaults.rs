@@ -11,19 +11,19 @@ use muster_tests::Cluster;
 async fn jobs_inherit_kind_and_queue_defaults() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
-    let of_queue = JobDefaults {
+    let queue_defaults = JobDefaults {
         max_attempts: Some(7),
         priority: Some(Priority::Low),
         ..JobDefaults::default()
     };
-    let of_kind = JobDefaults {
+    let kind_defaults = JobDefaults {
         max_attempts: Some(5),
         backoff: Some(Backoff::Fixed(Duration::from_secs(9))),
         ..JobDefaults::default()
     };
-    let set = client.set_queue_defaults("imports", &of_queue, &[]).await;
-    assert_eq!(set.unwrap(), of_queue);
-    client.set_kind_defaults("read", &of_kind, &[]).await.unwrap();
+    let set = client.set_queue_defaults("imports", &queue_defaults, &[]).await;
+    assert_eq!(set.unwrap(), queue_defaults);
+    client.set_kind_defaults("read", &kind_defaults, &[]).await.unwrap();
     let wrong = JobDefaults {
         slots: Some(257),
         ..JobDefaults::default()
@@ -42,14 +42,14 @@ async fn jobs_inherit_kind_and_queue_defaults() {
     let job = client.get(first.id).await.unwrap();
     assert_eq!(
         (job.max_attempts, job.priority, job.backoff),
-        (5, Priority::Low, of_kind.backoff)
+        (5, Priority::Low, kind_defaults.backoff)
     );
     assert_eq!(job.tags(), ["urgent"]);
-    let says = enqueue(Enqueue::new().max_attempts(20).priority(Priority::Normal));
-    let says = client.get(says.await.unwrap().id).await.unwrap();
+    let explicit = enqueue(Enqueue::new().max_attempts(20).priority(Priority::Normal));
+    let explicit = client.get(explicit.await.unwrap().id).await.unwrap();
     assert_eq!(
-        (says.max_attempts, says.priority, says.backoff),
-        (20, Priority::Normal, of_kind.backoff)
+        (explicit.max_attempts, explicit.priority, explicit.backoff),
+        (20, Priority::Normal, kind_defaults.backoff)
     );
 
     let leader = cluster.leader().await;
@@ -61,8 +61,8 @@ async fn jobs_inherit_kind_and_queue_defaults() {
     let again = enqueue(Enqueue::new().id(call).tag("urgent")).await.unwrap();
     assert!(again.existed && again.id == call);
     let later = client.get(enqueue(Enqueue::new()).await.unwrap().id).await.unwrap();
-    assert_eq!((later.max_attempts, later.backoff), (7, of_kind.backoff));
-    assert_eq!(client.get_queue("imports").await.unwrap().defaults, of_queue);
+    assert_eq!((later.max_attempts, later.backoff), (7, kind_defaults.backoff));
+    assert_eq!(client.get_queue("imports").await.unwrap().defaults, queue_defaults);
     let mut tagged = JobSearch::default();
     tagged.tag = Some("urgent".to_owned());
     let found = client.search(&tagged).await.unwrap().jobs;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use muster_client::{Client, Context, Enqueue, Event, JobError, Keyring, RawJob, RawPayload, WaitFor, Worker};
-use muster_tests::{Cluster, Working};
+use muster_tests::{BackgroundWorker, Cluster};
 
 const LONG: Duration = Duration::from_secs(40);
 
@@ -22,15 +22,15 @@ async fn encrypted_event_is_delivered_once_across_failover() {
     cluster
         .muster("event rule set receipt --on paid --filter region=eu-* mail")
         .await
-        .good();
+        .assert_success();
     cluster
         .muster("event rule set tax --on paid --filter region=us mail")
         .await
-        .good();
+        .assert_success();
     cluster
         .muster("event rule set own --on paid mail --payload 1")
         .await
-        .bad(&["payload", "inherits it from the event"]);
+        .assert_failure(&["payload", "inherits it from the event"]);
     let wait = async || {
         let options = Enqueue::new().wait_for(WaitFor::new("paid", "order-7"));
         client
@@ -40,7 +40,7 @@ async fn encrypted_event_is_delivered_once_across_failover() {
             .id
     };
     let early = wait().await;
-    let explained = cluster.muster(&format!("job explain {early}")).await.good();
+    let explained = cluster.muster(&format!("job explain {early}")).await.assert_success();
     assert!(
         explained.stdout.contains(r#"event paid with key "order-7""#),
         "{explained:?}"
@@ -64,7 +64,7 @@ async fn encrypted_event_is_delivered_once_across_failover() {
         let event = context.event().map(|event| event.payload.clone());
         Ok::<_, JobError>(Bytes::from([payload.data, event.unwrap_or_default()].concat()))
     };
-    let worker = Working::run(Worker::builder(&client).raw_handler("mail", mail).build().unwrap());
+    let worker = BackgroundWorker::run(Worker::builder(&client).raw_handler("mail", mail).build().unwrap());
     for (job, got) in [
         (done.jobs["receipt"].parse().unwrap(), "card 4242"),
         (early, "own+card 4242"),
@@ -77,8 +77,8 @@ async fn encrypted_event_is_delivered_once_across_failover() {
     cluster
         .muster("schedule create nightly --every 24h report")
         .await
-        .good();
-    let export = cluster.muster("tenant export default -").await.good().stdout;
+        .assert_success();
+    let export = cluster.muster("tenant export default -").await.assert_success().stdout;
     let lines = |sort| {
         export
             .lines()
@@ -87,6 +87,6 @@ async fn encrypted_event_is_delivered_once_across_failover() {
     };
     assert_eq!(["event_rule", "schedule", "job"].map(lines), [2, 1, 3]);
     assert!(!export.contains("card 4242"), "without the keyring: {export}");
-    let audit = cluster.muster("audit list").await.good();
+    let audit = cluster.muster("audit list").await.assert_success();
     assert!(audit.stdout.contains("SetEventRule"), "{audit:?}");
 }

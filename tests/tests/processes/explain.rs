@@ -31,7 +31,7 @@ async fn explain_gives_wait_reasons_until_job_finishes() {
     // No worker is connected.
     let lost = enqueue(&client, "unknown", Enqueue::new()).await;
     assert_eq!(reasons(&client, lost).await, [WaitReason::NoWorker]);
-    let ran = cluster.muster(&format!("job explain {lost}")).await.good();
+    let ran = cluster.muster(&format!("job explain {lost}")).await.assert_success();
     assert!(
         ran.stdout.contains("waiting for   a worker: no workers are connected"),
         "{ran:?}"
@@ -49,7 +49,7 @@ async fn explain_gives_wait_reasons_until_job_finishes() {
     assert_eq!((&holder.session_id, holder.node_id), (&worker.session, follower));
     let second = enqueue(&client, "call", key()).await;
     let third = enqueue(&client, "call", Enqueue::new()).await;
-    let ran = cluster.muster(&format!("job explain {lost}")).await.good();
+    let ran = cluster.muster(&format!("job explain {lost}")).await.assert_success();
     let missing =
         "a worker that accepts kind unknown: none is connected (1 of 1 connected workers passed the preceding checks)";
     assert!(ran.stdout.contains(missing), "{ran:?}");
@@ -88,7 +88,7 @@ async fn explain_gives_wait_reasons_until_job_finishes() {
         worker.succeed(&leased.id, leased.fence, LONG).await;
         worker.credit(1).await;
     }
-    let ran = cluster.muster(&format!("job explain {second}")).await.good();
+    let ran = cluster.muster(&format!("job explain {second}")).await.assert_success();
     assert!(ran.stdout.contains("nothing: the job has finished"), "{ran:?}");
     cluster.start_node(leader);
     cluster.agree().await;

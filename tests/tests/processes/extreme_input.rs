@@ -49,7 +49,7 @@ async fn jobs_with_times_after_the_year_9999_are_readable() {
         &format!("job get {id}"),
         &format!("job explain {id}"),
     ] {
-        cluster.muster(command).await.good();
+        cluster.muster(command).await.assert_success();
     }
 }
 
@@ -71,7 +71,7 @@ async fn copies_of_an_event_stay_within_the_memory_limit() {
     let cluster = limited_cluster().await;
     let address = cluster.address(cluster.leader().await);
     let call = |rpc, message| call_json(&address, rpc, message);
-    cluster.muster("tenant create other").await.good();
+    cluster.muster("tenant create other").await.assert_success();
     // The waiting jobs are enqueued first, so the total size of the event's copies is known only in `apply`.
     let waiting =
         |key| json!({ "jobs": vec![json!({ "kind": "report", "waitFor": { "name": "rates", "key": key } }); 700] });

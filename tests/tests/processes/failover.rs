@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 
 use muster_client::{Client, Enqueue, JobId, JobState, RawJob};
 use muster_proto::v1::report_ack::Result as Ack;
-use muster_tests::{Cluster, Ledger, RawWorker, Working, assert_same, eventually, states, wait_for_ends};
+use muster_tests::{
+    BackgroundWorker, Cluster, Ledger, RawWorker, assert_same, eventually, states, wait_for_finished_jobs,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_secs(40);
@@ -27,11 +29,14 @@ async fn leader_transfers_leadership_before_shutdown() {
     let leader = cluster.leader().await;
     assert_eq!(cluster.terminate(leader).await, Some(0));
     let others = cluster.ids().into_iter().filter(|id| *id != leader);
-    let mut led = Vec::new();
+    let mut leader_ids = Vec::new();
     for id in others {
-        led.push(cluster.status(id).await.unwrap().leader_id);
+        leader_ids.push(cluster.status(id).await.unwrap().leader_id);
     }
-    assert!(led.iter().any(|now| now.is_some_and(|now| now != leader)), "{led:?}");
+    assert!(
+        leader_ids.iter().any(|now| now.is_some_and(|now| now != leader)),
+        "{leader_ids:?}"
+    );
     assert!(cluster.log(leader).contains("transferring leadership"));
     let second = client.enqueue_raw(job("stopped"), Enqueue::new()).await.unwrap();
     for id in [first.id, second.id] {
@@ -76,7 +81,7 @@ async fn a_leader_killed_under_load_loses_nothing() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ledger = Ledger::default();
-    let workers = [1, 2].map(|_| Working::start(&client, "load", 32, Duration::from_millis(5), &ledger));
+    let workers = [1, 2].map(|_| BackgroundWorker::start(&client, "load", 32, Duration::from_millis(5), &ledger));
 
     let acknowledged = Arc::new(AtomicUsize::new(0));
     let mut callers = Vec::new();
@@ -110,7 +115,7 @@ async fn a_leader_killed_under_load_loses_nothing() {
     cluster.start_node(leader);
     assert_eq!(ids.len(), JOBS, "each call made one job");
 
-    wait_for_ends(&client, JOBS).await;
+    wait_for_finished_jobs(&client, JOBS).await;
     let found = states(&client).await;
     assert_same(&found, &ids);
     assert!(
@@ -182,7 +187,7 @@ async fn silent_worker_loses_job_and_late_report_is_rejected() {
     silent.credit(1).await;
     let enqueued = client.enqueue_raw(job("slow"), Enqueue::new()).await.unwrap();
     let first = silent.job(5 * SECOND).await;
-    silent.fall_silent();
+    silent.stop_heartbeats();
 
     let other = cluster.follower().await;
     let mut second = RawWorker::open(&cluster.address(other), "default", "slow", 5 * SECOND).await;
@@ -227,12 +232,15 @@ async fn a_worker_whose_connection_breaks_has_its_jobs_run_elsewhere() {
         assert!(ids.contains(&gone.job(5 * SECOND).await.id));
     }
     drop(gone);
-    let mut heir = RawWorker::open(&cluster.address(node), "default", "slow", 5 * SECOND).await;
-    heir.credit(3).await;
+    let mut replacement = RawWorker::open(&cluster.address(node), "default", "slow", 5 * SECOND).await;
+    replacement.credit(3).await;
     for _ in 0..3 {
-        let leased = heir.job(15 * SECOND).await;
+        let leased = replacement.job(15 * SECOND).await;
         assert!(ids.remove(&leased.id), "each comes once");
-        assert_eq!(heir.succeed(&leased.id, leased.fence, 5 * SECOND).await, Ack::Accepted);
+        assert_eq!(
+            replacement.succeed(&leased.id, leased.fence, 5 * SECOND).await,
+            Ack::Accepted
+        );
     }
 }
 
@@ -242,7 +250,7 @@ async fn acknowledged_jobs_survive_kill_of_all_nodes() {
     let client = cluster.client().await;
     let ledger = Ledger::default();
     // When the nodes are killed, some jobs have finished, some are available, and one is scheduled far in the future.
-    let worker = Working::start(&client, "early", 8, Duration::from_millis(1), &ledger);
+    let worker = BackgroundWorker::start(&client, "early", 8, Duration::from_millis(1), &ledger);
     let mut ids = BTreeSet::new();
     for _ in 0..200 {
         ids.insert(
@@ -254,7 +262,7 @@ async fn acknowledged_jobs_survive_kill_of_all_nodes() {
                 .to_string(),
         );
     }
-    wait_for_ends(&client, 200).await;
+    wait_for_finished_jobs(&client, 200).await;
     worker.stop().await;
     let late: Vec<_> =
         futures::future::join_all((0..300).map(|_| client.enqueue_raw(job("late"), Enqueue::new()))).await;
@@ -280,8 +288,8 @@ async fn acknowledged_jobs_survive_kill_of_all_nodes() {
         ),
         (200, 300, 1)
     );
-    let worker = Working::start(&client, "late", 32, Duration::from_millis(1), &ledger);
-    wait_for_ends(&client, 500).await;
+    let worker = BackgroundWorker::start(&client, "late", 32, Duration::from_millis(1), &ledger);
+    wait_for_finished_jobs(&client, 500).await;
     worker.stop().await;
     assert_eq!(client.get(far.id).await.unwrap().state, JobState::Scheduled);
     assert!(ledger.all().values().all(|runs| runs.len() == 1), "no job ran twice");
@@ -293,15 +301,15 @@ async fn duplicate_enqueues_create_one_job_across_leader_kill() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ids: Vec<_> = (0..60).map(|_| JobId::new()).collect();
-    let begun = Arc::new(AtomicUsize::new(0));
+    let started_calls = Arc::new(AtomicUsize::new(0));
     let mut callers = Vec::new();
     for caller in 0..3 {
         let client = cluster.client_at(1 + caller).await;
-        let (ids, begun) = (ids.clone(), begun.clone());
+        let (ids, started_calls) = (ids.clone(), started_calls.clone());
         callers.push(tokio::spawn(async move {
             let mut new = 0;
             for id in ids {
-                begun.fetch_add(1, Ordering::Relaxed);
+                started_calls.fetch_add(1, Ordering::Relaxed);
                 let enqueued = client
                     .enqueue_raw(job("once"), Enqueue::new().id(id))
                     .await
@@ -314,7 +322,7 @@ async fn duplicate_enqueues_create_one_job_across_leader_kill() {
         }));
     }
     eventually("callers are half way", LONG, || async {
-        (begun.load(Ordering::Relaxed) > 90).then_some(())
+        (started_calls.load(Ordering::Relaxed) > 90).then_some(())
     })
     .await;
     let leader = cluster.leader().await;
@@ -357,13 +365,13 @@ async fn rolling_restart_fails_no_calls() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ledger = Ledger::default();
-    let worker = Working::start(&client, "rolling", 16, Duration::from_millis(2), &ledger);
-    let over = Arc::new(AtomicBool::new(false));
+    let worker = BackgroundWorker::start(&client, "rolling", 16, Duration::from_millis(2), &ledger);
+    let stopped = Arc::new(AtomicBool::new(false));
     let producer = tokio::spawn({
-        let (client, over) = (client.clone(), over.clone());
+        let (client, stopped) = (client.clone(), stopped.clone());
         async move {
             let mut ids = BTreeSet::new();
-            while !over.load(Ordering::Relaxed) {
+            while !stopped.load(Ordering::Relaxed) {
                 ids.insert(
                     client
                         .enqueue_raw(job("rolling"), Enqueue::new())
@@ -386,9 +394,9 @@ async fn rolling_restart_fails_no_calls() {
         .await;
         cluster.leader().await;
     }
-    over.store(true, Ordering::Relaxed);
+    stopped.store(true, Ordering::Relaxed);
     let ids = producer.await.unwrap();
-    wait_for_ends(&client, ids.len()).await;
+    wait_for_finished_jobs(&client, ids.len()).await;
     assert_same(&states(&client).await, &ids);
     worker.stop().await;
     cluster.agree().await;
@@ -398,8 +406,8 @@ async fn rolling_restart_fails_no_calls() {
 async fn node_behind_purged_log_receives_snapshot() {
     const JOBS: usize = 80;
     let mut cluster = Cluster::start_with("[raft]\nlog_keep_bytes = \"1MiB\"\n").await;
-    let away = cluster.follower().await;
-    cluster.kill(away);
+    let stopped_node = cluster.follower().await;
+    cluster.kill(stopped_node);
     let leader = cluster.leader().await;
     let client = cluster.client_at(leader).await;
     let mut ids = BTreeSet::new();
@@ -416,7 +424,7 @@ async fn node_behind_purged_log_receives_snapshot() {
         let enqueued = client.enqueue_raw(RawJob::new("late", payload), Enqueue::new()).await;
         ids.insert(enqueued.unwrap().id.to_string());
     }
-    let running: Vec<_> = cluster.ids().into_iter().filter(|id| *id != away).collect();
+    let running: Vec<_> = cluster.ids().into_iter().filter(|id| *id != stopped_node).collect();
     eventually("both purge what the other one lacks", LONG, || async {
         let purged = |id: &u64| {
             let log = cluster.log(*id);
@@ -432,17 +440,17 @@ async fn node_behind_purged_log_receives_snapshot() {
     cluster.kill(leader);
     cluster.start_node(leader);
     cluster.leader().await;
-    cluster.start_node(away);
+    cluster.start_node(stopped_node);
     cluster.agree().await;
     assert!(
-        cluster.log(away).contains("snapshot received"),
+        cluster.log(stopped_node).contains("snapshot received"),
         "it caught up otherwise: {}",
-        cluster.log(away)
+        cluster.log(stopped_node)
     );
     // The snapshot is complete: the node returns every job after one of the other nodes is killed.
     cluster.kill(leader);
     cluster.leader().await;
-    assert_same(&states(&cluster.client_at(away).await).await, &ids);
+    assert_same(&states(&cluster.client_at(stopped_node).await).await, &ids);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -19,9 +19,9 @@ async fn call(address: &str, name: &str, message: Value) -> Value {
 /// Fetches jobs, asserts that exactly one is returned, and returns it.
 async fn fetch(address: &str, lease_for: &str) -> Value {
     let wanted = json!({ "kinds": [{ "kind": "print" }], "leaseFor": lease_for, "name": "web-1" });
-    let answer = call(address, "FetchJobs", wanted).await;
-    assert_eq!(answer["jobs"].as_array().map(Vec::len), Some(1), "{answer}");
-    answer["jobs"][0].clone()
+    let response = call(address, "FetchJobs", wanted).await;
+    assert_eq!(response["jobs"].as_array().map(Vec::len), Some(1), "{response}");
+    response["jobs"][0].clone()
 }
 
 fn lease(job: &Value) -> Value {
@@ -55,14 +55,14 @@ async fn lease_is_valid_on_any_node_and_expires_without_heartbeats() {
     cluster.kill(fetched_at);
     let mut note = lease(&job);
     note["progress"] = json!({ "done": 1, "total": 3 });
-    let answer = call(&addresses[1], "Heartbeat", json!({ "note": note })).await;
-    let left = answer["timeLeft"].as_str().unwrap_or_default().trim_end_matches('s');
-    assert!((30.0..=61.0).contains(&left.parse().unwrap()), "{answer}");
-    let workers = cluster.muster("worker list").await.good().stdout;
+    let response = call(&addresses[1], "Heartbeat", json!({ "note": note })).await;
+    let left = response["timeLeft"].as_str().unwrap_or_default().trim_end_matches('s');
+    assert!((30.0..=61.0).contains(&left.parse().unwrap()), "{response}");
+    let workers = cluster.muster("worker list").await.assert_success().stdout;
     assert!(workers.contains("web-1"), "{workers}");
     for state in [Some("JOB_STATE_SUCCEEDED"), None] {
-        let answer = call(&addresses[2], "ReportAttempt", done(&job)).await;
-        assert_eq!(answer["state"].as_str(), state, "a repeat counts once: {answer}");
+        let response = call(&addresses[2], "ReportAttempt", done(&job)).await;
+        assert_eq!(response["state"].as_str(), state, "a repeat counts once: {response}");
     }
     let ended = client.get(first.id).await.unwrap();
     assert_eq!(
@@ -103,9 +103,9 @@ async fn lease_is_valid_on_any_node_and_expires_without_heartbeats() {
         ("ReportAttempt", json!({ "report": lease(&again) }), "report.outcome"),
         ("ReportAttempt", json!({ "report": large }), "report.succeeded.result"),
     ] {
-        let answer = call(&addresses[1], name, message).await;
-        assert_eq!(answer["code"], "invalid_argument", "{answer}");
-        assert!(answer["message"].as_str().unwrap().contains(field), "{answer}");
+        let response = call(&addresses[1], name, message).await;
+        assert_eq!(response["code"], "invalid_argument", "{response}");
+        assert!(response["message"].as_str().unwrap().contains(field), "{response}");
     }
     let running = client.get(second.id).await.unwrap();
     let ends: Vec<_> = running.attempt_history.iter().map(|attempt| attempt.end).collect();
@@ -121,14 +121,14 @@ async fn lease_is_valid_on_any_node_and_expires_without_heartbeats() {
 
     // A fetch with a wait of zero returns the jobs that are already available.
     let waiting = print(Enqueue::new()).await.unwrap().id;
-    let at_once = json!({ "kinds": [{ "kind": "print" }], "wait": "0s" });
-    let answer = call(&addresses[1], "FetchJobs", at_once.clone()).await;
-    assert_eq!(answer["jobs"][0]["id"], json!(waiting), "{answer}");
-    assert_eq!(call(&addresses[2], "FetchJobs", at_once).await, json!({}));
+    let no_wait = json!({ "kinds": [{ "kind": "print" }], "wait": "0s" });
+    let response = call(&addresses[1], "FetchJobs", no_wait.clone()).await;
+    assert_eq!(response["jobs"][0]["id"], json!(waiting), "{response}");
+    assert_eq!(call(&addresses[2], "FetchJobs", no_wait).await, json!({}));
 
     // The worker's jobs are not reported as unroutable between two fetches.
-    let by_hand = print(Enqueue::new()).await.unwrap().id;
-    for job in [&again, &answer["jobs"][0]] {
+    let cli_job = print(Enqueue::new()).await.unwrap().id;
+    for job in [&again, &response["jobs"][0]] {
         call(&addresses[1], "ReportAttempt", done(job)).await;
     }
     assert_eq!(client.unroutable().await.unwrap(), []);
@@ -137,18 +137,18 @@ async fn lease_is_valid_on_any_node_and_expires_without_heartbeats() {
     let fetched = cluster.muster("worker fetch print --lease-for 1m -o json").await.json();
     assert_eq!(
         (&fetched[0]["id"], &fetched[0]["payload"]),
-        (&json!(by_hand), &json!({ "of": 7 }))
+        (&json!(cli_job), &json!({ "of": 7 }))
     );
     let line = format!(
-        "worker report {by_hand} --fence {} --error jam --dead",
+        "worker report {cli_job} --fence {} --error jam --dead",
         fetched[0]["fence"]
     );
-    let said = cluster.muster(&line).await.good().stdout;
-    assert!(said.contains("dead"), "{said}");
+    let output = cluster.muster(&line).await.assert_success().stdout;
+    assert!(output.contains("dead"), "{output}");
     cluster
         .muster(&line.replace("--error jam --dead", "--result 1"))
         .await
-        .bad(&["fence"]);
+        .assert_failure(&["fence"]);
 
     // No worker fetches this job, so it expires at its deadline.
     let deadline = Enqueue::new().job_deadline(Duration::from_secs(1));
@@ -236,8 +236,8 @@ async fn node_without_majority_does_not_renew_leases() {
     cluster.kill(2);
     cluster.kill(3);
     let note = json!({ "jobId": job.id, "fence": job.fence.to_string() });
-    let answer = call(&cluster.address(1), "Heartbeat", json!({ "note": note })).await;
-    assert!(answer["timeLeft"].is_null(), "{answer}");
+    let response = call(&cluster.address(1), "Heartbeat", json!({ "note": note })).await;
+    assert!(response["timeLeft"].is_null(), "{response}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -288,7 +288,7 @@ async fn polling_worker_is_listed_once_and_cannot_be_drained() {
     let workers = client.workers().await.unwrap();
     assert_eq!((workers.len(), workers[0].running, workers[0].quiet), (1, 2, false));
     let drain = format!("worker drain {}", workers[0].session_id);
-    cluster.muster(&drain).await.bad(&["polls with FetchJobs"]);
+    cluster.muster(&drain).await.assert_failure(&["polls with FetchJobs"]);
 
     for job in &held {
         call(&address, "ReportAttempt", done(job)).await;

@@ -13,15 +13,15 @@ const SIZE: u64 = 640 << 20;
 const TABLES: &str = "\n[store]\ndisk_reserve = \"64MiB\"\nflush_interval = \"2s\"\n";
 
 /// A cluster in which each node has its own small disk.
-struct Small {
+struct SmallDiskCluster {
     // Declared first so that the nodes stop before their disks are unmounted.
     cluster: Cluster,
     disks: Vec<SmallDisk>,
 }
 
-impl Small {
+impl SmallDiskCluster {
     async fn start() -> Self {
-        if let Some(need) = SmallDisk::lacking() {
+        if let Some(need) = SmallDisk::missing_requirement() {
             panic!("this test needs {need}");
         }
         let mut cluster = Cluster::prepare(TABLES);
@@ -47,14 +47,14 @@ impl Small {
         }
     }
 
-    async fn wait_for_room(&self, id: u64, room: &str) {
+    async fn wait_for_disk_state(&self, id: u64, expected: &str) {
         eventually("the node sees its room", LONG, || async {
-            (self.cluster.status(id).await?.storage.room == room).then_some(())
+            (self.cluster.status(id).await?.storage.room == expected).then_some(())
         })
         .await;
     }
 
-    fn all_run(&mut self) {
+    fn assert_all_running(&mut self) {
         for id in self.cluster.ids() {
             assert_eq!(
                 self.cluster.ended(id),
@@ -74,32 +74,36 @@ async fn enqueue(client: &Client, deadline: Duration) -> muster_client::Result<J
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_full_disk_does_not_stop_cluster() {
-    let mut small = Small::start().await;
-    let client = small.cluster.client().await;
+    let mut fixture = SmallDiskCluster::start().await;
+    let client = fixture.cluster.client().await;
     let mut ids = vec![enqueue(&client, LONG).await.unwrap()];
     for leads in [true, false] {
-        let leader = small.cluster.leader().await;
-        let victim = if leads { leader } else { small.cluster.follower().await };
-        small.fill(&[victim]);
-        small.wait_for_room(victim, "out").await;
+        let leader = fixture.cluster.leader().await;
+        let victim = if leads {
+            leader
+        } else {
+            fixture.cluster.follower().await
+        };
+        fixture.fill(&[victim]);
+        fixture.wait_for_disk_state(victim, "out").await;
         // A leader with a full disk transfers leadership, and the other nodes continue to accept jobs.
         eventually("another leads", LONG, || async {
-            let status = small.cluster.status(victim).await?;
+            let status = fixture.cluster.status(victim).await?;
             (status.leader_id.is_some() && status.leader_id != Some(victim)).then_some(())
         })
         .await;
         for _ in 0..50 {
             ids.push(enqueue(&client, LONG).await.unwrap());
         }
-        small.all_run();
-        small.free(&[victim]);
-        let begun = Instant::now();
-        small.cluster.agree().await;
+        fixture.assert_all_running();
+        fixture.free(&[victim]);
+        let freed_at = Instant::now();
+        fixture.cluster.agree().await;
         println!(
             "node {victim} takes part again {:?} after there was room",
-            begun.elapsed()
+            freed_at.elapsed()
         );
-        small.all_run();
+        fixture.assert_all_running();
     }
     for id in ids {
         client.get(id).await.unwrap();
@@ -108,15 +112,15 @@ async fn one_full_disk_does_not_stop_cluster() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn majority_with_full_disks_rejects_writes_serves_reads_and_recovers() {
-    let mut small = Small::start().await;
-    let client = small.cluster.client().await;
+    let mut fixture = SmallDiskCluster::start().await;
+    let client = fixture.cluster.client().await;
     let mut ids = Vec::new();
     for round in 0..3 {
         for _ in 0..20 {
             ids.push(enqueue(&client, LONG).await.unwrap());
         }
-        let leader = small.cluster.leader().await;
-        let mut full = small.cluster.ids();
+        let leader = fixture.cluster.leader().await;
+        let mut full = fixture.cluster.ids();
         match round {
             0 => full.retain(|id| *id != leader),
             1 => {
@@ -126,37 +130,37 @@ async fn majority_with_full_disks_rejects_writes_serves_reads_and_recovers() {
             }
             _ => {}
         }
-        small.fill(&full);
+        fixture.fill(&full);
         for id in &full {
-            small.wait_for_room(*id, "out").await;
+            fixture.wait_for_disk_state(*id, "out").await;
         }
-        let refused = eventually("a refusal that says why", LONG, || async {
+        let rejection = eventually("a refusal that says why", LONG, || async {
             match enqueue(&client, Duration::from_millis(300)).await {
                 Ok(id) => panic!("{id} was accepted without room on {full:?}"),
                 Err(error) => error.reason().filter(|reason| reason.reason == "DISK_FULL").cloned(),
             }
         })
         .await;
-        assert_eq!(refused.code, Code::ResourceExhausted);
+        assert_eq!(rejection.code, Code::ResourceExhausted);
         assert!(
-            refused.retry_after.is_some() && refused.message.contains("disks"),
-            "{refused:?}"
+            rejection.retry_after.is_some() && rejection.message.contains("disks"),
+            "{rejection:?}"
         );
         for id in ids.iter().rev().take(5) {
             assert_eq!(client.get(*id).await.unwrap().state, JobState::Available);
         }
         // Wait for longer than the flush interval: no flush may crash a node while its disk is full.
         tokio::time::sleep(Duration::from_secs(3)).await;
-        small.all_run();
-        small.free(&full);
-        let begun = Instant::now();
+        fixture.assert_all_running();
+        fixture.free(&full);
+        let freed_at = Instant::now();
         ids.push(enqueue(&client, LONG).await.unwrap());
         println!(
             "full {full:?}: the first job is accepted {:?} after there was room",
-            begun.elapsed()
+            freed_at.elapsed()
         );
-        small.all_run();
-        small.cluster.agree().await;
+        fixture.assert_all_running();
+        fixture.cluster.agree().await;
     }
     for id in ids {
         client.get(id).await.unwrap();

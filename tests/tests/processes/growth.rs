@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use muster_client::{Client, ClusterStatus, Enqueue, JobState, RawJob};
-use muster_tests::{Cluster, Ledger, RawWorker, Running, Working, assert_same, eventually, states, wait_for_ends};
+use muster_tests::{
+    BackgroundWorker, Cluster, Ledger, RawWorker, Running, assert_same, eventually, states, wait_for_finished_jobs,
+};
 use tokio::task::JoinHandle;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -20,8 +22,8 @@ fn job(kind: &str) -> RawJob {
 
 async fn token_of(command: &Running) -> String {
     eventually("a token", LONG, || async {
-        let said = command.said();
-        let (_, rest) = said.split_once("MUSTER_JOIN=")?;
+        let output = command.stderr_so_far();
+        let (_, rest) = output.split_once("MUSTER_JOIN=")?;
         rest.split_whitespace().next().map(str::to_owned)
     })
     .await
@@ -29,23 +31,23 @@ async fn token_of(command: &Running) -> String {
 
 /// Producers that enqueue jobs until they are stopped.
 struct Load {
-    over: Arc<AtomicBool>,
+    stopped: Arc<AtomicBool>,
     acknowledged: Arc<AtomicUsize>,
     callers: Vec<JoinHandle<Vec<String>>>,
 }
 
 impl Load {
     async fn start(cluster: &Cluster) -> Self {
-        let over = Arc::new(AtomicBool::new(false));
+        let stopped = Arc::new(AtomicBool::new(false));
         let acknowledged = Arc::new(AtomicUsize::new(0));
         let mut callers = Vec::new();
         for caller in 0..6 {
             // The producers connect to the original three nodes, two of which are removed later.
             let client = cluster.client_at(1 + caller % 3).await;
-            let (over, acknowledged) = (over.clone(), acknowledged.clone());
+            let (stopped, acknowledged) = (stopped.clone(), acknowledged.clone());
             callers.push(tokio::spawn(async move {
                 let mut ids = Vec::new();
-                while !over.load(Ordering::Relaxed) {
+                while !stopped.load(Ordering::Relaxed) {
                     // Three nodes are killed during the test, and the same job may be running on each of them, so raise
                     // the crash limit.
                     let enqueued = client.enqueue_raw(job("load"), Enqueue::new().max_crashes(100)).await;
@@ -57,14 +59,14 @@ impl Load {
             }));
         }
         Self {
-            over,
+            stopped,
             acknowledged,
             callers,
         }
     }
 
     /// Waits until more than 50 further calls have been acknowledged, which shows that the cluster is available.
-    async fn goes_on(&self) {
+    async fn wait_for_progress(&self) {
         let before = self.acknowledged.load(Ordering::Relaxed);
         eventually("calls are acknowledged", LONG, || async {
             (self.acknowledged.load(Ordering::Relaxed) > before + 50).then_some(())
@@ -73,7 +75,7 @@ impl Load {
     }
 
     async fn stop(self) -> BTreeSet<String> {
-        self.over.store(true, Ordering::Relaxed);
+        self.stopped.store(true, Ordering::Relaxed);
         let mut ids = BTreeSet::new();
         for caller in self.callers {
             ids.extend(caller.await.expect("all calls were done"));
@@ -84,7 +86,7 @@ impl Load {
 
 /// Kills and restarts the leader as soon as it reports a membership change for `node`. A fast change may have completed
 /// by then.
-async fn kill_leader_in_the_change(cluster: &mut Cluster, node: u64) {
+async fn kill_leader_during_change(cluster: &mut Cluster, node: u64) {
     let leader = eventually("the change", LONG, || async {
         for id in cluster.ids() {
             let Some(status) = cluster.status(id).await else {
@@ -107,9 +109,9 @@ async fn growing_to_five_nodes_and_shrinking_loses_no_jobs() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ledger = Ledger::default();
-    let workers = [1, 2].map(|_| Working::start(&client, "load", 16, Duration::from_millis(5), &ledger));
+    let workers = [1, 2].map(|_| BackgroundWorker::start(&client, "load", 16, Duration::from_millis(5), &ledger));
     let load = Load::start(&cluster).await;
-    load.goes_on().await;
+    load.wait_for_progress().await;
 
     for id in [4, 5] {
         cluster.prepare_node(id);
@@ -117,9 +119,9 @@ async fn growing_to_five_nodes_and_shrinking_loses_no_jobs() {
         let adding = cluster.begin(&line);
         let token = token_of(&adding).await;
         cluster.start_joining(id, &token);
-        kill_leader_in_the_change(&mut cluster, id).await;
-        adding.end().await.good();
-        load.goes_on().await;
+        kill_leader_during_change(&mut cluster, id).await;
+        adding.end().await.assert_success();
+        load.wait_for_progress().await;
     }
     let five = cluster.status(cluster.leader().await).await.unwrap();
     assert_eq!(five.members.len(), 5);
@@ -134,17 +136,17 @@ async fn growing_to_five_nodes_and_shrinking_loses_no_jobs() {
         };
         let removing = cluster.begin(&format!("cluster remove {node}"));
         if round == 1 {
-            kill_leader_in_the_change(&mut cluster, node).await;
+            kill_leader_during_change(&mut cluster, node).await;
         }
-        removing.end().await.good();
+        removing.end().await.assert_success();
         let exit = cluster.exit(node).await;
         assert_eq!(exit.code, Some(4), "{}", exit.stderr);
         cluster.forget(node);
-        load.goes_on().await;
+        load.wait_for_progress().await;
     }
 
     let ids = load.stop().await;
-    wait_for_ends(&client, ids.len()).await;
+    wait_for_finished_jobs(&client, ids.len()).await;
     let found = states(&client).await;
     assert_same(&found, &ids);
     assert!(found.iter().all(|(_, state)| *state == JobState::Succeeded));
@@ -158,12 +160,12 @@ async fn growing_to_five_nodes_and_shrinking_loses_no_jobs() {
         worker.stop().await;
     }
     cluster.agree().await;
-    let three = members_everywhere(&cluster).await;
+    let three = agreed_members(&cluster).await;
     assert_eq!(three.len(), 3);
 }
 
 /// Returns the member ids, after asserting that all nodes agree on them and that no membership change is in progress.
-async fn members_everywhere(cluster: &Cluster) -> Vec<u64> {
+async fn agreed_members(cluster: &Cluster) -> Vec<u64> {
     let mut views = Vec::new();
     for id in cluster.ids() {
         let status = cluster.status(id).await.unwrap();
@@ -194,7 +196,7 @@ fn sessions(status: &ClusterStatus, node: u64) -> u32 {
     member.map_or(0, |member| member.worker_sessions)
 }
 
-async fn fill(client: &Client, kind: &str, count: usize) -> BTreeSet<String> {
+async fn enqueue_jobs(client: &Client, kind: &str, count: usize) -> BTreeSet<String> {
     let mut ids = BTreeSet::new();
     for _ in 0..count {
         ids.insert(
@@ -216,10 +218,11 @@ async fn drain_moves_leadership_and_workers_without_losing_attempts() {
     let client = cluster.client().await;
     let leader = cluster.leader().await;
     let ledger = Ledger::default();
-    let ids = fill(&client, "slow", JOBS).await;
+    let ids = enqueue_jobs(&client, "slow", JOBS).await;
     // Connect the workers to the leader so that it has sessions.
     let at_leader = cluster.client_at(leader).await;
-    let workers = [1, 2, 3].map(|_| Working::start(&at_leader, "slow", 4, Duration::from_millis(400), &ledger));
+    let workers =
+        [1, 2, 3].map(|_| BackgroundWorker::start(&at_leader, "slow", 4, Duration::from_millis(400), &ledger));
     let busy = eventually("a node with sessions and work", LONG, || async {
         let status = leaders_view(&cluster).await;
         let busy = status.members.iter().find(|member| member.worker_sessions > 0)?;
@@ -230,7 +233,7 @@ async fn drain_moves_leadership_and_workers_without_losing_attempts() {
     let drained = cluster
         .muster(&format!("cluster drain {busy} --note \"new kernel\""))
         .await
-        .good();
+        .assert_success();
     assert!(
         drained.stdout.contains(&format!("muster cluster undrain {busy}")),
         "{drained:?}"
@@ -238,9 +241,9 @@ async fn drain_moves_leadership_and_workers_without_losing_attempts() {
     let status = leaders_view(&cluster).await;
     assert_ne!(status.leader_id, Some(busy));
     assert_eq!(sessions(&status, busy), 0);
-    let shown = cluster.muster("cluster status").await.good();
+    let shown = cluster.muster("cluster status").await.assert_success();
     assert!(shown.stdout.contains("new kernel"), "{shown:?}");
-    wait_for_ends(&client, JOBS).await;
+    wait_for_finished_jobs(&client, JOBS).await;
     assert_same(&states(&client).await, &ids);
     for (id, runs) in ledger.all() {
         assert_eq!(runs.len(), 1, "{id} ran more than once: {runs:?}");
@@ -254,13 +257,13 @@ async fn drain_moves_leadership_and_workers_without_losing_attempts() {
     cluster.terminate(busy).await;
     cluster.start_node(busy);
     cluster.agree().await;
-    let refused = RawWorker::try_open(&cluster.address(busy), "default", "slow", 2 * SECOND).await;
-    let refused = refused.err().expect("a drained node takes no sessions");
-    assert!(refused.contains("drained"), "{refused}");
+    let rejected = RawWorker::try_open(&cluster.address(busy), "default", "slow", 2 * SECOND).await;
+    let rejected = rejected.err().expect("a drained node takes no sessions");
+    assert!(rejected.contains("drained"), "{rejected}");
     cluster
         .muster(&format!("cluster transfer-leader {busy}"))
         .await
-        .bad(&["CANNOT_LEAD", "drained"]);
+        .assert_failure(&["CANNOT_LEAD", "drained"]);
     let leader = cluster.leader().await;
     cluster.kill(leader);
     let next = eventually("another leader", LONG, || async {
@@ -276,11 +279,17 @@ async fn drain_moves_leadership_and_workers_without_losing_attempts() {
     cluster.start_node(leader);
     cluster.agree().await;
 
-    cluster.muster(&format!("cluster undrain {busy}")).await.good();
+    cluster
+        .muster(&format!("cluster undrain {busy}"))
+        .await
+        .assert_success();
     cluster.agree().await;
     let worker = RawWorker::open(&cluster.address(busy), "default", "slow", 2 * SECOND).await;
     assert_eq!(worker.node, busy);
-    cluster.muster(&format!("cluster transfer-leader {busy}")).await.good();
+    cluster
+        .muster(&format!("cluster transfer-leader {busy}"))
+        .await
+        .assert_success();
     for worker in workers {
         worker.stop().await;
     }
@@ -294,18 +303,18 @@ async fn node_removal_moves_its_workers_first() {
     let node = cluster.follower().await;
     let ledger = Ledger::default();
     let at_node = cluster.client_at(node).await;
-    let worker = Working::start(&at_node, "slow", 8, Duration::from_millis(400), &ledger);
-    let ids = fill(&client, "slow", JOBS).await;
+    let worker = BackgroundWorker::start(&at_node, "slow", 8, Duration::from_millis(400), &ledger);
+    let ids = enqueue_jobs(&client, "slow", JOBS).await;
     let busy = eventually("a node with sessions and work", LONG, || async {
         let status = leaders_view(&cluster).await;
         let busy = status.members.iter().find(|member| member.worker_sessions > 0)?;
         (status.running >= 4).then_some(busy.node_id)
     })
     .await;
-    cluster.muster(&format!("cluster remove {busy}")).await.good();
+    cluster.muster(&format!("cluster remove {busy}")).await.assert_success();
     assert_eq!(cluster.exit(busy).await.code, Some(4));
     cluster.forget(busy);
-    wait_for_ends(&client, JOBS).await;
+    wait_for_finished_jobs(&client, JOBS).await;
     assert_same(&states(&client).await, &ids);
     for (id, runs) in ledger.all() {
         assert_eq!(runs.len(), 1, "{id} ran more than once: {runs:?}");

@@ -5,11 +5,11 @@ mod credentials;
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use muster_tests::{Cluster, IdentityProvider, Ran, eventually, muster};
+use muster_tests::{Cluster, CommandOutput, IdentityProvider, eventually, muster};
 use serde_json::json;
 
 /// Runs a command with an API key.
-async fn with_key(cluster: &Cluster, key: &str, line: &str) -> Ran {
+async fn with_key(cluster: &Cluster, key: &str, line: &str) -> CommandOutput {
     let addresses = cluster.addresses().join(",");
     let words: Vec<&str> = line.split(' ').collect();
     muster(&words, &[("MUSTER_ADDRESS", &addresses), ("MUSTER_KEY", key)]).await
@@ -19,31 +19,41 @@ async fn with_key(cluster: &Cluster, key: &str, line: &str) -> Ran {
 async fn admin_init_creates_key_that_manages_other_keys() {
     let cluster = Cluster::start().await;
     let config = cluster.config_file(1).display().to_string();
-    let first = muster(&["admin", "init", "--config", &config], &[]).await.good();
+    let first = muster(&["admin", "init", "--config", &config], &[])
+        .await
+        .assert_success();
     let admin = first.stdout.trim();
     assert!(admin.starts_with("mst_"), "{first:?}");
-    with_key(&cluster, admin, "tenant create shop").await.good();
+    with_key(&cluster, admin, "tenant create shop").await.assert_success();
     let line = "key create --tenant shop --role producer --name ci --expires 90d";
-    let made = with_key(&cluster, admin, line).await.good();
-    let producer = made.stdout.trim();
+    let created = with_key(&cluster, admin, line).await.assert_success();
+    let producer = created.stdout.trim();
 
     // A key with only one tenant does not need `--tenant`.
-    with_key(&cluster, producer, "job enqueue mail").await.good();
+    with_key(&cluster, producer, "job enqueue mail").await.assert_success();
     let jobs = with_key(&cluster, admin, "job list --tenant shop -o json").await.json();
     assert_eq!(jobs.as_array().map(Vec::len), Some(1), "{jobs}");
     with_key(&cluster, producer, "queue pause mail")
         .await
-        .bad(&["operate", "producer"]);
+        .assert_failure(&["operate", "producer"]);
     with_key(&cluster, producer, "job list --tenant docs")
         .await
-        .bad(&["docs", "does not exist"]);
+        .assert_failure(&["docs", "does not exist"]);
 
     let id = &producer[4..15];
-    with_key(&cluster, admin, &format!("key revoke {id}")).await.good();
+    with_key(&cluster, admin, &format!("key revoke {id}"))
+        .await
+        .assert_success();
     // This read is linearizable, so the node has applied the revocation afterwards.
-    with_key(&cluster, admin, "job list --tenant shop").await.good();
-    with_key(&cluster, producer, "job enqueue mail").await.bad(&["revoked"]);
-    let listed = with_key(&cluster, admin, "key list --tenant shop").await.good();
+    with_key(&cluster, admin, "job list --tenant shop")
+        .await
+        .assert_success();
+    with_key(&cluster, producer, "job enqueue mail")
+        .await
+        .assert_failure(&["revoked"]);
+    let listed = with_key(&cluster, admin, "key list --tenant shop")
+        .await
+        .assert_success();
     assert!(
         !listed.stdout.contains(id) && listed.stdout.contains("cluster-admin"),
         "{listed:?}"
@@ -51,7 +61,7 @@ async fn admin_init_creates_key_that_manages_other_keys() {
 }
 
 /// Runs a command as a user whose contexts are stored in the configuration directory `home`.
-async fn at_home(home: &str, line: &str) -> Ran {
+async fn with_config_home(home: &str, line: &str) -> CommandOutput {
     muster(&line.split(' ').collect::<Vec<_>>(), &[("XDG_CONFIG_HOME", home)]).await
 }
 
@@ -76,7 +86,7 @@ async fn provider_tokens_and_client_certificates_authenticate_callers() {
         "#,
         company.issuer
     ));
-    cluster.muster_beside(&["tls", "init"]).await.good();
+    cluster.muster_in_dir(&["tls", "init"]).await.assert_success();
     for line in [
         "1 --host 127.0.0.1",
         "2 --host 127.0.0.1",
@@ -85,7 +95,7 @@ async fn provider_tokens_and_client_certificates_authenticate_callers() {
         "--client laptop",
     ] {
         let words = ["tls", "issue"].into_iter().chain(line.split(' '));
-        cluster.muster_beside(&words.collect::<Vec<_>>()).await.good();
+        cluster.muster_in_dir(&words.collect::<Vec<_>>()).await.assert_success();
     }
     cluster.start_all();
 
@@ -99,12 +109,12 @@ async fn provider_tokens_and_client_certificates_authenticate_callers() {
         .join(",");
     for who in ["billing", "laptop"] {
         let own = format!("--certificate {tls}/client-{who}.pem --certificate-key {tls}/client-{who}.key");
-        at_home(
+        with_config_home(
             &home,
             &format!("context set {who} --address {address} --ca {tls}/ca.pem {own}"),
         )
         .await
-        .good();
+        .assert_success();
     }
     let with = async |claims, line: &str| {
         let token = company.sign(claims);
@@ -117,58 +127,69 @@ async fn provider_tokens_and_client_certificates_authenticate_callers() {
     let starts = async || (with(platform.clone(), "tenant create shop").await.code == Some(0)).then_some(());
     eventually("the cluster takes calls", Duration::from_secs(40), starts).await;
     let buyer = json!({ "groups": ["buyers"], "shops": ["shop"] });
-    with(buyer.clone(), "job enqueue mail").await.good();
+    with(buyer.clone(), "job enqueue mail").await.assert_success();
     with(buyer.clone(), "queue pause mail")
         .await
-        .bad(&["operate", "producer"]);
+        .assert_failure(&["operate", "producer"]);
     with(buyer.clone(), "job list --tenant docs")
         .await
-        .bad(&["docs", "does not exist"]);
+        .assert_failure(&["docs", "does not exist"]);
     with(json!({ "groups": ["platform"], "exp": 1_700_000_000 }), "job list")
         .await
-        .bad(&["TOKEN_EXPIRED"]);
+        .assert_failure(&["TOKEN_EXPIRED"]);
     with(json!({ "groups": ["staff"] }), "job list")
         .await
-        .bad(&["TOKEN_REFUSED", "groups"]);
+        .assert_failure(&["TOKEN_REFUSED", "groups"]);
 
     // The `billing` certificate has a role, and the `laptop` certificate has none.
-    at_home(&home, "job list --context billing").await.good();
-    at_home(&home, "job enqueue mail --context billing")
+    with_config_home(&home, "job list --context billing")
         .await
-        .bad(&["enqueue", "viewer"]);
-    at_home(&home, "job list --context laptop").await.bad(&["KEY_REQUIRED"]);
+        .assert_success();
+    with_config_home(&home, "job enqueue mail --context billing")
+        .await
+        .assert_failure(&["enqueue", "viewer"]);
+    with_config_home(&home, "job list --context laptop")
+        .await
+        .assert_failure(&["KEY_REQUIRED"]);
 
     // A login's token is refreshed when it is about to expire.
-    at_home(&home, "context use laptop").await.good();
+    with_config_home(&home, "context use laptop").await.assert_success();
     let soon = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() + 30;
-    company.let_in(json!({ "groups": ["buyers"], "shops": "shop", "exp": soon }));
-    let login = at_home(&home, "login --oidc").await.good();
+    company.approve(json!({ "groups": ["buyers"], "shops": "shop", "exp": soon }));
+    let login = with_config_home(&home, "login --oidc").await.assert_success();
     assert!(login.stderr.contains("ABCD-EFGH"), "{login:?}");
-    company.let_in(buyer);
+    company.approve(buyer);
     // Concurrent commands refresh the token only once.
-    for ran in futures::future::join_all([(); 4].map(|()| at_home(&home, "job enqueue mail"))).await {
-        ran.good();
+    for ran in futures::future::join_all([(); 4].map(|()| with_config_home(&home, "job enqueue mail"))).await {
+        ran.assert_success();
     }
     assert_eq!(company.calls("/token"), 2);
-    let kept = std::fs::metadata(format!("{home}/muster/logins/laptop")).unwrap();
-    assert_eq!(kept.permissions().mode() & 0o777, 0o600);
+    let login_file = std::fs::metadata(format!("{home}/muster/logins/laptop")).unwrap();
+    assert_eq!(login_file.permissions().mode() & 0o777, 0o600);
 
     // An outage of the provider does not end a login whose token has expired; `invalid_grant` does.
     let expired = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() - 1;
-    company.let_in(json!({ "groups": ["buyers"], "shops": "shop", "exp": expired }));
-    at_home(&home, "login --oidc").await.good();
+    company.approve(json!({ "groups": ["buyers"], "shops": "shop", "exp": expired }));
+    with_config_home(&home, "login --oidc").await.assert_success();
     company.set_down(true);
     assert_eq!(
-        at_home(&home, "job enqueue mail").await.bad(&["503", "try again"]).code,
+        with_config_home(&home, "job enqueue mail")
+            .await
+            .assert_failure(&["503", "try again"])
+            .code,
         Some(4)
     );
     company.set_down(false);
-    at_home(&home, "job enqueue mail").await.bad(&["muster login --oidc"]);
-    at_home(&home, "logout").await.good();
+    with_config_home(&home, "job enqueue mail")
+        .await
+        .assert_failure(&["muster login --oidc"]);
+    with_config_home(&home, "logout").await.assert_success();
     assert_eq!(company.calls("/revoke"), 1);
     assert!(!std::path::Path::new(&format!("{home}/muster/logins/laptop")).exists());
-    at_home(&home, "job list").await.bad(&["KEY_REQUIRED"]);
-    let again = at_home(&home, "logout").await.good();
+    with_config_home(&home, "job list")
+        .await
+        .assert_failure(&["KEY_REQUIRED"]);
+    let again = with_config_home(&home, "logout").await.assert_success();
     assert!(again.stdout.contains("were not logged in"), "{again:?}");
 }
 
@@ -180,31 +201,39 @@ async fn application_role_requires_upgrade_and_can_enqueue_fetch_and_cancel() {
     cluster.start_node(3);
     cluster.leader().await;
     let create = "key create --role application";
-    cluster.muster(create).await.bad(&["muster cluster upgrade"]);
+    cluster.muster(create).await.assert_failure(&["muster cluster upgrade"]);
     cluster.kill(1);
     cluster.start_node(1);
     let upgraded = async || (cluster.muster("cluster upgrade").await.code == Some(0)).then_some(());
     eventually("the cluster is upgraded", Duration::from_secs(40), upgraded).await;
 
-    let key = cluster.muster(create).await.good().stdout;
+    let key = cluster.muster(create).await.assert_success().stdout;
     let run = async |line: &str| with_key(&cluster, key.trim(), line).await;
-    let id = run("job enqueue mail").await.good().stdout;
-    assert!(run("worker fetch mail").await.good().stdout.contains(id.trim()));
-    run(&format!("job cancel {}", id.trim())).await.good();
-    run("job list").await.good();
-    run("queue pause mail").await.bad(&["operate", "application"]);
+    let id = run("job enqueue mail").await.assert_success().stdout;
+    assert!(
+        run("worker fetch mail")
+            .await
+            .assert_success()
+            .stdout
+            .contains(id.trim())
+    );
+    run(&format!("job cancel {}", id.trim())).await.assert_success();
+    run("job list").await.assert_success();
+    run("queue pause mail")
+        .await
+        .assert_failure(&["operate", "application"]);
 }
 
 /// Prepares a cluster with TLS whose nodes also have names like `node-1.example.com`.
 async fn with_certificates() -> Cluster {
     let cluster = Cluster::prepare("[tls]");
-    cluster.muster_beside(&["tls", "init"]).await.good();
+    cluster.muster_in_dir(&["tls", "init"]).await.assert_success();
     for node in ["1", "2", "3"] {
         let hosts = format!("127.0.0.1,node-{node}.example.com");
         cluster
-            .muster_beside(&["tls", "issue", node, "--host", &hosts])
+            .muster_in_dir(&["tls", "issue", node, "--host", &hosts])
             .await
-            .good();
+            .assert_success();
     }
     cluster
 }
@@ -267,6 +296,8 @@ async fn an_object_store_client_uses_its_ca_bundle_and_needs_no_system_roots() {
     };
     let is_reached = async || list(&ca).await.stderr.contains("status code").then_some(());
     eventually("the server responds", Duration::from_secs(40), is_reached).await;
-    list("").await.bad(&["untrusted authority"]);
-    list("/nonexistent").await.bad(&["AWS_CA_BUNDLE", "cannot be read"]);
+    list("").await.assert_failure(&["untrusted authority"]);
+    list("/nonexistent")
+        .await
+        .assert_failure(&["AWS_CA_BUNDLE", "cannot be read"]);
 }

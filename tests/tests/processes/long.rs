@@ -122,7 +122,7 @@ async fn job_logs_are_visible_during_and_after_attempts() {
     {}
     let leader = cluster.leader().await;
     cluster.kill(leader);
-    let shown = cluster.muster(&format!("job logs {id}")).await.good().stdout;
+    let shown = cluster.muster(&format!("job logs {id}")).await.assert_success().stdout;
     let texts: Vec<&str> = shown
         .lines()
         .filter_map(|line| line.split_once("  "))
@@ -136,11 +136,11 @@ async fn job_logs_are_visible_during_and_after_attempts() {
         .await
         .json();
     assert_eq!(followed["lines"][0]["text"], "8 rows read");
-    let page = cluster.muster(&format!("job get {id}")).await.good().stdout;
+    let page = cluster.muster(&format!("job get {id}")).await.assert_success().stdout;
     assert!(page.contains("one is bad") && page.contains("8 rows read"), "{page}");
     cluster
         .muster(&format!("job logs {id} --attempt 3"))
         .await
-        .bad(&["the job's latest attempt is 2"]);
+        .assert_failure(&["the job's latest attempt is 2"]);
     worker.abort();
 }

@@ -12,9 +12,9 @@ use muster_tests::{binary, eventually};
 
 const LONG: Duration = Duration::from_secs(40);
 /// The machine that runs no node, and is used for client and operator commands.
-const OUTSIDE: usize = 5;
+const CLIENT_MACHINE: usize = 5;
 
-fn lacking() -> Option<&'static str> {
+fn missing_requirement() -> Option<&'static str> {
     if !is_root() {
         return Some("root, for networks of its own");
     }
@@ -49,7 +49,7 @@ impl Machines {
         assert!(ip(&format!("netns add {hub}")), "a network namespace");
         assert!(ip(&format!("-n {hub} link add bridge type bridge")), "a bridge");
         assert!(ip(&format!("-n {hub} link set bridge up")), "a bridge");
-        for id in 1..=OUTSIDE {
+        for id in 1..=CLIENT_MACHINE {
             let own = name(id);
             for line in [
                 format!("netns add {own}"),
@@ -120,10 +120,10 @@ impl Machines {
 
     /// Enqueues a job on `node` from the client machine, and returns the job's id.
     async fn enqueue(&self, node: usize) -> String {
-        let line = format!("job enqueue mail --timeout 5s {}", at(node));
+        let line = format!("job enqueue mail --timeout 5s {}", connect_options(node));
         let what = format!("a job at node {node}");
         let enqueued = eventually(&what, LONG, || async {
-            let output = self.muster(OUTSIDE, &line);
+            let output = self.muster(CLIENT_MACHINE, &line);
             output.status.success().then_some(output.stdout)
         });
         String::from_utf8_lossy(&enqueued.await).trim().to_owned()
@@ -133,14 +133,14 @@ impl Machines {
 impl Drop for Machines {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            (1..OUTSIDE).for_each(|id| eprintln!("--- node {id}\n{}", self.log(id)));
+            (1..CLIENT_MACHINE).for_each(|id| eprintln!("--- node {id}\n{}", self.log(id)));
         }
         for mut child in self.nodes.drain(..) {
             if let Err(error) = child.kill().and_then(|()| child.wait()) {
                 eprintln!("process {} was not ended: {error}", child.id());
             }
         }
-        for id in 0..=OUTSIDE {
+        for id in 0..=CLIENT_MACHINE {
             if !ip(&format!("netns del {}", name(id))) {
                 eprintln!("the network namespace {} stays", name(id));
             }
@@ -157,7 +157,7 @@ fn address(id: usize) -> String {
 }
 
 /// Returns the command-line options that connect a client to `node`.
-fn at(node: usize) -> String {
+fn connect_options(node: usize) -> String {
     format!("--address https://{}:7001 --ca tls/ca.pem", address(node))
 }
 
@@ -170,8 +170,8 @@ fn config() -> String {
 }
 
 /// Extracts the new node's configuration file and join token from the output of `muster cluster add`.
-fn shown(said: &str) -> (String, String) {
-    let file = said.split_once("that the existing nodes use:\n").expect("a file").1;
+fn shown(stderr: &str) -> (String, String) {
+    let file = stderr.split_once("that the existing nodes use:\n").expect("a file").1;
     let (file, rest) = file.split_once("Then start the node").expect("a command");
     let token = rest.split_once("MUSTER_JOIN=").expect("a token").1;
     (file.to_owned(), token.split(' ').next().unwrap_or_default().to_owned())
@@ -179,15 +179,15 @@ fn shown(said: &str) -> (String, String) {
 
 #[tokio::test]
 async fn three_machines_form_cluster_and_fourth_joins() {
-    if let Some(need) = lacking() {
+    if let Some(need) = missing_requirement() {
         panic!("this test needs {need}");
     }
     let mut machines = Machines::new();
     fs::write(machines.path(1, "cluster.toml"), config().replace("[tls]\n", "")).expect("a file");
     let bare = machines.muster(1, "server --node 1");
-    let said = String::from_utf8_lossy(&bare.stderr).into_owned();
-    assert_eq!(bare.status.code(), Some(2), "{said}");
-    assert!(said.contains("muster tls issue 1 --host 10.77.0.1"), "{said}");
+    let stderr = String::from_utf8_lossy(&bare.stderr).into_owned();
+    assert_eq!(bare.status.code(), Some(2), "{stderr}");
+    assert!(stderr.contains("muster tls issue 1 --host 10.77.0.1"), "{stderr}");
 
     machines.good(1, "tls init");
     for id in 1..=3 {
@@ -202,20 +202,26 @@ async fn three_machines_form_cluster_and_fourth_joins() {
         fs::write(machines.path(id, "cluster.toml"), config()).expect("a file");
         machines.start(id, "");
     }
-    machines.copy("tls/ca.pem", OUTSIDE);
+    machines.copy("tls/ca.pem", CLIENT_MACHINE);
     let key = eventually("the first key", LONG, || async {
-        let made = machines.muster(1, "admin init --config cluster.toml --node 1");
-        made.status.success().then_some(made.stdout)
+        let created = machines.muster(1, "admin init --config cluster.toml --node 1");
+        created.status.success().then_some(created.stdout)
     });
     let key = key.await;
-    let stranger = machines.muster(OUTSIDE, &format!("job list {}", at(1)));
-    let said = String::from_utf8_lossy(&stranger.stderr).into_owned();
-    assert!(!stranger.status.success() && said.contains("KEY_REQUIRED"), "{said}");
+    let unauthenticated = machines.muster(CLIENT_MACHINE, &format!("job list {}", connect_options(1)));
+    let stderr = String::from_utf8_lossy(&unauthenticated.stderr).into_owned();
+    assert!(
+        !unauthenticated.status.success() && stderr.contains("KEY_REQUIRED"),
+        "{stderr}"
+    );
     machines.key = String::from_utf8_lossy(&key).trim().to_owned();
     let job = machines.enqueue(1).await;
-    let plain = machines.muster(OUTSIDE, "cluster status --timeout 2s --address http://10.77.0.1:7001");
-    let said = String::from_utf8_lossy(&plain.stderr).into_owned();
-    assert!(!plain.status.success() && said.contains("https://"), "{said}");
+    let plain = machines.muster(
+        CLIENT_MACHINE,
+        "cluster status --timeout 2s --address http://10.77.0.1:7001",
+    );
+    let stderr = String::from_utf8_lossy(&plain.stderr).into_owned();
+    assert!(!plain.status.success() && stderr.contains("https://"), "{stderr}");
 
     machines.good(1, "tls issue 2 --host 10.77.0.2 --days 30");
     machines.copy("tls/node-2.key", 2);
@@ -229,18 +235,21 @@ async fn three_machines_form_cluster_and_fourth_joins() {
     .await;
     machines.enqueue(2).await;
 
-    let add = format!("cluster add 4 --api 10.77.0.4:7001 --peer 10.77.0.4:7101 {}", at(1));
-    let said = machines.path(OUTSIDE, "add");
+    let add = format!(
+        "cluster add 4 --api 10.77.0.4:7001 --peer 10.77.0.4:7101 {}",
+        connect_options(1)
+    );
+    let stderr = machines.path(CLIENT_MACHINE, "add");
     let adding = machines
-        .on(OUTSIDE)
+        .on(CLIENT_MACHINE)
         .args(add.split_whitespace())
         .stdout(Stdio::null())
-        .stderr(File::create(&said).expect("a file"))
+        .stderr(File::create(&stderr).expect("a file"))
         .spawn();
     let mut adding = adding.expect("muster starts");
     let shown = eventually("the file for node 4", LONG, || async {
-        let said = fs::read_to_string(&said).unwrap_or_default();
-        said.contains("--node 4\n").then(|| shown(&said))
+        let stderr = fs::read_to_string(&stderr).unwrap_or_default();
+        stderr.contains("--node 4\n").then(|| shown(&stderr))
     });
     let (file, token) = shown.await;
     fs::write(machines.path(4, "cluster.toml"), file).expect("a file");
@@ -252,8 +261,8 @@ async fn three_machines_form_cluster_and_fourth_joins() {
     assert!(
         added.await.success(),
         "{}",
-        fs::read_to_string(&said).unwrap_or_default()
+        fs::read_to_string(&stderr).unwrap_or_default()
     );
-    let found = machines.good(OUTSIDE, &format!("job get {job} --stale {}", at(4)));
+    let found = machines.good(CLIENT_MACHINE, &format!("job get {job} --stale {}", connect_options(4)));
     assert!(found.contains(&job), "{found}");
 }

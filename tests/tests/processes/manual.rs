@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use muster_client::{Client, Context, JobError, RawPayload, Worker};
-use muster_tests::{Cluster, Working, binary, free_ports, muster};
+use muster_tests::{BackgroundWorker, Cluster, binary, free_ports, muster};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
@@ -101,7 +101,7 @@ fn blocks(page: &str) -> Vec<Block<'_>> {
 impl Block<'_> {
     /// Returns the text that follows the marker `words` in the block's comment, or `None` if the comment does not start
     /// with that marker.
-    fn says(&self, words: &str) -> Option<Lines<'_>> {
+    fn directive(&self, words: &str) -> Option<Lines<'_>> {
         let (number, first) = self.comment.first()?;
         let rest = first.strip_prefix("<!--")?.trim_start().strip_prefix(words)?;
         let lines = std::iter::once((*number, rest)).chain(self.comment.iter().skip(1).copied());
@@ -125,7 +125,7 @@ impl Block<'_> {
         "exec 3>&1 >&2; set -eEo pipefail; trap 'echo \"exit code $? of line $LINENO\" >&2' ERR"
             .clone_into(&mut lines[0]);
         "exec >&3".clone_into(&mut lines[self.line - 1]);
-        for (number, line) in self.says(BEFORE).unwrap_or_default() {
+        for (number, line) in self.directive(BEFORE).unwrap_or_default() {
             line.clone_into(&mut lines[number - 1]);
         }
         for (number, line) in &self.code {
@@ -146,14 +146,14 @@ impl Block<'_> {
 
     /// Returns the output lines that the page shows but that the commands did not print in that order.
     fn missing(&self, printed: &str) -> Vec<String> {
-        let printed: Vec<_> = printed.lines().map(stable).collect();
+        let printed: Vec<_> = printed.lines().map(stable_columns).collect();
         let (mut after, mut missing) = (0, Vec::new());
         let shown = self
             .code
             .iter()
             .filter(|(_, line)| !line.starts_with("$ ") && !line.is_empty());
         for (number, line) in shown.filter(|_| self.has_output()) {
-            match printed[after..].iter().position(|other| *other == stable(line)) {
+            match printed[after..].iter().position(|other| *other == stable_columns(line)) {
                 Some(at) => after += at + 1,
                 None => missing.push(format!("line {number}: {line}")),
             }
@@ -164,7 +164,7 @@ impl Block<'_> {
 
 /// Returns the part of an output line that is the same in every run: all columns of a table header, or else the first
 /// column, which is a field's name or the whole line.
-fn stable(line: &str) -> Vec<&str> {
+fn stable_columns(line: &str) -> Vec<&str> {
     let line = line.trim();
     let columns = line.split("  ").map(str::trim).filter(|column| !column.is_empty());
     let columns = columns.collect::<Vec<_>>();
@@ -182,7 +182,7 @@ fn stable(line: &str) -> Vec<&str> {
 
 /// Starts a worker for every kind that the pages enqueue. The payload `"fail"` makes a job fail permanently, and
 /// `"hold"` keeps it running until it is cancelled.
-fn worker(client: &Client, pages: &[(String, String)]) -> Working {
+fn worker(client: &Client, pages: &[(String, String)]) -> BackgroundWorker {
     let after = |text: &str| text.split_whitespace().next().unwrap_or_default().to_owned();
     let text = pages
         .iter()
@@ -204,7 +204,7 @@ fn worker(client: &Client, pages: &[(String, String)]) -> Working {
         .into_iter()
         .filter(plain)
         .fold(builder, |builder, kind| builder.raw_handler(kind, handler));
-    Working::run(builder.build().unwrap())
+    BackgroundWorker::run(builder.build().unwrap())
 }
 
 /// Runs a block in `dir`. Returns a description of the problem if a command fails or expected output is missing.
@@ -229,7 +229,7 @@ async fn run(block: &Block<'_>, page: &str, dir: &Path, addresses: &str) -> Resu
     let output = output
         .map_err(|_| format!("still running after {LIMIT:?}"))?
         .expect("a shell");
-    let (printed, said) = (
+    let (printed, stderr) = (
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr),
     );
@@ -237,7 +237,7 @@ async fn run(block: &Block<'_>, page: &str, dir: &Path, addresses: &str) -> Resu
     if output.status.success() && missing.is_empty() {
         return Ok(());
     }
-    Err(format!("not printed: {missing:#?}\nprinted:\n{printed}\n{said}"))
+    Err(format!("not printed: {missing:#?}\nprinted:\n{printed}\n{stderr}"))
 }
 
 /// Runs the blocks against a worker and a three-node cluster that writes backups to a local directory.
@@ -245,7 +245,7 @@ async fn run(block: &Block<'_>, page: &str, dir: &Path, addresses: &str) -> Resu
 async fn manual_commands_work_as_documented() {
     let dir = tempfile::Builder::new().prefix("muster-manual-").tempdir().unwrap();
     let key = dir.path().join("nodes.key").display().to_string();
-    muster(&["backup", "keygen", &key], &[]).await.good();
+    muster(&["backup", "keygen", &key], &[]).await.assert_success();
     let backups = dir.path().join("backups").display().to_string();
     let tables = format!(
         "\n[backup]\nurl = \"{backups}\"\nsign_key = \"{key}\"\ninterval = \"0s\"\narchive_interval = \"200ms\"\n"
@@ -262,7 +262,7 @@ async fn manual_commands_work_as_documented() {
     for (page, text) in &pages {
         let before = ran;
         for block in blocks(text) {
-            let outcome = match block.says(NOT_RUN) {
+            let outcome = match block.directive(NOT_RUN) {
                 Some(reason) if reason.iter().all(|(_, line)| line.is_empty()) => {
                     Err("the mark has no reason".to_owned())
                 }
@@ -284,7 +284,7 @@ async fn manual_commands_work_as_documented() {
             cluster
                 .muster("job cancel --state scheduled,blocked,available,running,retrying")
                 .await
-                .good();
+                .assert_success();
         }
     }
     println!("ran {ran} blocks; {marked} are marked as not to be run");

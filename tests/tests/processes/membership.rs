@@ -13,27 +13,27 @@ use serde_json::Value;
 
 const LONG: Duration = Duration::from_secs(40);
 /// The exit code of a node that the cluster has rejected.
-const REFUSED: Option<i32> = Some(4);
+const REJECTED: Option<i32> = Some(4);
 
 fn job(kind: &str) -> RawJob {
     RawJob::new(kind, &b"payload"[..])
 }
 
 /// Extracts the join token from the output of `cluster add` or `cluster replace`.
-fn token(said: &str) -> Option<String> {
-    let (_, rest) = said.split_once("MUSTER_JOIN=")?;
+fn token(output: &str) -> Option<String> {
+    let (_, rest) = output.split_once("MUSTER_JOIN=")?;
     rest.split_whitespace().next().map(str::to_owned)
 }
 
 async fn token_of(command: &Running) -> String {
-    eventually("a token", LONG, || async { token(&command.said()) }).await
+    eventually("a token", LONG, || async { token(&command.stderr_so_far()) }).await
 }
 
 /// Extracts the arguments of the `muster` command that a message suggests. The command starts with `prefix`.
-fn command(message: &str, begin: &str) -> String {
+fn command(message: &str, prefix: &str) -> String {
     let at = message
-        .find(begin)
-        .unwrap_or_else(|| panic!("{begin:?} is not in {message}"));
+        .find(prefix)
+        .unwrap_or_else(|| panic!("{prefix:?} is not in {message}"));
     let rest = &message[at + "muster ".len()..];
     let end = rest.find([',', ';', '`', '\n']).unwrap_or(rest.len());
     rest[..end].trim_end_matches('.').to_owned()
@@ -50,7 +50,7 @@ fn role(status: &ClusterStatus, node: u64) -> &'static str {
 }
 
 /// Waits until the leader reports `node` as unreachable.
-async fn is_missed(cluster: &Cluster, leader: u64, node: u64) {
+async fn wait_until_unreachable(cluster: &Cluster, leader: u64, node: u64) {
     eventually("the node is missed", LONG, || async {
         let seen = cluster.status(leader).await?;
         let member = seen.members.iter().find(|member| member.node_id == node)?;
@@ -71,7 +71,7 @@ async fn join(cluster: &mut Cluster, id: u64) {
     let adding = cluster.begin(&line);
     let token = token_of(&adding).await;
     cluster.start_joining(id, &token);
-    let ran = adding.end().await.good();
+    let ran = adding.end().await.assert_success();
     assert!(ran.stdout.contains(&format!("add node {id}: done")), "{ran:?}");
 }
 
@@ -96,7 +96,7 @@ async fn a_node_is_added_and_a_member_is_removed() {
     let adding = cluster.begin(&format!("cluster add 4 --api {api} --peer {peer}"));
     let token = token_of(&adding).await;
     // The output contains a valid configuration file for the new node.
-    let printed = adding.said();
+    let printed = adding.stderr_so_far();
     for line in [
         "id = 4".to_owned(),
         format!("api = \"{api}\""),
@@ -113,14 +113,14 @@ async fn a_node_is_added_and_a_member_is_removed() {
     let checked = cluster.run_to_exit_with(&file, 4, &["--check"]).await;
     assert_eq!(checked.code, Some(0), "{checked:?}");
     // The token is listed as outstanding, but its secret is not shown again.
-    let tokens = cluster.muster("cluster token list").await.good();
+    let tokens = cluster.muster("cluster token list").await.assert_success();
     let secret = token.rsplit('.').next().unwrap();
     assert!(
         tokens.stdout.contains('4') && !tokens.stdout.contains(secret),
         "{tokens:?}"
     );
     cluster.start_joining(4, &token);
-    let ran = adding.end().await.good();
+    let ran = adding.end().await.assert_success();
     assert!(ran.stdout.contains("add node 4: done in"), "{ran:?}");
     assert!(
         ran.stderr.contains("waiting for node 4 to join with its token"),
@@ -141,22 +141,22 @@ async fn a_node_is_added_and_a_member_is_removed() {
     );
     // Neither the node id nor the token can be used twice.
     let line = format!("cluster add 4 --api {api} --peer {peer}");
-    cluster.muster(&line).await.bad(&["NODE_ID_USED", "5"]);
+    cluster.muster(&line).await.assert_failure(&["NODE_ID_USED", "5"]);
     let other_machine = NodePorts::of(4).table().replace("node-4", "another-disk");
     let config = format!("{}{other_machine}", cluster.config_of(1));
     let twice = cluster.run_to_exit_with(&config, 4, &["--join", &token]).await;
-    assert_eq!(twice.code, REFUSED, "{twice:?}");
+    assert_eq!(twice.code, REJECTED, "{twice:?}");
 
-    let ran = cluster.muster("cluster remove 4").await.good();
+    let ran = cluster.muster("cluster remove 4").await.assert_success();
     assert!(ran.stdout.contains("remove node 4: done"), "{ran:?}");
     let exit = cluster.exit(4).await;
-    assert_eq!(exit.code, REFUSED);
+    assert_eq!(exit.code, REJECTED);
     let last = exit.stderr.lines().last().unwrap().to_owned();
     assert!(last.contains("node 4 was removed"), "{last}");
     // After a restart, the removed node is rejected. The command that the error suggests adds it again under a new id.
     cluster.start_node(4);
     let exit = cluster.exit(4).await;
-    assert_eq!(exit.code, REFUSED);
+    assert_eq!(exit.code, REJECTED);
     let last = exit.stderr.lines().last().unwrap().to_owned();
     let line = command(&last, "muster cluster add");
     assert_eq!(line, format!("cluster add 5 --api {api} --peer {peer}"));
@@ -170,7 +170,7 @@ async fn a_node_is_added_and_a_member_is_removed() {
     let adding = cluster.begin(&line);
     let token = token_of(&adding).await;
     cluster.start_joining(5, &token);
-    adding.end().await.good();
+    adding.end().await.assert_success();
     cluster.agree().await;
 }
 
@@ -180,9 +180,9 @@ async fn refilling_node_learns_of_removal_from_unconfigured_peers() {
     let only = [cluster.ports(1)];
     cluster.prepare_node_with(NodePorts::of(4), &only, &[]);
     join(&mut cluster, 4).await;
-    let noted = cluster.data(4).join("members.json");
+    let members_file = cluster.data(4).join("members.json");
     eventually("the node notes the members", LONG, || async {
-        let text: Value = serde_json::from_slice(&std::fs::read(&noted).ok()?).ok()?;
+        let text: Value = serde_json::from_slice(&std::fs::read(&members_file).ok()?).ok()?;
         (text["members"].as_object()?.len() == 4).then_some(())
     })
     .await;
@@ -190,13 +190,13 @@ async fn refilling_node_learns_of_removal_from_unconfigured_peers() {
     // Simulate a node that stopped during a refill, after its data was moved aside but before any new data arrived.
     let options = StoreOptions::new(cluster.data(4));
     drop(DamagedStore::open(options).unwrap().empty().unwrap());
-    cluster.muster("cluster remove 4").await.good();
-    cluster.muster("cluster remove 1").await.good();
-    assert_eq!(cluster.exit(1).await.code, REFUSED);
+    cluster.muster("cluster remove 4").await.assert_success();
+    cluster.muster("cluster remove 1").await.assert_success();
+    assert_eq!(cluster.exit(1).await.code, REJECTED);
 
     cluster.start_node(4);
     let exit = cluster.exit(4).await;
-    assert_eq!(exit.code, REFUSED, "{exit:?}");
+    assert_eq!(exit.code, REJECTED, "{exit:?}");
     assert!(exit.stderr.contains("node 4 was removed"), "{exit:?}");
 }
 
@@ -212,44 +212,64 @@ async fn a_learner_is_added_promoted_demoted_and_removed() {
     let adding = cluster.begin(&line);
     let token = token_of(&adding).await;
     cluster.start_joining(4, &token);
-    adding.end().await.good();
+    adding.end().await.assert_success();
     assert_eq!(role(&status(&cluster).await, 4), "learner");
     cluster.agree().await;
     cluster
         .muster("cluster transfer-leader 4")
         .await
-        .bad(&["CANNOT_LEAD", "learner"]);
-    cluster.muster("cluster demote 4").await.bad(&["WRONG_ROLE"]);
-    cluster.muster("cluster promote 4").await.good();
+        .assert_failure(&["CANNOT_LEAD", "learner"]);
+    cluster.muster("cluster demote 4").await.assert_failure(&["WRONG_ROLE"]);
+    cluster.muster("cluster promote 4").await.assert_success();
     assert_eq!(role(&status(&cluster).await, 4), "follower");
-    cluster.muster("cluster promote 4").await.bad(&["WRONG_ROLE"]);
-    cluster.muster("cluster demote 4").await.good();
+    cluster
+        .muster("cluster promote 4")
+        .await
+        .assert_failure(&["WRONG_ROLE"]);
+    cluster.muster("cluster demote 4").await.assert_success();
     assert_eq!(role(&status(&cluster).await, 4), "learner");
-    cluster.muster("cluster remove 4").await.good();
-    assert_eq!(cluster.exit(4).await.code, REFUSED);
+    cluster.muster("cluster remove 4").await.assert_success();
+    assert_eq!(cluster.exit(4).await.code, REJECTED);
     cluster.forget(4);
-    cluster.muster("cluster promote 4").await.bad(&["NODE_REMOVED"]);
-    cluster.muster("cluster promote 9").await.bad(&["NODE_NOT_FOUND"]);
+    cluster
+        .muster("cluster promote 4")
+        .await
+        .assert_failure(&["NODE_REMOVED"]);
+    cluster
+        .muster("cluster promote 9")
+        .await
+        .assert_failure(&["NODE_NOT_FOUND"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn join_tokens_are_created_listed_and_revoked() {
     let mut cluster = Cluster::start().await;
-    let ran = cluster.muster("cluster token create --node 4 --ttl 1h").await.good();
+    let ran = cluster
+        .muster("cluster token create --node 4 --ttl 1h")
+        .await
+        .assert_success();
     let first = ran.stdout.trim().to_owned();
     assert!(
         first.starts_with("muster-join-1.") && ran.stdout.lines().count() == 1,
         "{ran:?}"
     );
-    let listed = cluster.muster("cluster token list -o json").await.good().json();
+    let listed = cluster
+        .muster("cluster token list -o json")
+        .await
+        .assert_success()
+        .json();
     assert_eq!(listed[0]["node_id"], 4);
-    cluster.muster("cluster token revoke --node 4").await.good();
-    let listed = cluster.muster("cluster token list -o json").await.good().json();
+    cluster.muster("cluster token revoke --node 4").await.assert_success();
+    let listed = cluster
+        .muster("cluster token list -o json")
+        .await
+        .assert_success()
+        .json();
     assert_eq!(listed, Value::Array(Vec::new()));
     cluster.prepare_node(4);
     cluster.start_joining(4, &first);
     let exit = cluster.exit(4).await;
-    assert_eq!(exit.code, REFUSED);
+    assert_eq!(exit.code, REJECTED);
     let last = exit.stderr.lines().last().unwrap();
     assert!(
         last.contains("is not allowed to join") && !last.contains(first.rsplit('.').next().unwrap()),
@@ -257,13 +277,13 @@ async fn join_tokens_are_created_listed_and_revoked() {
     );
 
     // A new token works when it is passed in a file. The revoked token did not start a membership change.
-    let made = cluster
+    let created = cluster
         .muster("cluster token create --node 4 -o json")
         .await
-        .good()
+        .assert_success()
         .json();
     let file = cluster.path().join("token-4");
-    std::fs::write(&file, made["token"].as_str().unwrap()).unwrap();
+    std::fs::write(&file, created["token"].as_str().unwrap()).unwrap();
     cluster.set_environment(4, "MUSTER_JOIN", "");
     cluster.set_environment(4, "MUSTER_JOIN_FILE", file.to_str().unwrap());
     cluster.start_node(4);
@@ -273,7 +293,7 @@ async fn join_tokens_are_created_listed_and_revoked() {
     .await;
 
     // A token is valid only for the node and cluster for which it was created.
-    let other = cluster.muster("cluster token create --node 5").await.good();
+    let other = cluster.muster("cluster token create --node 5").await.assert_success();
     let other = other.stdout.trim();
     let config = |id: u64| format!("{}{}", cluster.config_of(1), NodePorts::of(id).table());
     let exit = cluster.run_to_exit_with(&config(6), 6, &["--join", other]).await;
@@ -283,7 +303,7 @@ async fn join_tokens_are_created_listed_and_revoked() {
     parts[1] = "00000000000000000000000000000001";
     let foreign = parts.join(".");
     let exit = cluster.run_to_exit_with(&config(5), 5, &["--join", &foreign]).await;
-    assert_eq!(exit.code, REFUSED, "{exit:?}");
+    assert_eq!(exit.code, REJECTED, "{exit:?}");
     assert!(exit.stderr.contains("belongs to cluster"), "{exit:?}");
     let exit = cluster
         .run_to_exit_with(&config(5), 5, &["--join", &other[..other.len() - 1]])
@@ -292,7 +312,7 @@ async fn join_tokens_are_created_listed_and_revoked() {
     assert!(exit.stderr.contains("invalid join token"), "{exit:?}");
     // A non-member that starts without a token gets an error that explains how to join.
     let exit = cluster.run_to_exit(&config(7), 7).await;
-    assert_eq!(exit.code, REFUSED, "{exit:?}");
+    assert_eq!(exit.code, REJECTED, "{exit:?}");
     assert!(exit.stderr.contains("muster cluster add 7"), "{exit:?}");
 }
 
@@ -303,35 +323,41 @@ async fn leader_can_be_removed_but_last_voter_cannot() {
     let leader = cluster.leader().await;
     let followers: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     cluster.kill(followers[0]);
-    is_missed(&cluster, leader, followers[0]).await;
+    wait_until_unreachable(&cluster, leader, followers[0]).await;
     // One of the two remaining voters would be unreachable.
     let line = format!("cluster remove {}", followers[1]);
     cluster
         .muster(&line)
         .await
-        .bad(&["QUORUM_AT_RISK", &followers[0].to_string()]);
+        .assert_failure(&["QUORUM_AT_RISK", &followers[0].to_string()]);
     cluster.start_node(followers[0]);
     cluster.agree().await;
     let leader = cluster.leader().await;
-    let ran = cluster.muster(&format!("cluster remove {leader}")).await.good();
+    let ran = cluster
+        .muster(&format!("cluster remove {leader}"))
+        .await
+        .assert_success();
     assert!(ran.stderr.contains("only 2 voter(s) remain"), "{ran:?}");
-    assert_eq!(cluster.exit(leader).await.code, REFUSED);
+    assert_eq!(cluster.exit(leader).await.code, REJECTED);
     cluster.forget(leader);
     client.enqueue_raw(job("kept"), Enqueue::new()).await.unwrap();
     cluster.agree().await;
 
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
-    cluster.muster(&format!("cluster remove {follower}")).await.good();
-    assert_eq!(cluster.exit(follower).await.code, REFUSED);
+    cluster
+        .muster(&format!("cluster remove {follower}"))
+        .await
+        .assert_success();
+    assert_eq!(cluster.exit(follower).await.code, REJECTED);
     cluster.forget(follower);
     cluster
         .muster(&format!("cluster remove {leader}"))
         .await
-        .bad(&["LAST_VOTER"]);
+        .assert_failure(&["LAST_VOTER"]);
     cluster
         .muster(&format!("cluster drain {leader}"))
         .await
-        .bad(&["LAST_VOTER"]);
+        .assert_failure(&["LAST_VOTER"]);
     client.enqueue_raw(job("kept"), Enqueue::new()).await.unwrap();
     // Grow from one node back to three.
     add(&mut cluster, 4).await;
@@ -347,23 +373,23 @@ async fn transfer_leader_moves_leadership_to_eligible_node() {
     cluster
         .muster(&format!("cluster transfer-leader {leader}"))
         .await
-        .bad(&["CANNOT_LEAD", "is already the leader"]);
+        .assert_failure(&["CANNOT_LEAD", "is already the leader"]);
     cluster
         .muster("cluster transfer-leader 9")
         .await
-        .bad(&["NODE_NOT_FOUND"]);
+        .assert_failure(&["NODE_NOT_FOUND"]);
     let follower = cluster.follower().await;
     cluster
         .muster(&format!("cluster transfer-leader {follower}"))
         .await
-        .good();
+        .assert_success();
     assert_eq!(cluster.leader().await, follower);
     cluster.kill(leader);
-    is_missed(&cluster, follower, leader).await;
+    wait_until_unreachable(&cluster, follower, leader).await;
     cluster
         .muster(&format!("cluster transfer-leader {leader}"))
         .await
-        .bad(&["CANNOT_LEAD", "is not responding"]);
+        .assert_failure(&["CANNOT_LEAD", "is not responding"]);
     cluster.start_node(leader);
     cluster.agree().await;
 }
@@ -378,7 +404,7 @@ async fn node_that_lost_its_disk_is_replaced() {
     cluster.wipe(lost);
     cluster.start_node(lost);
     let exit = cluster.exit(lost).await;
-    assert_eq!(exit.code, REFUSED);
+    assert_eq!(exit.code, REJECTED);
     let last = exit.stderr.lines().last().unwrap().to_owned();
     assert!(last.contains("lost its disk"), "{last}");
     // Run the command that the error suggests, and start the replacement on the same machine.
@@ -394,7 +420,7 @@ async fn node_that_lost_its_disk_is_replaced() {
     let replacing = cluster.begin(&line);
     let token = token_of(&replacing).await;
     cluster.start_joining(4, &token);
-    let ran = replacing.end().await.good();
+    let ran = replacing.end().await.assert_success();
     assert!(
         ran.stdout.contains(&format!("replace node {lost} by node 4: done")),
         "{ran:?}"
@@ -422,7 +448,7 @@ async fn node_moves_to_new_addresses() {
     cluster.move_node(new);
     cluster.start_node(node);
     let exit = cluster.exit(node).await;
-    assert_eq!(exit.code, REFUSED);
+    assert_eq!(exit.code, REJECTED);
     let last = exit.stderr.lines().last().unwrap().to_owned();
     let line = command(&last, "muster cluster set-address");
     assert_eq!(
@@ -433,7 +459,7 @@ async fn node_moves_to_new_addresses() {
             cluster.api(node)
         )
     );
-    cluster.muster(&line).await.good();
+    cluster.muster(&line).await.assert_success();
     cluster.start_node(node);
     cluster.agree().await;
     let seen = status(&cluster).await;
@@ -445,11 +471,11 @@ async fn node_moves_to_new_addresses() {
     // Two nodes cannot share an address.
     let other = cluster.leader().await;
     let taken = format!("cluster set-address {node} --peer {}", cluster.peer(other));
-    cluster.muster(&taken).await.bad(&["ADDRESS_TAKEN"]);
+    cluster.muster(&taken).await.assert_failure(&["ADDRESS_TAKEN"]);
     cluster
         .muster(&format!("cluster set-address {node} --peer nowhere"))
         .await
-        .bad(&["ADDRESS_INVALID"]);
+        .assert_failure(&["ADDRESS_INVALID"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -469,7 +495,7 @@ async fn whole_cluster_moves_to_new_addresses() {
     }
     cluster.start_node(1);
     let exit = cluster.exit(1).await;
-    assert_eq!(exit.code, REFUSED);
+    assert_eq!(exit.code, REJECTED);
     assert!(exit.stderr.contains("--moved"));
     for id in cluster.ids() {
         cluster.start_node_with(id, &["--moved"]);
@@ -481,7 +507,7 @@ async fn whole_cluster_moves_to_new_addresses() {
             cluster.peer(id),
             cluster.api(id)
         );
-        cluster.muster(&line).await.good();
+        cluster.muster(&line).await.assert_success();
     }
     // The nodes now start without `--moved`.
     for id in cluster.ids() {
@@ -498,21 +524,24 @@ async fn whole_cluster_moves_to_new_addresses() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn membership_change_can_be_aborted() {
     let mut cluster = Cluster::start().await;
-    cluster.muster("cluster abort").await.bad(&["NO_SUCH_CHANGE"]);
+    cluster
+        .muster("cluster abort")
+        .await
+        .assert_failure(&["NO_SUCH_CHANGE"]);
     // The membership does not change until the new node joins. If its token is revoked before then, the waiting command
     // fails.
-    for give_up in ["cluster abort", "cluster token revoke --node 9"] {
+    for abort_command in ["cluster abort", "cluster token revoke --node 9"] {
         let adding = cluster.begin("cluster add 9 --api 127.0.0.1:1 --peer 127.0.0.1:2");
         token_of(&adding).await;
-        cluster.muster(give_up).await.good();
-        adding.end().await.bad(&["the join token was revoked"]);
+        cluster.muster(abort_command).await.assert_success();
+        adding.end().await.assert_failure(&["the join token was revoked"]);
     }
     // A new node cannot use the address of an existing member.
     let line = format!("cluster add 9 --api {} --peer 127.0.0.1:2", cluster.api(2));
-    cluster.muster(&line).await.bad(&["is an address of node 2"]);
-    let made = cluster.muster("cluster token create --node 4").await.good();
+    cluster.muster(&line).await.assert_failure(&["is an address of node 2"]);
+    let created = cluster.muster("cluster token create --node 4").await.assert_success();
     cluster.prepare_node(4);
-    cluster.start_joining(4, made.stdout.trim());
+    cluster.start_joining(4, created.stdout.trim());
     // Freeze the node as soon as its join request is accepted, so that it cannot catch up.
     eventually("the join has begun", LONG, || async {
         cluster.log(4).contains("join request accepted").then_some(())
@@ -528,16 +557,19 @@ async fn membership_change_can_be_aborted() {
         cluster
             .muster("cluster remove 1")
             .await
-            .bad(&["CHANGE_UNDER_WAY", "add node 4"]);
-        let seen = cluster.muster("cluster status").await.good();
+            .assert_failure(&["CHANGE_UNDER_WAY", "add node 4"]);
+        let seen = cluster.muster("cluster status").await.assert_success();
         assert!(seen.stdout.contains("add node 4"), "{seen:?}");
-        cluster.muster("cluster abort --reason \"wrong machine\"").await.good();
+        cluster
+            .muster("cluster abort --reason \"wrong machine\"")
+            .await
+            .assert_success();
         let seen = status(&cluster).await;
         let last = seen.last_change.as_ref().expect("a change is over");
         assert_eq!((last.outcome, last.reason.as_str()), ("undone", "wrong machine"));
         assert_eq!((role(&seen, 4), seen.joint), ("none", false));
         cluster.resume(4);
-        assert_eq!(cluster.exit(4).await.code, REFUSED);
+        assert_eq!(cluster.exit(4).await.code, REJECTED);
         cluster.forget(4);
         cluster.agree().await;
     } else {
@@ -579,11 +611,14 @@ async fn a_node_joins_after_the_log_was_purged() {
     // The snapshot is complete: the new node returns every job after one original node is removed and another is
     // killed.
     let leader = cluster.leader().await;
-    cluster.muster(&format!("cluster remove {leader}")).await.good();
+    cluster
+        .muster(&format!("cluster remove {leader}"))
+        .await
+        .assert_success();
     cluster.exit(leader).await;
     cluster.forget(leader);
-    let away = cluster.ids().into_iter().find(|id| *id != 4).unwrap();
-    cluster.kill(away);
+    let killed = cluster.ids().into_iter().find(|id| *id != 4).unwrap();
+    cluster.kill(killed);
     cluster.leader().await;
     assert_same(&states(&cluster.client_at(4).await).await, &ids);
 }

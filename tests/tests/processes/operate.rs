@@ -42,7 +42,7 @@ async fn operators_run_delete_redrive_and_watch_jobs_and_drain_workers() {
     assert_eq!((job.state, &*job.result), (JobState::Succeeded, &b"letter"[..]));
     run(format!("job run-now {id}"))
         .await
-        .bad(&["is succeeded", "only a waiting job"]);
+        .assert_failure(&["is succeeded", "only a waiting job"]);
     let mut states = Vec::new();
     while states.last() != Some(&JobState::Succeeded) {
         match tokio::time::timeout(LONG, events.next())
@@ -60,9 +60,9 @@ async fn operators_run_delete_redrive_and_watch_jobs_and_drain_workers() {
     assert_eq!(states[0], JobState::Scheduled);
 
     // A finished job is deleted immediately, but its id still deduplicates enqueues.
-    run(format!("job delete {id}")).await.good();
+    run(format!("job delete {id}")).await.assert_success();
     assert_eq!(run(format!("job get {id}")).await.code, Some(3));
-    run(format!("job delete {id}")).await.good();
+    run(format!("job delete {id}")).await.assert_success();
     assert!(enqueue(id, "mail").await.existed);
     let unknown = JobId::new();
     assert_eq!(run(format!("job delete {unknown}")).await.code, Some(3));
@@ -73,25 +73,27 @@ async fn operators_run_delete_redrive_and_watch_jobs_and_drain_workers() {
     enqueue(other, "post").await;
     run(format!("job delete {one}"))
         .await
-        .bad(&["is scheduled", "cancel it first"]);
-    run(format!("job cancel {one} {other}")).await.good();
-    let revived = run(format!("job redrive {one}")).await.good().stdout;
+        .assert_failure(&["is scheduled", "cancel it first"]);
+    run(format!("job cancel {one} {other}")).await.assert_success();
+    let redriven = run(format!("job redrive {one}")).await.assert_success().stdout;
     let filter = "job redrive --queue post --state cancelled,expired -o json".to_owned();
     let many = run(filter).await.json();
     assert_eq!((&many["redriven"], &many["redriven_before"]), (&1.into(), &1.into()));
     assert_eq!(
         client.get(one).await.unwrap().redriven_as.as_deref(),
-        Some(revived.trim())
+        Some(redriven.trim())
     );
     assert!(client.get(other).await.unwrap().redriven_as.is_some());
 
     // A drained worker receives no more jobs and exits.
-    run("worker drain nobody".into()).await.bad(&["no connected worker"]);
-    run("worker drain press".into()).await.good();
+    run("worker drain nobody".into())
+        .await
+        .assert_failure(&["no connected worker"]);
+    run("worker drain press".into()).await.assert_success();
     let stats = tokio::time::timeout(LONG, worker).await.unwrap().unwrap().unwrap();
     assert_eq!(stats.preempted, 0);
     enqueue(JobId::new(), "post").await;
-    run("job run-now --queue post".into()).await.good();
+    run("job run-now --queue post".into()).await.assert_success();
     let waits = run("job list --queue post --state available -o json".into())
         .await
         .json();

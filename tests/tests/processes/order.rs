@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use muster_client::{Context, Enqueue, JobError, JobInfo, JobState, OrderingPolicy, RawJob, RawPayload, Worker};
-use muster_tests::{Cluster, Working, eventually, wait_for_ends};
+use muster_tests::{BackgroundWorker, Cluster, eventually, wait_for_finished_jobs};
 
 const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_secs(40);
@@ -44,7 +44,7 @@ async fn ordered_jobs_stay_in_order_across_leader_kill() {
         .concurrency(16)
         .session_ttl(30 * SECOND)
         .raw_handler("step", handler);
-    let worker = Working::run(worker.build().unwrap());
+    let worker = BackgroundWorker::run(worker.build().unwrap());
     let callers: Vec<_> = (0..KEYS)
         .map(|key| {
             let client = client.clone();
@@ -71,7 +71,7 @@ async fn ordered_jobs_stay_in_order_across_leader_kill() {
     for caller in callers {
         lines.push(caller.await.unwrap());
     }
-    wait_for_ends(&client, KEYS * JOBS).await;
+    wait_for_finished_jobs(&client, KEYS * JOBS).await;
     worker.stop().await;
 
     for ids in lines {
@@ -105,7 +105,7 @@ async fn key_held_by_dead_job_survives_kill_of_all_nodes() {
     };
     let worker = |client| {
         let worker = Worker::builder(client).concurrency(4).raw_handler("step", handler);
-        Working::run(worker.build().unwrap())
+        BackgroundWorker::run(worker.build().unwrap())
     };
     let before = worker(&client);
     let strict = || Enqueue::new().ordered("account:1", OrderingPolicy::Strict);
@@ -133,7 +133,7 @@ async fn key_held_by_dead_job_survives_kill_of_all_nodes() {
     let purged = cluster.muster("history purge --state dead -o json").await.json();
     assert_eq!(purged["jobs"], 0, "the dead job stays while it holds the key");
     client.release_order("default", "account:1").await.unwrap();
-    wait_for_ends(&client, 4).await;
+    wait_for_finished_jobs(&client, 4).await;
     assert_eq!(client.get(good).await.unwrap().state, JobState::Succeeded);
     assert_eq!(client.held_orders("default").await.unwrap(), []);
     after.stop().await;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use muster_client::{Context, Enqueue, FetchJobs, JobError, RawJob, RawPayload, Worker};
-use muster_tests::{Cluster, Working, eventually};
+use muster_tests::{BackgroundWorker, Cluster, eventually};
 
 const LONG: Duration = Duration::from_secs(40);
 
@@ -27,9 +27,9 @@ fn objects(dir: &Path) -> Vec<PathBuf> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_payload_reaches_worker_unchanged() {
     let dir = tempfile::tempdir().unwrap();
-    let place = dir.path().join("payloads");
-    std::fs::create_dir(&place).unwrap();
-    let cluster = Cluster::start_with(&format!("[payloads]\nurl = {:?}", place.display().to_string())).await;
+    let store_dir = dir.path().join("payloads");
+    std::fs::create_dir(&store_dir).unwrap();
+    let cluster = Cluster::start_with(&format!("[payloads]\nurl = {:?}", store_dir.display().to_string())).await;
     let client = cluster.client().await;
     let large: Bytes = (0..5_u32 << 18).flat_map(u32::to_le_bytes).collect();
     let file = dir.path().join("large");
@@ -42,7 +42,7 @@ async fn large_payload_reaches_worker_unchanged() {
     .await;
     let id = enqueued.stdout.trim();
     // A retried call may have stored more than one object.
-    let stored = objects(&place).len();
+    let stored = objects(&store_dir).len();
     assert!(stored > 0);
     let shown = cluster.muster(&format!("job get {id} -o json")).await.json();
     assert_eq!(shown["payload"]["stored_bytes"], large.len());
@@ -59,28 +59,31 @@ async fn large_payload_reaches_worker_unchanged() {
             async move { outcome }
         }
     };
-    let worker = Working::run(Worker::builder(&client).raw_handler("scan", handler).build().unwrap());
-    cluster.muster(&format!("job wait {id}")).await.bad(&["not yet"]);
+    let worker = BackgroundWorker::run(Worker::builder(&client).raw_handler("scan", handler).build().unwrap());
+    cluster
+        .muster(&format!("job wait {id}"))
+        .await
+        .assert_failure(&["not yet"]);
 
     // The redriven job has its own copy of the payload.
     healed.store(true, Ordering::Relaxed);
-    let revived = cluster.muster(&format!("job redrive {id}")).await.good();
-    let revived = revived.stdout.trim();
-    cluster.muster(&format!("job wait {revived}")).await.good();
-    assert!(objects(&place).len() > stored);
+    let redriven = cluster.muster(&format!("job redrive {id}")).await.assert_success();
+    let redriven = redriven.stdout.trim();
+    cluster.muster(&format!("job wait {redriven}")).await.assert_success();
+    assert!(objects(&store_dir).len() > stored);
 
     // While the object store is unavailable, jobs with large payloads are rejected, but small jobs are still accepted.
-    std::fs::rename(&place, dir.path().join("elsewhere")).unwrap();
-    std::fs::write(&place, "no folder").unwrap();
+    std::fs::rename(&store_dir, dir.path().join("elsewhere")).unwrap();
+    std::fs::write(&store_dir, "no folder").unwrap();
     cluster
         .muster(&format!("{enqueue} --timeout 2s"))
         .await
-        .bad(&["could not store the payload"]);
+        .assert_failure(&["could not store the payload"]);
     cluster
         .muster(&format!("job get {id} --payload"))
         .await
-        .bad(&["object store"]);
-    cluster.muster("job enqueue other").await.good();
+        .assert_failure(&["object store"]);
+    cluster.muster("job enqueue other").await.assert_success();
     worker.stop().await;
 }
 
@@ -104,20 +107,20 @@ async fn large_job_is_not_starved_and_waiting_redrive_copies_it_once() {
     assert_eq!(first.id, large.to_string());
 
     let report = format!("worker report {large} --fence {} --error no --dead", first.fence);
-    cluster.muster(&report).await.good();
-    cluster.muster("tenant set default --jobs-max 1").await.good();
+    cluster.muster(&report).await.assert_success();
+    cluster.muster("tenant set default --jobs-max 1").await.assert_success();
     let group = &client.dead_groups().await.unwrap().groups[0].id;
     let stored = objects(dir.path()).len();
     cluster
         .muster(&format!("dead redrive --group {group} --no-wait"))
         .await
-        .good();
+        .assert_success();
     eventually("the redrive waits", LONG, || async {
         let redrives = client.redrives().await.ok()?;
         (!redrives[0].waits.is_empty()).then_some(())
     })
     .await;
-    cluster.muster("tenant set default --jobs-max 9").await.good();
+    cluster.muster("tenant set default --jobs-max 9").await.assert_success();
     eventually("it is revived", LONG, || async {
         client.get(large).await.ok()?.redriven_as
     })
@@ -128,9 +131,9 @@ async fn large_job_is_not_starved_and_waiting_redrive_copies_it_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn temporarily_missing_payload_does_not_kill_job() {
     let dir = tempfile::tempdir().unwrap();
-    let (place, away) = (dir.path().join("payloads"), dir.path().join("away"));
-    std::fs::create_dir(&place).unwrap();
-    let cluster = Cluster::start_with(&format!("[payloads]\nurl = {:?}", place.display().to_string())).await;
+    let (store_dir, away) = (dir.path().join("payloads"), dir.path().join("away"));
+    std::fs::create_dir(&store_dir).unwrap();
+    let cluster = Cluster::start_with(&format!("[payloads]\nurl = {:?}", store_dir.display().to_string())).await;
     let client = cluster.client().await;
     let enqueue = async || {
         client
@@ -141,10 +144,10 @@ async fn temporarily_missing_payload_does_not_kill_job() {
     let id = eventually("the cluster takes large payloads", LONG, enqueue).await.id;
 
     // Like a gateway without a route, an empty mount point reports every object as not found.
-    std::fs::rename(&place, &away).unwrap();
-    std::fs::create_dir(&place).unwrap();
+    std::fs::rename(&store_dir, &away).unwrap();
+    std::fs::create_dir(&store_dir).unwrap();
     let handler = |_: RawPayload, _: Context| async { Ok(Bytes::new()) };
-    let worker = Working::run(Worker::builder(&client).raw_handler("scan", handler).build().unwrap());
+    let worker = BackgroundWorker::run(Worker::builder(&client).raw_handler("scan", handler).build().unwrap());
     let has_failed = async || {
         client
             .get(id)
@@ -154,7 +157,7 @@ async fn temporarily_missing_payload_does_not_kill_job() {
     };
     let job = eventually("the payload is not found", LONG, has_failed).await;
     assert!(!job.state.is_terminal(), "{job:?}");
-    std::fs::rename(&away, &place).unwrap();
+    std::fs::rename(&away, &store_dir).unwrap();
     assert_eq!(
         client.wait(id, LONG).await.unwrap().state,
         muster_client::JobState::Succeeded

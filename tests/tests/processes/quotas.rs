@@ -24,14 +24,14 @@ fn client_of(cluster: &Cluster, tenant: &str, deadline: Duration) -> Client {
 async fn commands_manage_quotas_and_producers_wait_for_capacity() {
     let cluster = Cluster::start().await;
     let ran = async |line: &str| cluster.muster(line).await;
-    ran("tenant create docs --jobs-max 2").await.good();
-    ran("job enqueue send --tenant docs").await.good();
-    let id = ran("job enqueue send --tenant docs").await.good().stdout;
+    ran("tenant create docs --jobs-max 2").await.assert_success();
+    ran("job enqueue send --tenant docs").await.assert_success();
+    let id = ran("job enqueue send --tenant docs").await.assert_success().stdout;
     let full = ran("job enqueue send --tenant docs --timeout 500ms").await;
-    full.bad(&["QUOTA_EXCEEDED", "jobs_max quota is 2", "muster tenant show"]);
-    let shown = ran("tenant show docs").await.good().stdout;
+    full.assert_failure(&["QUOTA_EXCEEDED", "jobs_max quota is 2", "muster tenant show"]);
+    let shown = ran("tenant show docs").await.assert_success().stdout;
     assert!(shown.contains("live jobs     2 of 2"), "{shown}");
-    let listed = ran("tenant list").await.good().stdout;
+    let listed = ran("tenant list").await.assert_success().stdout;
     assert!(listed.contains("100% jobs"), "{listed}");
 
     // The client library waits for capacity until its deadline.
@@ -39,16 +39,18 @@ async fn commands_manage_quotas_and_producers_wait_for_capacity() {
     let waiting = tokio::spawn(async move { patient.enqueue_raw(job(), Enqueue::new()).await });
     // Meanwhile, a later enqueue with a short timeout is rejected.
     let full = ran("job enqueue send --tenant docs --timeout 500ms").await;
-    full.bad(&["QUOTA_EXCEEDED"]);
+    full.assert_failure(&["QUOTA_EXCEEDED"]);
     assert!(!waiting.is_finished());
-    ran(&format!("job cancel {} --tenant docs", id.trim())).await.good();
+    ran(&format!("job cancel {} --tenant docs", id.trim()))
+        .await
+        .assert_success();
     let enqueued = waiting.await.unwrap().unwrap();
     assert!(!enqueued.existed);
 
     ran("tenant set docs --jobs-max none --enqueue-rate 10/s --enqueue-burst 5")
         .await
-        .good();
-    let shown = ran("tenant show docs -o json").await.good().json();
+        .assert_success();
+    let shown = ran("tenant show docs -o json").await.assert_success().json();
     assert_eq!(shown["quota"]["jobs_max"], 0);
     assert_eq!(shown["quota"]["enqueue_rate"]["burst"], 5);
 }
@@ -75,7 +77,7 @@ async fn quota_is_exact_across_leader_kills() {
         })
         .await
         .unwrap();
-    let began = Instant::now();
+    let started = Instant::now();
     let accepted = Arc::new(AtomicU64::new(0));
     let unknown = Arc::new(AtomicU64::new(0));
     // Milliseconds from the start of the run to the last enqueue that succeeded or had an unknown outcome.
@@ -86,11 +88,11 @@ async fn quota_is_exact_across_leader_kills() {
             let (accepted, unknown, last) = (Arc::clone(&accepted), Arc::clone(&unknown), Arc::clone(&last));
             tokio::spawn(async move {
                 loop {
-                    let answer = client.enqueue_raw(job(), Enqueue::new()).await;
-                    if answer.as_ref().err().is_none_or(Error::is_unknown) {
-                        last.fetch_max(began.elapsed().as_millis() as u64, Ordering::Relaxed);
+                    let response = client.enqueue_raw(job(), Enqueue::new()).await;
+                    if response.as_ref().err().is_none_or(Error::is_unknown) {
+                        last.fetch_max(started.elapsed().as_millis() as u64, Ordering::Relaxed);
                     }
-                    match answer {
+                    match response {
                         Ok(_) => drop(accepted.fetch_add(1, Ordering::Relaxed)),
                         Err(error) if error.is_unknown() => drop(unknown.fetch_add(1, Ordering::Relaxed)),
                         Err(error) => {
@@ -134,8 +136,8 @@ async fn quota_is_exact_across_leader_kills() {
         (accepted..=accepted + unknown).contains(&JOBS),
         "{accepted} acknowledged, {unknown} unknown"
     );
-    let most = u64::from(BURST) + u64::from(rate.count) * (length + 1) / 1_000;
-    assert!(JOBS <= most, "{JOBS} jobs in {length} ms");
+    let max_allowed = u64::from(BURST) + u64::from(rate.count) * (length + 1) / 1_000;
+    assert!(JOBS <= max_allowed, "{JOBS} jobs in {length} ms");
 
     // The quota can be raised while it is exhausted.
     let change = TenantChange {

@@ -47,7 +47,7 @@ fn copy(from: &Path, to: &Path) {
 
 /// Asserts that `cluster recover` fails with an error that contains `part`, and leaves no new files next to the data
 /// directory.
-async fn refused(cluster: &Cluster, arguments: &[&str], part: &str) {
+async fn assert_recover_fails(cluster: &Cluster, arguments: &[&str], part: &str) {
     let file = cluster.config_file(1).display().to_string();
     let recover = ["cluster", "recover", "--config", &file, "--node", "1"];
     let ran = muster(&[&recover[..], arguments].concat(), &[]).await;
@@ -55,8 +55,8 @@ async fn refused(cluster: &Cluster, arguments: &[&str], part: &str) {
         ran.code == Some(1) && ran.stderr.contains(part),
         "{arguments:?}: {ran:?}"
     );
-    let beside = std::fs::read_dir(cluster.path()).unwrap();
-    let left: Vec<_> = beside
+    let siblings = std::fs::read_dir(cluster.path()).unwrap();
+    let left: Vec<_> = siblings
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .filter(|name| name.starts_with("node-1."))
         .filter(|name| name != "node-1.log")
@@ -80,19 +80,19 @@ async fn cluster_recovers_from_lost_majority_with_surviving_node() {
     cluster.agree().await;
     let old_id = client.cluster_status().await.unwrap().cluster_id;
 
-    refused(&cluster, &["--lost", "2,3"], "the node is running").await;
+    assert_recover_fails(&cluster, &["--lost", "2,3"], "the node is running").await;
     cluster.kill_all();
     drop(client);
-    refused(&cluster, &["--lost", "3"], "are a majority").await;
-    refused(&cluster, &["--lost", "2,3,4"], "node 4 is not a member").await;
-    refused(&cluster, &["--lost", "1,2"], "is the surviving node").await;
+    assert_recover_fails(&cluster, &["--lost", "3"], "are a majority").await;
+    assert_recover_fails(&cluster, &["--lost", "2,3,4"], "node 4 is not a member").await;
+    assert_recover_fails(&cluster, &["--lost", "1,2"], "is the surviving node").await;
     // Nodes 2 and 3 commit a job that node 1 never receives.
     let spare = [2, 3].map(|id| (id, cluster.path().join(format!("spare-{id}"))));
     cluster.start_node(2);
-    refused(&cluster, &["--lost", "2,3"], "node 2 is responding").await;
+    assert_recover_fails(&cluster, &["--lost", "2,3"], "node 2 is responding").await;
     cluster.start_node(3);
     cluster.leader().await;
-    refused(&cluster, &["--lost", "2,3"], "it is not lost").await;
+    assert_recover_fails(&cluster, &["--lost", "2,3"], "it is not lost").await;
     let client = cluster.client_at(2).await;
     let alone = client.enqueue_raw(job("keep"), Enqueue::new()).await.unwrap();
     drop(client);
@@ -188,7 +188,7 @@ async fn cluster_recovers_from_lost_majority_with_surviving_node() {
         cluster.forget(id);
     }
     cluster.prepare_node(4);
-    let token = cluster.muster("cluster token create --node 4").await.good();
+    let token = cluster.muster("cluster token create --node 4").await.assert_success();
     cluster.start_joining(4, token.stdout.trim());
     eventually("node 4 votes", LONG, || async {
         let status = cluster.status(1).await?;
@@ -200,5 +200,5 @@ async fn cluster_recovers_from_lost_majority_with_surviving_node() {
     cluster
         .muster("cluster token create --node 2")
         .await
-        .bad(&["NODE_ID_USED", "5"]);
+        .assert_failure(&["NODE_ID_USED", "5"]);
 }

@@ -125,8 +125,8 @@ async fn invalid_calls_are_rejected_with_field_and_limit() {
         "{error}"
     );
 
-    let nobody = client.with_tenant("nobody").unwrap();
-    let error = nobody.enqueue_raw(job(), Enqueue::new()).await.unwrap_err();
+    let unknown_tenant = client.with_tenant("nobody").unwrap();
+    let error = unknown_tenant.enqueue_raw(job(), Enqueue::new()).await.unwrap_err();
     assert_eq!(
         error.reason().map(|reason| reason.reason.as_str()),
         Some("TENANT_NOT_FOUND"),

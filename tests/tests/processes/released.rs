@@ -46,17 +46,17 @@ fn unpack(release: &str, cluster: &Cluster) -> PathBuf {
 }
 
 /// Asserts that `now` contains every value in `before`. Additional fields are allowed.
-fn same(what: &str, before: &Value, now: &Value) {
+fn assert_contains(what: &str, before: &Value, now: &Value) {
     match (before, now) {
         (Value::Object(before), Value::Object(now)) => {
             for (key, value) in before {
-                same(&format!("{what}.{key}"), value, now.get(key).unwrap_or(&Value::Null));
+                assert_contains(&format!("{what}.{key}"), value, now.get(key).unwrap_or(&Value::Null));
             }
         }
         (Value::Array(before), Value::Array(now)) => {
             assert_eq!(before.len(), now.len(), "{what}");
             for (at, (before, now)) in before.iter().zip(now).enumerate() {
-                same(&format!("{what}[{at}]"), before, now);
+                assert_contains(&format!("{what}[{at}]"), before, now);
             }
         }
         _ => assert_eq!(before, now, "{what}"),
@@ -77,7 +77,7 @@ fn by_id(jobs: &Value) -> BTreeMap<&str, &Value> {
 }
 
 /// Compares the cluster's responses with those that the release recorded when it wrote the data.
-async fn compare(cluster: &Cluster, said: &Value) {
+async fn compare(cluster: &Cluster, recorded: &Value) {
     let mut listed = Vec::new();
     for tenant in ["shop", "docs"] {
         let line = format!("job list --tenant {tenant} --limit 100000 -o json");
@@ -85,15 +85,15 @@ async fn compare(cluster: &Cluster, said: &Value) {
     }
     let listed = Value::Array(listed);
     let now = by_id(&listed);
-    let before = by_id(&said["listed"]);
+    let before = by_id(&recorded["listed"]);
     assert!(before.len() > 300, "{} jobs were stored", before.len());
     for (id, job) in before {
-        same(id, job, now.get(id).copied().unwrap_or(&Value::Null));
+        assert_contains(id, job, now.get(id).copied().unwrap_or(&Value::Null));
     }
-    for job in said["whole"].as_array().unwrap() {
+    for job in recorded["whole"].as_array().unwrap() {
         let (id, tenant) = (job["id"].as_str().unwrap(), job["tenant"].as_str().unwrap());
         let line = format!("job get --tenant {tenant} {id} -o json");
-        same(id, job, &cluster.muster(&line).await.json());
+        assert_contains(id, job, &cluster.muster(&line).await.json());
     }
     for (name, line) in [
         ("tenants", "tenant list"),
@@ -103,15 +103,15 @@ async fn compare(cluster: &Cluster, said: &Value) {
         ("held", "queue held strict --tenant shop"),
     ] {
         let now = cluster.muster(&format!("{line} -o json")).await.json();
-        same(name, &settings(&said[name]), &settings(&now));
+        assert_contains(name, &settings(&recorded[name]), &settings(&now));
     }
     // Compare the record types that were added in 0.2, which are keyed by the command that prints them.
-    for (line, before) in said["commands"].as_object().into_iter().flatten() {
-        same(line, before, &cluster.muster(line).await.json());
+    for (line, before) in recorded["commands"].as_object().into_iter().flatten() {
+        assert_contains(line, before, &cluster.muster(line).await.json());
     }
 }
 
-fn said(released: &Path, form: &str) -> Value {
+fn read_recorded(released: &Path, form: &str) -> Value {
     let bytes = std::fs::read(released.join(format!("{form}.json"))).unwrap();
     let mut recorded: Value = serde_json::from_slice(&bytes).unwrap();
     // The data of 0.1 has a job with a delay of 90 days, whose state depends on today's date.
@@ -136,13 +136,13 @@ async fn opens(release: &str, form: &str) {
     }
     cluster.start_all();
     cluster.leader().await;
-    compare(&cluster, &said(&released, form)).await;
+    compare(&cluster, &read_recorded(&released, form)).await;
     // Once the current version has written to the old data, the cluster must restart normally and return the same
     // results.
     cluster.kill_all();
     cluster.start_all();
     cluster.agree().await;
-    compare(&cluster, &said(&released, form)).await;
+    compare(&cluster, &read_recorded(&released, form)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -168,10 +168,10 @@ async fn restores(release: &str) {
     cluster.ids().into_iter().for_each(|id| cluster.set_config(id, &config));
     let file = cluster.config_file(1).display().to_string();
     let restored = muster(&["backup", "restore", "--config", &file, "--all-nodes"], &[]).await;
-    restored.good();
+    restored.assert_success();
     cluster.start_all();
     cluster.leader().await;
-    compare(&cluster, &said(&released, "killed")).await;
+    compare(&cluster, &read_recorded(&released, "killed")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use muster_client::{Client, Context, Enqueue, JobError, JobId, JobSearch, JobState, RawJob, RawPayload, Worker};
-use muster_tests::{Clock, Cluster, Working, eventually, wait_for_ends};
+use muster_tests::{BackgroundWorker, Clock, Cluster, eventually, wait_for_finished_jobs};
 
 const LONG: Duration = Duration::from_secs(20);
 
 /// Enqueues a job, cancels it immediately, and returns its id.
-async fn ended(client: &Client, kind: &str, options: Enqueue) -> JobId {
+async fn cancelled_job(client: &Client, kind: &str, options: Enqueue) -> JobId {
     let job = client.enqueue_raw(RawJob::new(kind, ""), options).await.unwrap();
     assert_eq!(client.cancel(job.id).await.unwrap(), JobState::Cancelled);
     job.id
 }
 
-async fn found(client: &Client, search: &JobSearch) -> Vec<JobId> {
+async fn search_ids(client: &Client, search: &JobSearch) -> Vec<JobId> {
     let mut search = search.clone();
     let mut found = Vec::new();
     loop {
@@ -43,8 +43,8 @@ async fn duplicates_are_detected_after_finished_job_is_removed() {
     assert_eq!(set.json()["keep"][0], "any=1s");
 
     let key = || Enqueue::new().idempotency_key("order-1");
-    let gone = ended(&client, "short", key()).await;
-    let kept = ended(&client, "kept", Enqueue::new()).await;
+    let gone = cancelled_job(&client, "short", key()).await;
+    let kept = cancelled_job(&client, "kept", Enqueue::new()).await;
     eventually("the job leaves, though nothing else happens", 3 * LONG, || async {
         client.get(gone).await.is_err().then_some(())
     })
@@ -64,7 +64,7 @@ async fn duplicates_are_detected_after_finished_job_is_removed() {
         assert_eq!((again.id, again.existed), (gone, true));
     }
     let waited = cluster.muster("job enqueue short --key order-1 --wait").await;
-    waited.bad(&["cancelled", "is no longer in the history"]);
+    waited.assert_failure(&["cancelled", "is no longer in the history"]);
     cluster.kill_all();
     cluster.start_all();
     let client = cluster.client().await;
@@ -76,19 +76,19 @@ async fn duplicates_are_detected_after_finished_job_is_removed() {
 async fn finished_jobs_can_be_searched_and_purged() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
-    let tagged = ended(
+    let tagged = cancelled_job(
         &client,
         "a",
         Enqueue::new().tag("vip").tag("eu").correlation_id("order-7"),
     )
     .await;
-    let related = ended(&client, "b", Enqueue::new().correlation_id("order-7")).await;
-    let other = ended(&client, "b", Enqueue::new()).await;
+    let related = cancelled_job(&client, "b", Enqueue::new().correlation_id("order-7")).await;
+    let other = cancelled_job(&client, "b", Enqueue::new()).await;
     let mut search = JobSearch::default();
     search.correlation_id = Some("order-7".to_owned());
-    assert_eq!(found(&client, &search).await, [related, tagged]);
+    assert_eq!(search_ids(&client, &search).await, [related, tagged]);
     search.tag = Some("eu".to_owned());
-    assert_eq!(found(&client, &search).await, [tagged]);
+    assert_eq!(search_ids(&client, &search).await, [tagged]);
     let line = "job list --kind b --ended-after 1h -o json";
     assert_eq!(cluster.muster(line).await.json().as_array().unwrap().len(), 2);
 
@@ -102,7 +102,7 @@ async fn finished_jobs_can_be_searched_and_purged() {
     assert_eq!(cluster.muster(purge).await.json()["jobs"], 2);
     for id in cluster.ids() {
         let at = cluster.client_at(id).await;
-        assert_eq!(found(&at, &JobSearch::default()).await, [other]);
+        assert_eq!(search_ids(&at, &JobSearch::default()).await, [other]);
         let again = at
             .enqueue_raw(RawJob::new("a", ""), Enqueue::new().id(tagged))
             .await
@@ -121,7 +121,7 @@ async fn successful_redrive_is_not_repeated_after_its_record_expires() {
     let failing = Worker::builder(&client).raw_handler("pay", |_: RawPayload, _: Context| async {
         Err::<Bytes, _>(JobError::permanent("no"))
     });
-    let worker = Working::run(failing.build().unwrap());
+    let worker = BackgroundWorker::run(failing.build().unwrap());
     let job = client
         .enqueue_raw(RawJob::new("pay", ""), Enqueue::new())
         .await
@@ -129,17 +129,20 @@ async fn successful_redrive_is_not_repeated_after_its_record_expires() {
         .id;
     let file = cluster.path().join("flow.toml");
     std::fs::write(&file, "[job.pay]\nkind = \"pay\"").unwrap();
-    let flow = cluster.muster(&format!("workflow run {}", file.display())).await.good();
+    let flow = cluster
+        .muster(&format!("workflow run {}", file.display()))
+        .await
+        .assert_success();
     let flow = flow.stdout.trim();
-    wait_for_ends(&client, 2).await;
+    wait_for_finished_jobs(&client, 2).await;
     worker.stop().await;
     let paying = Worker::builder(&client).raw_handler("pay", |_: RawPayload, _: Context| async {
         Ok::<_, JobError>(Bytes::new())
     });
-    let worker = Working::run(paying.build().unwrap());
-    let revived = client.redrive(job).await.unwrap().id;
-    cluster.muster(&format!("workflow retry {flow}")).await.good();
-    wait_for_ends(&client, 4).await;
+    let worker = BackgroundWorker::run(paying.build().unwrap());
+    let redriven = client.redrive(job).await.unwrap().id;
+    cluster.muster(&format!("workflow retry {flow}")).await.assert_success();
+    wait_for_finished_jobs(&client, 4).await;
     worker.stop().await;
 
     // Succeeded jobs are retained for a day, and dead jobs for two weeks.
@@ -150,14 +153,14 @@ async fn successful_redrive_is_not_repeated_after_its_record_expires() {
     cluster.start_all();
     cluster.leader().await;
     eventually("the succeeded job has left", LONG, || async {
-        let gone = cluster.muster(&format!("job get {revived}")).await;
+        let gone = cluster.muster(&format!("job get {redriven}")).await;
         (gone.code == Some(3)).then_some(())
     })
     .await;
     let again = client.redrive(job).await.unwrap();
     assert_eq!(
         (again.id, again.existed, again.state),
-        (revived, true, JobState::Succeeded)
+        (redriven, true, JobState::Succeeded)
     );
     // The retention of a finished workflow's steps changes with the next checkpoint.
     eventually("the last run of the step has expired", LONG, || async {
@@ -166,5 +169,5 @@ async fn successful_redrive_is_not_repeated_after_its_record_expires() {
     })
     .await;
     let retry = cluster.muster(&format!("workflow retry {flow}")).await;
-    retry.bad(&["no failed jobs"]);
+    retry.assert_failure(&["no failed jobs"]);
 }

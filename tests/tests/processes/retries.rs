@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use muster_client::{Client, Context, JobError, JobId, JobSearch, JobState, RawPayload, Worker, WorkflowState};
-use muster_tests::{Cluster, Working, eventually};
+use muster_tests::{BackgroundWorker, Cluster, eventually};
 use serde_json::{Value, json};
 
 const LONG: Duration = Duration::from_mins(1);
 
 /// A cluster with a worker for the kind `work`. Each job's payload is its name.
-struct Bench {
+struct Fixture {
     cluster: Cluster,
     client: Client,
     log: Arc<Mutex<Log>>,
-    _worker: Working,
+    _worker: BackgroundWorker,
 }
 
 #[derive(Default)]
@@ -28,7 +28,7 @@ struct Log {
     ran: Vec<String>,
 }
 
-impl Bench {
+impl Fixture {
     async fn start() -> Self {
         let cluster = Cluster::start().await;
         let (client, log) = (cluster.client().await, Arc::<Mutex<Log>>::default());
@@ -49,7 +49,7 @@ impl Bench {
             cluster,
             client,
             log,
-            _worker: Working::run(worker.build().unwrap()),
+            _worker: BackgroundWorker::run(worker.build().unwrap()),
         }
     }
 
@@ -104,18 +104,18 @@ impl Bench {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_bulk_retry_keeps_the_order_of_an_ordering_key() {
-    let bench = Bench::start().await;
-    let batch = bench.id("batch open import").await;
-    bench.fail("1 2 3 4 5");
+    let fixture = Fixture::start().await;
+    let batch = fixture.id("batch open import").await;
+    fixture.fail("1 2 3 4 5");
     for name in 1..=5 {
-        bench
+        fixture
             .id(&format!(
                 "job enqueue work -p {name} --ordering-key acct --batch {batch}"
             ))
             .await;
     }
-    assert_eq!(bench.ran().await, "1 2 3 4 5");
-    let group = bench.client.dead_groups().await.unwrap().groups[0].id.clone();
+    assert_eq!(fixture.ran().await, "1 2 3 4 5");
+    let group = fixture.client.dead_groups().await.unwrap().groups[0].id.clone();
     // After a redrive with `--limit`, the first jobs in the key's order are the ones that died most recently.
     for (command, order) in [
         (format!("dead redrive --group {group}"), "1 2 3 4 5"),
@@ -123,132 +123,140 @@ async fn every_bulk_retry_keeps_the_order_of_an_ordering_key() {
         ("job redrive --kind work".to_owned(), "1 2 3 4 5"),
         ("job redrive --kind work --limit 1".to_owned(), "1"),
     ] {
-        bench.json(&command).await;
-        assert_eq!(bench.ran().await, order, "{command}");
+        fixture.json(&command).await;
+        assert_eq!(fixture.ran().await, order, "{command}");
     }
-    bench.fail("");
-    bench.json(&format!("batch seal {batch}")).await;
-    bench.json(&format!("batch retry {batch}")).await;
-    bench.json(&format!("batch wait {batch}")).await;
-    assert_eq!(bench.ran().await, "1 2 3 4 5");
+    fixture.fail("");
+    fixture.json(&format!("batch seal {batch}")).await;
+    fixture.json(&format!("batch retry {batch}")).await;
+    fixture.json(&format!("batch wait {batch}")).await;
+    assert_eq!(fixture.ran().await, "1 2 3 4 5");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_redrive_by_filter_skips_conflicts_and_jobs_that_were_redriven() {
-    let bench = Bench::start().await;
-    bench.fail("1 2 3");
-    bench.id("job enqueue work -p 1").await;
-    let copied = bench.id("job enqueue work -p 2").await;
-    let conflicting = bench.id("job enqueue work -p 3 --unique k").await;
-    bench.ran().await;
-    bench.fail("");
-    bench.id("job enqueue work -p 4 --unique k --delay 1h").await;
-    let copy = bench
+    let fixture = Fixture::start().await;
+    fixture.fail("1 2 3");
+    fixture.id("job enqueue work -p 1").await;
+    let copied = fixture.id("job enqueue work -p 2").await;
+    let conflicting = fixture.id("job enqueue work -p 3 --unique k").await;
+    fixture.ran().await;
+    fixture.fail("");
+    fixture.id("job enqueue work -p 4 --unique k --delay 1h").await;
+    let copy = fixture
         .id(&format!("job redrive {copied} --new-id {}", JobId::new()))
         .await;
-    assert_eq!(bench.ran().await, "2");
+    assert_eq!(fixture.ran().await, "2");
 
-    let done = bench.json("job redrive --kind work").await;
+    let done = fixture.json("job redrive --kind work").await;
     assert_eq!((&done["redriven"], &done["redriven_before"]), (&json!(1), &json!(1)));
     let skipped = &done["skipped"][0];
     assert_eq!(
         json!([skipped["reason"], skipped["jobs"], skipped["job_id"]]),
         json!(["UNIQUE_CONFLICT", 1, conflicting])
     );
-    assert_eq!(bench.id(&format!("job redrive {copied}")).await, copy);
-    assert_eq!(bench.ran().await, "1");
+    assert_eq!(fixture.id(&format!("job redrive {copied}")).await, copy);
+    assert_eq!(fixture.ran().await, "1");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn steps_are_retained_until_their_workflow_has_succeeded() {
-    let bench = Bench::start().await;
-    bench.json("history set --keep succeeded=1s,cancelled=1s,dead=1h").await;
-    bench.fail("b");
-    let failed = bench
+    let fixture = Fixture::start().await;
+    fixture
+        .json("history set --keep succeeded=1s,cancelled=1s,dead=1h")
+        .await;
+    fixture.fail("b");
+    let failed = fixture
         .workflow(&[("a", ""), ("b", "after = ['a']"), ("c", "after = ['b']")])
         .await;
-    assert_eq!(bench.ran().await, "a b");
+    assert_eq!(fixture.ran().await, "a b");
     // The steps of a later, successful workflow are removed when their retention expires.
     let file = [("x", "delay = '2s'")];
-    let succeeded = bench.workflow(&file).await;
-    bench.until_gone(bench.step(succeeded, 0).await).await;
-    assert_eq!(bench.ran().await, "x");
-    let listed = bench.json("job list --state succeeded").await;
+    let succeeded = fixture.workflow(&file).await;
+    fixture.until_gone(fixture.step(succeeded, 0).await).await;
+    assert_eq!(fixture.ran().await, "x");
+    let listed = fixture.json("job list --state succeeded").await;
     assert_eq!(listed.as_array().unwrap().len(), 1, "{listed}");
 
-    bench.fail("");
-    bench.json(&format!("workflow retry {failed}")).await;
-    assert_eq!(bench.ran().await, "b c");
+    fixture.fail("");
+    fixture.json(&format!("workflow retry {failed}")).await;
+    assert_eq!(fixture.ran().await, "b c");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_earlier_run_of_a_step_never_stands_in_for_a_deleted_one() {
-    let bench = Bench::start().await;
-    bench.fail("a x");
-    let id = bench
+    let fixture = Fixture::start().await;
+    fixture.fail("a x");
+    let id = fixture
         .workflow(&[("a", ""), ("pub", "after = ['a:ended']"), ("x", "")])
         .await;
-    bench.ran().await;
-    bench.fail("pub x");
-    bench.json(&format!("workflow retry {id}")).await;
-    bench.ran().await;
-    let deleted = bench.step(id, 1).await;
+    fixture.ran().await;
+    fixture.fail("pub x");
+    fixture.json(&format!("workflow retry {id}")).await;
+    fixture.ran().await;
+    let deleted = fixture.step(id, 1).await;
     assert_eq!(
-        bench.json(&format!("job delete {deleted} {deleted}")).await["changed"],
+        fixture.json(&format!("job delete {deleted} {deleted}")).await["changed"],
         1
     );
-    assert_eq!(bench.client.workflow(id).await.unwrap().members[1].state, None);
-    let retry = bench.cluster.muster(&format!("workflow retry {id}")).await;
-    retry.bad(&[&deleted.to_string()]);
+    assert_eq!(fixture.client.workflow(id).await.unwrap().members[1].state, None);
+    let retry = fixture.cluster.muster(&format!("workflow retry {id}")).await;
+    retry.assert_failure(&[&deleted.to_string()]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn steps_of_a_strict_key_run_in_file_order_and_can_be_retried() {
     const STRICT: &str = "ordering_key = 'k'\nordering = 'strict'";
-    let bench = Bench::start().await;
-    bench.fail("second");
-    let id = bench
+    let fixture = Fixture::start().await;
+    fixture.fail("second");
+    let id = fixture
         .workflow(&[("zeroth", STRICT), ("second", STRICT), ("last", STRICT)])
         .await;
-    bench.id("job enqueue work -p 1 --ordering-key k").await;
-    assert_eq!(bench.ran().await, "zeroth second");
-    bench.fail("");
-    bench.json(&format!("workflow retry {id}")).await;
-    assert_eq!(bench.ran().await, "second last 1");
-    assert_eq!(bench.client.workflow(id).await.unwrap().state, WorkflowState::Succeeded);
+    fixture.id("job enqueue work -p 1 --ordering-key k").await;
+    assert_eq!(fixture.ran().await, "zeroth second");
+    fixture.fail("");
+    fixture.json(&format!("workflow retry {id}")).await;
+    assert_eq!(fixture.ran().await, "second last 1");
+    assert_eq!(
+        fixture.client.workflow(id).await.unwrap().state,
+        WorkflowState::Succeeded
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_retry_keeps_the_start_time_of_a_cancelled_step() {
-    let bench = Bench::start().await;
-    let id = bench.workflow(&[("later", "delay = '7d'")]).await;
-    bench.json(&format!("workflow cancel {id}")).await;
-    bench.json(&format!("workflow retry {id}")).await;
-    let step = bench.client.get(bench.step(id, 0).await).await.unwrap();
+    let fixture = Fixture::start().await;
+    let id = fixture.workflow(&[("later", "delay = '7d'")]).await;
+    fixture.json(&format!("workflow cancel {id}")).await;
+    fixture.json(&format!("workflow retry {id}")).await;
+    let step = fixture.client.get(fixture.step(id, 0).await).await.unwrap();
     assert_eq!(step.state, JobState::Scheduled);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn conditional_steps_run_after_any_failure_and_finally() {
-    let bench = Bench::start().await;
-    bench.fail("fetch clean");
+    let fixture = Fixture::start().await;
+    fixture.fail("fetch clean");
     let (alert, clean) = (("alert", "when = 'any-failed'"), ("clean", "when = 'finally'"));
-    let id = bench
+    let id = fixture
         .workflow(&[alert, clean, ("fetch", ""), ("load", "after = ['fetch']")])
         .await;
-    assert_eq!(bench.ran().await, "fetch alert clean");
+    assert_eq!(fixture.ran().await, "fetch alert clean");
     for (failing, order) in [("clean", "fetch load clean"), ("", "clean")] {
-        bench.fail(failing);
-        bench.json(&format!("workflow retry {id}")).await;
-        assert_eq!(bench.ran().await, order);
+        fixture.fail(failing);
+        fixture.json(&format!("workflow retry {id}")).await;
+        assert_eq!(fixture.ran().await, order);
     }
-    assert_eq!(bench.client.workflow(id).await.unwrap().state, WorkflowState::Succeeded);
+    assert_eq!(
+        fixture.client.workflow(id).await.unwrap().state,
+        WorkflowState::Succeeded
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_workflow_whose_steps_received_large_events_can_be_retried() {
     const STEPS: usize = 26;
-    let bench = Bench::start().await;
+    let fixture = Fixture::start().await;
     let waits: Vec<_> = (0..STEPS)
         .map(|step| (format!("s{step:02}"), format!("wait_for = 'ready:{step}'")))
         .collect();
@@ -256,22 +264,22 @@ async fn a_workflow_whose_steps_received_large_events_can_be_retried() {
         .iter()
         .map(|(name, wait)| (name.as_str(), wait.as_str()))
         .collect();
-    bench.fail(&steps.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(" "));
-    let id = bench.workflow(&steps).await;
-    let file = bench.cluster.path().join("event.json");
+    fixture.fail(&steps.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(" "));
+    let id = fixture.workflow(&steps).await;
+    let file = fixture.cluster.path().join("event.json");
     std::fs::write(&file, format!("\"{}\"", "x".repeat(900_000))).unwrap();
     for step in 0..STEPS {
         let publish = format!(
             "event publish ready --key {step} --id e{step} --payload @{}",
             file.display()
         );
-        bench.json(&publish).await;
+        fixture.json(&publish).await;
     }
-    bench.ran().await;
-    bench.fail("");
-    assert_eq!(bench.json(&format!("workflow retry {id}")).await["jobs"], STEPS);
-    assert_eq!(bench.ran().await.split(' ').count(), STEPS);
-    let first = bench.client.get(bench.step(id, 0).await).await.unwrap();
+    fixture.ran().await;
+    fixture.fail("");
+    assert_eq!(fixture.json(&format!("workflow retry {id}")).await["jobs"], STEPS);
+    assert_eq!(fixture.ran().await.split(' ').count(), STEPS);
+    let first = fixture.client.get(fixture.step(id, 0).await).await.unwrap();
     let event = first.event.unwrap();
     assert_eq!((event.id.as_str(), event.payload.len()), ("e0", 900_002));
 }
@@ -289,7 +297,10 @@ async fn new_features_suggest_upgrade_at_old_feature_level() {
         client.upgrade(Some(3)).await.ok()
     })
     .await;
-    cluster.muster("schedule create s --every 1h work").await.good();
+    cluster
+        .muster("schedule create s --every 1h work")
+        .await
+        .assert_success();
     let file = cluster.path().join("workflow.toml");
     std::fs::write(
         &file,
@@ -303,15 +314,18 @@ async fn new_features_suggest_upgrade_at_old_feature_level() {
         "event rule set r --on paid work --unique {key}",
         &format!("workflow run {}", file.display()),
     ] {
-        cluster.muster(command).await.bad(&["muster cluster upgrade"]);
+        cluster
+            .muster(command)
+            .await
+            .assert_failure(&["muster cluster upgrade"]);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_purge_deletes_only_the_jobs_that_were_counted() {
-    let bench = Bench::start().await;
+    let fixture = Fixture::start().await;
     let call = async |name: &str, body: Value| {
-        let url = format!("{}/muster.v1.HistoryService/{name}", bench.cluster.address(1));
+        let url = format!("{}/muster.v1.HistoryService/{name}", fixture.cluster.address(1));
         let mut curl = tokio::process::Command::new("curl");
         curl.args([
             "-sS",
@@ -326,19 +340,19 @@ async fn a_purge_deletes_only_the_jobs_that_were_counted() {
         assert!(output.status.success(), "{output:?}");
         serde_json::from_slice::<Value>(&output.stdout).unwrap()
     };
-    bench.id("job enqueue work -p 1").await;
-    bench.ran().await;
+    fixture.id("job enqueue work -p 1").await;
+    fixture.ran().await;
     let count = call("CountHistory", json!({})).await;
-    let later = bench.id("job enqueue work -p 2").await;
-    bench.ran().await;
+    let later = fixture.id("job enqueue work -p 2").await;
+    fixture.ran().await;
     call("PurgeHistory", json!({ "jobs": { "asOf": count["asOf"] } })).await;
-    let left = bench.json("job list").await;
+    let left = fixture.json("job list").await;
     assert_eq!(
         json!([count["jobs"], left[0]["id"], left[1]]),
         json!(["1", later, null])
     );
-    assert_eq!(bench.json("history purge --all").await["jobs"], 1);
-    let missing = bench.cluster.muster("schedule delete typo").await.good();
+    assert_eq!(fixture.json("history purge --all").await["jobs"], 1);
+    let missing = fixture.cluster.muster("schedule delete typo").await.assert_success();
     assert_eq!(
         missing.stdout.trim(),
         "schedule typo does not exist; nothing was deleted"

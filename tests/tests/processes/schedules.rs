@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use muster_client::{JobInfo, JobSearch, JobState};
-use muster_tests::{Cluster, Ledger, Working, eventually};
+use muster_tests::{BackgroundWorker, Cluster, Ledger, eventually};
 
 const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_secs(40);
@@ -18,11 +18,14 @@ async fn each_tick_runs_once_when_leader_is_killed_at_tick_time() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ledger = Ledger::default();
-    let worker = Working::start(&client, "tick", 8, Duration::ZERO, &ledger);
+    let worker = BackgroundWorker::start(&client, "tick", 8, Duration::ZERO, &ledger);
     let create = "schedule create pulse --every 1s --overlap allow tick -o json";
-    let made = cluster.muster(create).await.json();
-    assert_eq!((&made["every_ms"], &made["overlap"]), (&1_000.into(), &"allow".into()));
-    cluster.muster(create).await.bad(&["already exists"]);
+    let created = cluster.muster(create).await.json();
+    assert_eq!(
+        (&created["every_ms"], &created["overlap"]),
+        (&1_000.into(), &"allow".into())
+    );
+    cluster.muster(create).await.assert_failure(&["already exists"]);
 
     for _ in 0..3 {
         let leader = cluster.leader().await;
@@ -38,7 +41,10 @@ async fn each_tick_runs_once_when_leader_is_killed_at_tick_time() {
         .await;
         cluster.start_node(leader);
     }
-    cluster.muster("schedule pause pulse --note enough").await.good();
+    cluster
+        .muster("schedule pause pulse --note enough")
+        .await
+        .assert_success();
     let jobs: Vec<JobInfo> = eventually("all jobs have ended", LONG, || async {
         let mut search = JobSearch::default();
         search.page_size = 1_000;
@@ -46,13 +52,13 @@ async fn each_tick_runs_once_when_leader_is_killed_at_tick_time() {
         jobs.iter().all(|job| job.state == JobState::Succeeded).then_some(jobs)
     })
     .await;
-    let instants: BTreeSet<SystemTime> = jobs.iter().filter_map(|job| job.scheduled_for).collect();
-    let (first, last) = (*instants.first().unwrap(), *instants.last().unwrap());
+    let tick_times: BTreeSet<SystemTime> = jobs.iter().filter_map(|job| job.scheduled_for).collect();
+    let (first, last) = (*tick_times.first().unwrap(), *tick_times.last().unwrap());
     let seconds = last.duration_since(first).unwrap().as_secs() as usize + 1;
     assert_eq!(
-        (instants.len(), jobs.len()),
+        (tick_times.len(), jobs.len()),
         (seconds, seconds),
-        "one job for each second: {instants:?}"
+        "one job for each second: {tick_times:?}"
     );
     assert!(seconds >= 6, "{seconds}");
     assert!(jobs.iter().all(|job| job.schedule.as_deref() == Some("pulse")));
@@ -64,8 +70,12 @@ async fn each_tick_runs_once_when_leader_is_killed_at_tick_time() {
         (&shown["ticks"][0]["outcome"], &shown["ticks"][0]["job_state"]),
         (&"fired".into(), &"succeeded".into())
     );
-    let job = cluster.muster("schedule trigger pulse").await.good().stdout;
-    let page = cluster.muster(&format!("job get {}", job.trim())).await.good().stdout;
+    let job = cluster.muster("schedule trigger pulse").await.assert_success().stdout;
+    let page = cluster
+        .muster(&format!("job get {}", job.trim()))
+        .await
+        .assert_success()
+        .stdout;
     assert!(page.contains("schedule      pulse for "), "{page}");
     let preview = "schedule preview --cron @daily --zone Europe/Berlin --after 2026-03-28T12:00:00Z --count 2 -o json";
     let preview = cluster.muster(preview).await.json();
@@ -80,25 +90,25 @@ async fn each_tick_runs_once_when_leader_is_killed_at_tick_time() {
     let file = cluster.path().join("schedules.toml");
     let text = "[calendar]\nfree = [\"2026-12-25\"]\n[schedule.nightly]\ncron = \"0 2 * * *\"\nkind = \"tick\"\nexcept = [\"free\"]\n";
     let apply = format!("schedule apply {} -o json", file.display());
-    for (wrong, told) in [
+    for (wrong, output) in [
         ("except = [\"fre\"]", "\"fre\""),
         ("jitter = \"2m\"", "between two ticks"),
     ] {
         let last = format!("[schedule.wrong]\nevery = \"1m\"\nkind = \"tick\"\n{wrong}");
         std::fs::write(&file, format!("{text}{last}")).unwrap();
-        let refused = cluster.muster(&format!("schedule apply {}", file.display())).await;
-        refused.bad(&[told, "nothing was changed"]);
+        let rejected = cluster.muster(&format!("schedule apply {}", file.display())).await;
+        rejected.assert_failure(&[output, "nothing was changed"]);
     }
     std::fs::write(&file, text).unwrap();
-    let change = |told: &serde_json::Value, name: &str| {
-        let all = told.as_array().unwrap();
+    let change = |output: &serde_json::Value, name: &str| {
+        let all = output.as_array().unwrap();
         let found = all.iter().find(|change| change["name"] == name).unwrap();
         found["change"].as_str().unwrap().to_owned()
     };
     let dry = cluster.muster(&format!("{apply} --dry-run")).await.json();
     assert_eq!([change(&dry, "nightly"), change(&dry, "calendar free")], ["new", "new"]);
     assert!(client.schedule("nightly").await.is_err(), "nothing was changed");
-    cluster.muster(&apply).await.good();
+    cluster.muster(&apply).await.assert_success();
     std::fs::write(&file, text.replace("0 2", "0 3")).unwrap();
     let again = cluster.muster(&format!("{apply} --prune")).await.json();
     assert_eq!(

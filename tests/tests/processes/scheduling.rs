@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use muster_client::{Client, Enqueue, JobId, JobState, NewTenant, Priority, PriorityOrder, RawJob, TenantChange};
-use muster_tests::{Cluster, Ledger, RawWorker, Working, eventually};
+use muster_tests::{BackgroundWorker, Cluster, Ledger, RawWorker, eventually};
 
 const LONG: Duration = Duration::from_secs(40);
 const TTL: Duration = Duration::from_secs(30);
@@ -26,19 +26,19 @@ async fn run_one(worker: &mut RawWorker) -> String {
 async fn scheduling_settings_survive_kill_of_all_nodes() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
-    cluster.muster("kind pause send --note broken").await.good();
+    cluster.muster("kind pause send --note broken").await.assert_success();
     let held = enqueue(&client, "send", Enqueue::new()).await;
     let moved = change_priorities(&cluster, &client).await;
-    let weighted = weigh_queues(&cluster, &client).await;
-    let (other, sure) = guarantee_a_slot(&cluster, &client).await;
+    let weighted = set_queue_weights(&cluster, &client).await;
+    let (other, guaranteed) = set_slot_guarantee(&cluster, &client).await;
 
     cluster.kill_all();
     cluster.start_all();
     cluster.leader().await;
-    a_paused_kind_starts_when_it_is_resumed(&cluster, &client, held).await;
-    jobs_start_by_their_new_priorities(&cluster, &moved).await;
-    queues_have_their_weights(&cluster, &weighted).await;
-    the_guaranteed_slot_comes_first(&cluster, &other, &sure).await;
+    check_paused_kind(&cluster, &client, held).await;
+    check_priority_order(&cluster, &moved).await;
+    check_queue_weights(&cluster, &weighted).await;
+    check_slot_guarantee(&cluster, &other, &guaranteed).await;
     cluster.agree().await;
 }
 
@@ -48,7 +48,7 @@ async fn worker(cluster: &Cluster, tenant: &str, kind: &str) -> RawWorker {
     RawWorker::open(&cluster.address(node), tenant, kind, TTL).await
 }
 
-async fn a_paused_kind_starts_when_it_is_resumed(cluster: &Cluster, client: &Client, held: JobId) {
+async fn check_paused_kind(cluster: &Cluster, client: &Client, held: JobId) {
     let mut worker = worker(cluster, "default", "send").await;
     worker.credit(5).await;
     let kinds = eventually("the worker is known", LONG, || async {
@@ -62,7 +62,7 @@ async fn a_paused_kind_starts_when_it_is_resumed(cluster: &Cluster, client: &Cli
         ("send", true, "broken")
     );
     assert_eq!((kind.available, kind.running), (1, 0));
-    let ran = cluster.muster(&format!("job explain {held}")).await.good();
+    let ran = cluster.muster(&format!("job explain {held}")).await.assert_success();
     let words = "kind send, which is paused (broken); to resume it: muster kind resume send";
     assert!(ran.stdout.contains(words), "{ran:?}");
     let listed = cluster.muster("kind list -o json").await.json();
@@ -71,7 +71,7 @@ async fn a_paused_kind_starts_when_it_is_resumed(cluster: &Cluster, client: &Cli
         (&"send".into(), &true.into())
     );
     assert_eq!(client.get(held).await.unwrap().state, JobState::Available);
-    cluster.muster("kind resume send").await.good();
+    cluster.muster("kind resume send").await.assert_success();
     assert_eq!(run_one(&mut worker).await, held.to_string());
 }
 
@@ -80,8 +80,8 @@ async fn a_paused_kind_starts_when_it_is_resumed(cluster: &Cluster, client: &Cli
 async fn change_priorities(cluster: &Cluster, client: &Client) -> [JobId; 4] {
     let mut tenant = NewTenant::new("strict");
     tenant.priority_order = Some(PriorityOrder::Strict);
-    let made = client.create_tenant(tenant).await.unwrap();
-    assert_eq!(made.priority_order, PriorityOrder::Strict);
+    let created = client.create_tenant(tenant).await.unwrap();
+    assert_eq!(created.priority_order, PriorityOrder::Strict);
     let client = client.with_tenant("strict").unwrap();
     let mut jobs = Vec::new();
     for queue in ["a", "a", "b", "b"] {
@@ -100,7 +100,7 @@ async fn change_priorities(cluster: &Cluster, client: &Client) -> [JobId; 4] {
     [1, 2, 3, 0].map(|number: usize| jobs[number])
 }
 
-async fn jobs_start_by_their_new_priorities(cluster: &Cluster, moved: &[JobId; 4]) {
+async fn check_priority_order(cluster: &Cluster, moved: &[JobId; 4]) {
     let mut worker = worker(cluster, "strict", "send").await;
     let mut order = Vec::new();
     for _ in moved {
@@ -119,17 +119,17 @@ async fn jobs_start_by_their_new_priorities(cluster: &Cluster, moved: &[JobId; 4
 }
 
 /// Enqueues jobs in two weighted queues, and returns their ids. The jobs of the queue with the lower weight come first.
-async fn weigh_queues(cluster: &Cluster, client: &Client) -> Vec<String> {
+async fn set_queue_weights(cluster: &Cluster, client: &Client) -> Vec<String> {
     for line in [
         "tenant create weighted",
         "queue weight mail 300 --tenant weighted",
         "queue weight imports 100 --tenant weighted",
     ] {
-        cluster.muster(line).await.good();
+        cluster.muster(line).await.assert_success();
     }
     let client = client.with_tenant("weighted").unwrap();
-    let refused = client.set_queue_weight("mail", Some(10_001)).await.unwrap_err();
-    assert!(refused.to_string().contains("weight"), "{refused}");
+    let rejected = client.set_queue_weight("mail", Some(10_001)).await.unwrap_err();
+    assert!(rejected.to_string().contains("weight"), "{rejected}");
     let mut jobs = Vec::new();
     for queue in ["imports", "imports", "imports", "mail", "mail", "mail"] {
         jobs.push(enqueue(&client, "send", Enqueue::new().queue(queue)).await.to_string());
@@ -137,7 +137,7 @@ async fn weigh_queues(cluster: &Cluster, client: &Client) -> Vec<String> {
     jobs
 }
 
-async fn queues_have_their_weights(cluster: &Cluster, jobs: &[String]) {
+async fn check_queue_weights(cluster: &Cluster, jobs: &[String]) {
     let list = "queue list --tenant weighted -o json";
     let listed = cluster.muster(list).await.json();
     assert_eq!((&listed[0]["weight"], &listed[1]["weight"]), (&100.into(), &300.into()));
@@ -152,34 +152,34 @@ async fn queues_have_their_weights(cluster: &Cluster, jobs: &[String]) {
     cluster
         .muster("queue weight mail --none --tenant weighted")
         .await
-        .good();
+        .assert_success();
     let listed = cluster.muster(list).await.json();
     assert_eq!(listed[1]["weight"], serde_json::Value::Null);
 }
 
 /// Guarantees one slot to a tenant with a low weight. Enqueues a job for another tenant and then one for this tenant,
 /// and returns both ids.
-async fn guarantee_a_slot(cluster: &Cluster, client: &Client) -> (String, String) {
-    let made = cluster
+async fn set_slot_guarantee(cluster: &Cluster, client: &Client) -> (String, String) {
+    let created = cluster
         .muster("tenant create sure --weight 1 --guaranteed-slots 1")
         .await
-        .good();
-    assert!(made.stdout.contains("GUARANTEED"), "{made:?}");
+        .assert_success();
+    assert!(created.stdout.contains("GUARANTEED"), "{created:?}");
     let change = TenantChange {
         guaranteed_slots: Some(1_000_001),
         ..TenantChange::default()
     };
-    let refused = client.update_tenant("sure", change).await.unwrap_err().to_string();
+    let rejected = client.update_tenant("sure", change).await.unwrap_err().to_string();
     assert!(
-        refused.contains("guaranteed_slots") && refused.contains("1000000"),
-        "{refused}"
+        rejected.contains("guaranteed_slots") && rejected.contains("1000000"),
+        "{rejected}"
     );
-    cluster.muster("tenant create other").await.good();
+    cluster.muster("tenant create other").await.assert_success();
     let enqueue = async |tenant: &str| {
         let ran = cluster
             .muster(&format!("job enqueue call --tenant {tenant}"))
             .await
-            .good();
+            .assert_success();
         ran.stdout.trim().to_owned()
     };
     (enqueue("other").await, enqueue("sure").await)
@@ -187,11 +187,11 @@ async fn guarantee_a_slot(cluster: &Cluster, client: &Client) -> (String, String
 
 /// Checks that the tenant with the guarantee starts first, and that `job explain` gives this as the reason why the
 /// other tenant's job waits.
-async fn the_guaranteed_slot_comes_first(cluster: &Cluster, other: &str, sure: &str) {
+async fn check_slot_guarantee(cluster: &Cluster, other: &str, guaranteed: &str) {
     let mut worker = worker(cluster, "*", "call").await;
     let explain = format!("job explain {other} --tenant other");
     let explained = eventually("the worker is known", LONG, || async {
-        let explained = cluster.muster(&explain).await.good().stdout;
+        let explained = cluster.muster(&explain).await.assert_success().stdout;
         explained
             .contains("1 of them because of unmet slot guarantees")
             .then_some(explained)
@@ -202,7 +202,7 @@ async fn the_guaranteed_slot_comes_first(cluster: &Cluster, other: &str, sure: &
         "{explained}"
     );
     worker.credit(1).await;
-    assert_eq!(worker.job(LONG).await.id, sure);
+    assert_eq!(worker.job(LONG).await.id, guaranteed);
     let shown = cluster.muster("tenant show sure -o json").await.json();
     assert_eq!(
         (&shown["guaranteed_slots"], &shown["running_slots"]),
@@ -243,8 +243,8 @@ async fn jobs_are_cancelled_by_filter() {
     assert_eq!(client.get(runs).await.unwrap().state, JobState::Running);
     worker.succeed(&leased.id, leased.fence, LONG).await;
     assert_eq!(client.get(runs).await.unwrap().state, JobState::Succeeded);
-    let said = cluster.muster("job cancel --kind send").await.good();
-    assert_eq!(said.stdout.trim(), "1 job(s) cancelled");
+    let output = cluster.muster("job cancel --kind send").await.assert_success();
+    assert_eq!(output.stdout.trim(), "1 job(s) cancelled");
     cluster.agree().await;
 }
 
@@ -256,7 +256,7 @@ async fn unroutable_jobs_are_listed_with_unmet_requirement() {
     let worker = RawWorker::open(&cluster.address(node), "default", "send", TTL).await;
     worker.credit(1).await;
     let line = "job enqueue send --require gpu=a100 --prefer zone=eu --queue media";
-    let id = cluster.muster(line).await.good().stdout.trim().to_owned();
+    let id = cluster.muster(line).await.assert_success().stdout.trim().to_owned();
     let job = client.get(id.parse().unwrap()).await.unwrap();
     assert_eq!(
         (&job.required_labels["gpu"], &job.preferred_labels["zone"]),
@@ -277,14 +277,14 @@ async fn unroutable_jobs_are_listed_with_unmet_requirement() {
     );
     assert_eq!((group.workers.version, group.workers.accept), (1, 0));
     eventually("it is counted for those who watch", LONG, || async {
-        let figures = cluster.figures(cluster.leader().await).await?;
-        figures
+        let metrics = cluster.metrics(cluster.leader().await).await?;
+        metrics
             .lines()
             .any(|line| line.starts_with("muster_unroutable") && line.ends_with(" 1"))
             .then_some(())
     })
     .await;
-    let ran = cluster.muster("job unroutable").await.good();
+    let ran = cluster.muster("job unroutable").await.assert_success();
     let row = ran.stdout.lines().nth(1).unwrap();
     assert!(
         row.contains("gpu=a100") && row.trim_end().ends_with("labels"),
@@ -299,7 +299,7 @@ async fn multi_slot_jobs_run_among_single_slot_jobs() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let ledger = Ledger::default();
-    let worker = Working::start(&client, "send", 4, Duration::from_millis(100), &ledger);
+    let worker = BackgroundWorker::start(&client, "send", 4, Duration::from_millis(100), &ledger);
     let too_wide = enqueue(&client, "send", Enqueue::new().slots(5)).await;
     for _ in 0..40 {
         enqueue(&client, "send", Enqueue::new()).await;
@@ -307,7 +307,7 @@ async fn multi_slot_jobs_run_among_single_slot_jobs() {
     let wide = cluster
         .muster("job enqueue send --slots 4 --priority critical")
         .await
-        .good();
+        .assert_success();
     let wide: JobId = wide.stdout.trim().parse().unwrap();
     assert_eq!(client.get(wide).await.unwrap().slots, 4);
     for _ in 0..40 {
@@ -324,7 +324,10 @@ async fn multi_slot_jobs_run_among_single_slot_jobs() {
         (groups[0].slots, groups[0].workers.labels, groups[0].workers.accept),
         (5, 1, 0)
     );
-    let ran = cluster.muster(&format!("job explain {too_wide}")).await.good();
+    let ran = cluster
+        .muster(&format!("job explain {too_wide}"))
+        .await
+        .assert_success();
     assert!(
         ran.stdout.contains("a worker that accepts jobs that use 5 slots"),
         "{ran:?}"

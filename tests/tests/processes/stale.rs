@@ -9,14 +9,14 @@ use muster_tests::{Cluster, eventually};
 
 const LONG: Duration = Duration::from_secs(40);
 /// How long the test samples responses. The period extends from before the leader is frozen until after it resumes.
-const WATCHED: Duration = Duration::from_secs(7);
+const SAMPLING_PERIOD: Duration = Duration::from_secs(7);
 
 fn job() -> RawJob {
     RawJob::new("echo", &b"payload"[..])
 }
 
 /// Returns a client with a short deadline.
-fn impatient(address: &str) -> Client {
+fn short_deadline_client(address: &str) -> Client {
     let client = Client::builder().addresses([address]).deadline(Duration::from_secs(2));
     client.connect_lazy().unwrap()
 }
@@ -41,14 +41,14 @@ async fn stale_reads_work_without_leader() {
             cluster.kill(node);
         }
     }
-    let client = impatient(&cluster.address(alone));
-    let refused = client.get(id).await.unwrap_err();
-    assert!(!refused.is_unknown() && !refused.is_not_found(), "{refused}");
+    let client = short_deadline_client(&cluster.address(alone));
+    let rejected = client.get(id).await.unwrap_err();
+    assert!(!rejected.is_unknown() && !rejected.is_not_found(), "{rejected}");
 
     let stale = client.stale();
-    let (found, told) = stale.get(id).await.unwrap().split();
-    assert_eq!((found.state, told.node_id), (JobState::Available, alone));
-    assert!(told.applied_index > 0 && told.applied_at.is_some());
+    let (found, freshness) = stale.get(id).await.unwrap().split();
+    assert_eq!((found.state, freshness.node_id), (JobState::Available, alone));
+    assert!(freshness.applied_index > 0 && freshness.applied_at.is_some());
     let jobs = stale.list(&ListJobs::default()).await.unwrap();
     assert_eq!(jobs.value.jobs.len(), 1);
     let queues = stale.queues().await.unwrap().value;
@@ -64,28 +64,35 @@ async fn stale_reads_work_without_leader() {
         (age > Duration::from_secs(2)).then_some(())
     })
     .await;
-    assert!(first.is_older_than(&told) || first.age == told.age);
+    assert!(first.is_older_than(&freshness) || first.age == freshness.age);
 
     // Repeat the reads from the command line.
     let address = cluster.address(alone);
-    let ran = |line: String| cluster.begin_at(&address, &line).end();
-    ran(format!("job get {id} --timeout 2s")).await.bad(&["NOT_DONE"]);
-    let shown = ran(format!("job get {id} --stale")).await.good();
+    let ran = |line: String| cluster.spawn_muster_at(&address, &line).end();
+    ran(format!("job get {id} --timeout 2s"))
+        .await
+        .assert_failure(&["NOT_DONE"]);
+    let shown = ran(format!("job get {id} --stale")).await.assert_success();
     assert!(
         shown.stdout.contains("mail") && shown.stderr.contains("at most"),
         "{shown:?}"
     );
-    let shown = ran(format!("job get {id} --stale -o json")).await.good().json();
+    let shown = ran(format!("job get {id} --stale -o json"))
+        .await
+        .assert_success()
+        .json();
     assert_eq!(shown["freshness"]["node_id"], alone);
     assert!(shown["freshness"]["age_ms"].as_u64().unwrap() >= 2_000, "{shown}");
     assert_eq!(shown["answer"]["queue"], "mail");
     for list in ["job", "queue", "tenant", "worker"] {
-        ran(format!("{list} list --stale")).await.good();
+        ran(format!("{list} list --stale")).await.assert_success();
     }
-    let status = ran("cluster status".to_owned()).await.good();
+    let status = ran("cluster status".to_owned()).await.assert_success();
     assert!(status.stdout.contains("WRITES ARE UNAVAILABLE"), "{status:?}");
     // No leader has accepted the request, so its outcome is definitely "not done".
-    ran("job enqueue mail --timeout 5s".to_owned()).await.bad(&["NOT_DONE"]);
+    ran("job enqueue mail --timeout 5s".to_owned())
+        .await
+        .assert_failure(&["NOT_DONE"]);
 }
 
 /// Checks each response against the acknowledged jobs: it must include every job that was acknowledged longer ago than
@@ -97,7 +104,7 @@ async fn stale_read_is_never_older_than_reported() {
     let writer = cluster.client().await;
     let writing = tokio::spawn(async move {
         let mut acknowledged = Vec::new();
-        let end = Instant::now() + WATCHED;
+        let end = Instant::now() + SAMPLING_PERIOD;
         while Instant::now() < end {
             if let Ok(enqueued) = writer.enqueue_raw(job(), Enqueue::new()).await {
                 acknowledged.push((enqueued.id, Instant::now()));
@@ -110,21 +117,21 @@ async fn stale_read_is_never_older_than_reported() {
         .ids()
         .into_iter()
         .map(|node| {
-            let client = impatient(&cluster.address(node));
+            let client = short_deadline_client(&cluster.address(node));
             tokio::spawn(async move {
-                let mut looks = Vec::new();
-                let end = Instant::now() + WATCHED;
+                let mut samples = Vec::new();
+                let end = Instant::now() + SAMPLING_PERIOD;
                 while Instant::now() < end {
-                    let asked = Instant::now();
+                    let requested_at = Instant::now();
                     if let Ok(page) = client.stale().queues().await {
                         let count = page.value.iter().map(|queue| queue.available).sum::<u64>();
                         if let Some(age) = page.age {
-                            looks.push((node, asked.checked_sub(age).unwrap(), count));
+                            samples.push((node, requested_at.checked_sub(age).unwrap(), count));
                         }
                     }
                     tokio::time::sleep(Duration::from_millis(40)).await;
                 }
-                looks
+                samples
             })
         })
         .collect();
@@ -149,7 +156,7 @@ async fn stale_read_is_never_older_than_reported() {
     }
     assert!(compared > 100, "{compared} answers");
     let first = acknowledged.first().unwrap().0;
-    let client = impatient(&cluster.address(leader));
+    let client = short_deadline_client(&cluster.address(leader));
     eventually("the old leader knows all again", LONG, || async {
         is_known(&client, first).await.then_some(())
     })

@@ -56,16 +56,25 @@ async fn all_nodes_report_same_counts_even_after_restart() {
         ),
         (Some(600_000), true)
     );
-    let other = cluster.muster("stats --tenant _system --since 1m").await.good();
+    let other = cluster
+        .muster("stats --tenant _system --since 1m")
+        .await
+        .assert_success();
     assert!(other.stdout.contains("enqueued              0"), "{other:?}");
-    let all = cluster.muster("stats --all-tenants --stale").await.good();
+    let all = cluster.muster("stats --all-tenants --stale").await.assert_success();
     assert!(all.stdout.contains("cancelled             1"), "{all:?}");
-    cluster.muster("stats --since 31d").await.bad(&["since", "to 30 days"]);
-    cluster.muster("stats --tenant nobody").await.bad(&["nobody"]);
+    cluster
+        .muster("stats --since 31d")
+        .await
+        .assert_failure(&["since", "to 30 days"]);
+    cluster
+        .muster("stats --tenant nobody")
+        .await
+        .assert_failure(&["nobody"]);
 }
 
 /// Reads the output of `top` until it contains `words`.
-async fn until(top: &mut Child, words: &str) {
+async fn wait_for_output(top: &mut Child, words: &str) {
     let mut seen = String::new();
     let output = top.stdout.as_mut().unwrap();
     let read = async {
@@ -84,7 +93,7 @@ async fn until(top: &mut Child, words: &str) {
 async fn top_survives_failover_and_restores_terminal() {
     let ran = muster(&["top"], &[]).await;
     assert_eq!(ran.code, Some(2), "{ran:?}");
-    ran.bad(&["must be a terminal", "muster stats"]);
+    ran.assert_failure(&["must be a terminal", "muster stats"]);
 
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
@@ -100,14 +109,14 @@ async fn top_survives_failover_and_restores_terminal() {
         .kill_on_drop(true)
         .spawn()
         .unwrap();
-    until(&mut top, "first-queue").await;
+    wait_for_output(&mut top, "first-queue").await;
     let leader = cluster.leader().await;
     cluster.kill(leader);
     enqueue(&client, "second-one").await;
-    until(&mut top, "second-one").await;
+    wait_for_output(&mut top, "second-one").await;
     let mut keys = top.stdin.take().unwrap();
     keys.write_all(b"q").await.unwrap();
     // This escape sequence leaves the alternate screen.
-    until(&mut top, "\u{1b}[?1049l").await;
+    wait_for_output(&mut top, "\u{1b}[?1049l").await;
     assert_eq!(top.wait().await.unwrap().code(), Some(0));
 }

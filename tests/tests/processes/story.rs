@@ -10,12 +10,12 @@ use bytes::Bytes;
 use muster_client::{
     AttemptEnd, CancelOutcome, Client, Context, Enqueue, JobError, JobInfo, JobState, RawJob, RawPayload, Worker,
 };
-use muster_tests::{Cluster, Working, eventually};
+use muster_tests::{BackgroundWorker, Cluster, eventually};
 
 const LONG: Duration = Duration::from_secs(20);
 
 /// A handler that fails on the first attempt. On later attempts, it ignores cancellation and runs until it is dropped.
-async fn stubborn(_: RawPayload, context: Context) -> Result<Bytes, JobError> {
+async fn ignores_cancellation(_: RawPayload, context: Context) -> Result<Bytes, JobError> {
     if context.attempt() == 1 {
         return Err(JobError::retry_after(Duration::from_millis(1), "no paper").with_class("Printer"));
     }
@@ -23,7 +23,7 @@ async fn stubborn(_: RawPayload, context: Context) -> Result<Bytes, JobError> {
 }
 
 /// A handler that waits for cancellation and then succeeds.
-async fn diligent(_: RawPayload, context: Context) -> Result<Bytes, JobError> {
+async fn succeeds_on_cancellation(_: RawPayload, context: Context) -> Result<Bytes, JobError> {
     context.cancelled().await;
     Ok(Bytes::from_static(b"done"))
 }
@@ -44,13 +44,13 @@ async fn job_records_attempt_history_and_cancel_outcome() {
     let worker = Worker::builder(&client)
         .name("printer-1")
         .concurrency(4)
-        .raw_handler("print", stubborn)
-        .raw_handler("sort", diligent)
+        .raw_handler("print", ignores_cancellation)
+        .raw_handler("sort", succeeds_on_cancellation)
         .build();
-    let worker = Working::run(worker.unwrap());
+    let worker = BackgroundWorker::run(worker.unwrap());
 
     let enqueue = "job enqueue print --on-cancel refund --on-cancel-payload 7";
-    let printed = cluster.muster(enqueue).await.good().stdout;
+    let printed = cluster.muster(enqueue).await.assert_success().stdout;
     let id = printed.trim();
     let running_now = running(&client, id, 2).await;
     let now = running_now.attempt_history.last().unwrap();
@@ -73,7 +73,7 @@ async fn job_records_attempt_history_and_cancel_outcome() {
         );
         assert_eq!(next.cancelled_parent.as_deref(), Some(id));
     }
-    let page = cluster.muster(&format!("job get {id}")).await.good().stdout;
+    let page = cluster.muster(&format!("job get {id}")).await.assert_success().stdout;
     for part in [
         "attempt 1",
         "by worker printer-1 on node",
@@ -93,7 +93,10 @@ async fn job_records_attempt_history_and_cancel_outcome() {
     running(&client, &sort.to_string(), 1).await;
     let outcome = client.cancel_and_wait(sort, LONG, LONG).await.unwrap();
     assert_eq!(outcome, CancelOutcome::Succeeded);
-    cluster.muster("job cancel-grace --kind print 200ms").await.good();
+    cluster
+        .muster("job cancel-grace --kind print 200ms")
+        .await
+        .assert_success();
     let print = client
         .enqueue_raw(RawJob::new("print", ""), Enqueue::new())
         .await
@@ -143,7 +146,7 @@ async fn stored_step_is_not_repeated_by_retry_or_redrive() {
             in_steps(payload, context, Arc::clone(&count))
         })
         .build();
-    let worker = Working::run(worker.unwrap());
+    let worker = BackgroundWorker::run(worker.unwrap());
     let id = client
         .enqueue_raw(RawJob::new("pay", ""), Enqueue::new())
         .await
@@ -158,8 +161,8 @@ async fn stored_step_is_not_repeated_by_retry_or_redrive() {
     cluster.kill_all();
     cluster.start_all();
     let client = cluster.client().await;
-    let revived = client.redrive(id).await.unwrap().id;
-    let again = client.wait(revived, LONG).await.unwrap();
+    let redriven = client.redrive(id).await.unwrap().id;
+    let again = client.wait(redriven, LONG).await.unwrap();
     assert_eq!(again.failure.unwrap().message, "for 7");
     assert_eq!(charged.load(Ordering::Relaxed), 1);
     worker.stop().await;
@@ -173,7 +176,7 @@ async fn step_too_large_to_store_is_not_retried() {
         let too_much = async || Ok::<_, JobError>("x".repeat(100_000));
         context.step("charge", too_much).await.map(Bytes::from)
     });
-    let worker = Working::run(worker.build().unwrap());
+    let worker = BackgroundWorker::run(worker.build().unwrap());
     let job = client.enqueue_raw(RawJob::new("pay", ""), Enqueue::new().max_attempts(2));
     let dead = client.wait(job.await.unwrap().id, LONG).await.unwrap();
     assert_eq!(

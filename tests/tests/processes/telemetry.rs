@@ -12,20 +12,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use muster_client::{Client, Context, JobError, RawPayload, Worker};
-use muster_tests::{Cluster, Working, call_json};
+use muster_tests::{BackgroundWorker, Cluster, call_json};
 use serde_json::{Value, json};
 
 const LONG: Duration = Duration::from_mins(1);
 
 /// Starts a worker for the kind `mail`. A job's first attempt fails if its payload is `flaky`.
-fn mail_worker(client: &Client) -> Working {
+fn mail_worker(client: &Client) -> BackgroundWorker {
     let mail = |payload: RawPayload, context: Context| async move {
         if payload.data == "flaky" && context.attempt() == 1 {
             return Err(JobError::retry("private details").with_class("SmtpError"));
         }
         Ok(Bytes::new())
     };
-    Working::run(Worker::builder(client).raw_handler("mail", mail).build().unwrap())
+    BackgroundWorker::run(Worker::builder(client).raw_handler("mail", mail).build().unwrap())
 }
 
 async fn set_rule(cluster: &Cluster, rule: Value) {

@@ -9,7 +9,7 @@ use serde_json::Value;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tenant_is_suspended_exported_and_purged() {
     let mut cluster = Cluster::start().await;
-    cluster.muster("tenant create shop --weight 7").await.good();
+    cluster.muster("tenant create shop --weight 7").await.assert_success();
     let client = Client::builder()
         .addresses(cluster.addresses())
         .tenant("shop")
@@ -42,34 +42,49 @@ async fn a_tenant_is_suspended_exported_and_purged() {
     cluster
         .muster("limit set key api --concurrency 5 --tenant shop")
         .await
-        .good();
+        .assert_success();
 
     let yearly = "schedule create yearly --cron @yearly report --require gpu=a100 --tenant shop";
-    cluster.muster(yearly).await.good();
-    let viewer = cluster.muster("key create --tenant shop --role viewer").await.good();
+    cluster.muster(yearly).await.assert_success();
+    let viewer = cluster
+        .muster("key create --tenant shop --role viewer")
+        .await
+        .assert_success();
     let key_file = cluster.path().join("viewer.key");
     std::fs::write(&key_file, viewer.stdout).unwrap();
     std::fs::set_permissions(&key_file, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
     let export = format!("tenant export shop - --key-file {}", key_file.display());
-    cluster.muster(&export).await.bad(&["--without-payloads"]);
-    cluster.muster(&format!("{export} --without-payloads")).await.good();
+    cluster.muster(&export).await.assert_failure(&["--without-payloads"]);
+    cluster
+        .muster(&format!("{export} --without-payloads"))
+        .await
+        .assert_success();
 
-    cluster.muster("tenant purge shop --yes").await.bad(&["not suspended"]);
-    cluster.muster("tenant suspend shop --note unpaid").await.good();
-    let refused = enqueue(4).await.unwrap_err().to_string();
-    assert!(refused.contains("suspended") && refused.contains("unpaid"), "{refused}");
+    cluster
+        .muster("tenant purge shop --yes")
+        .await
+        .assert_failure(&["not suspended"]);
+    cluster
+        .muster("tenant suspend shop --note unpaid")
+        .await
+        .assert_success();
+    let rejected = enqueue(4).await.unwrap_err().to_string();
+    assert!(
+        rejected.contains("suspended") && rejected.contains("unpaid"),
+        "{rejected}"
+    );
     assert!(enqueue(2).await.unwrap(), "a repeat is answered as before");
     cluster
         .muster("kind set rare --max-attempts 7 --tenant shop")
         .await
-        .good();
+        .assert_success();
     for command in [
         "alert set backlog --backlog 100 --tenant shop",
         "tenant history-quota shop 1GiB",
     ] {
-        cluster.muster(command).await.good();
+        cluster.muster(command).await.assert_success();
     }
-    let exported = cluster.muster("tenant export shop -").await.good();
+    let exported = cluster.muster("tenant export shop -").await.assert_success();
     let lines: Vec<Value> = exported
         .stdout
         .lines()
@@ -107,13 +122,19 @@ async fn a_tenant_is_suspended_exported_and_purged() {
         (&Value::from("PurgeTenant"), &Value::from("shop"))
     );
     let known = format!("{}:{}", record["number"], record["hash"].as_str().unwrap());
-    cluster.muster(&format!("audit verify --known {known}")).await.good();
-    cluster.muster("tenant show shop").await.bad(&["does not exist"]);
+    cluster
+        .muster(&format!("audit verify --known {known}"))
+        .await
+        .assert_success();
+    cluster
+        .muster("tenant show shop")
+        .await
+        .assert_failure(&["does not exist"]);
 
     cluster.kill_all();
     cluster.start_all();
     cluster.client().await;
-    cluster.muster("tenant create shop").await.good();
+    cluster.muster("tenant create shop").await.assert_success();
     let jobs = cluster.muster("job list --tenant shop -o json").await.json();
     assert_eq!(jobs, Value::Array(Vec::new()));
     assert!(enqueue(1).await.is_err(), "the id of a job stays taken");

@@ -10,7 +10,7 @@ use muster_client::{
     Context, Enqueue, Enqueued, Error, JobError, JobId, JobState, OnConflict, RawJob, RawPayload, Unique, UniqueUntil,
     WaitReason, Worker,
 };
-use muster_tests::{Cluster, Working, eventually, wait_for_ends};
+use muster_tests::{BackgroundWorker, Cluster, eventually, wait_for_finished_jobs};
 use tokio::sync::Semaphore;
 
 const LONG: Duration = Duration::from_secs(40);
@@ -24,14 +24,14 @@ async fn unique_key_has_one_holder_across_leader_kill() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;
     let runs: Arc<Mutex<Vec<Bytes>>> = Arc::default();
-    let may_end = Arc::new(Semaphore::new(0));
+    let finish_permits = Arc::new(Semaphore::new(0));
     let handler = {
-        let (runs, may_end) = (Arc::clone(&runs), Arc::clone(&may_end));
+        let (runs, finish_permits) = (Arc::clone(&runs), Arc::clone(&finish_permits));
         move |payload: RawPayload, _: Context| {
-            let (runs, may_end) = (Arc::clone(&runs), Arc::clone(&may_end));
+            let (runs, finish_permits) = (Arc::clone(&runs), Arc::clone(&finish_permits));
             async move {
                 runs.lock().unwrap().push(payload.data);
-                may_end.acquire().await.expect("never closed").forget();
+                finish_permits.acquire().await.expect("never closed").forget();
                 Ok::<_, JobError>(Bytes::new())
             }
         }
@@ -41,7 +41,7 @@ async fn unique_key_has_one_holder_across_leader_kill() {
     let worker = Worker::builder(&cluster.client_at(follower).await)
         .concurrency(8)
         .raw_handler("index", handler);
-    let worker = Working::run(worker.build().unwrap());
+    let worker = BackgroundWorker::run(worker.build().unwrap());
     let document = |policy| Enqueue::new().unique("document:17").on_conflict(policy);
     let first = client
         .enqueue_raw(index("1"), document(OnConflict::Reject))
@@ -51,9 +51,9 @@ async fn unique_key_has_one_holder_across_leader_kill() {
         (!runs.lock().unwrap().is_empty()).then_some(())
     })
     .await;
-    let refused = client.enqueue_raw(index("2"), document(OnConflict::Reject)).await;
-    let Err(Error::NotDone(why)) = refused else {
-        panic!("{refused:?}")
+    let rejected = client.enqueue_raw(index("2"), document(OnConflict::Reject)).await;
+    let Err(Error::NotDone(why)) = rejected else {
+        panic!("{rejected:?}")
     };
     assert_eq!(
         (why.reason.as_str(), &why.facts["holder"]),
@@ -96,8 +96,8 @@ async fn unique_key_has_one_holder_across_leader_kill() {
     };
     assert_eq!(explained.job.unique, Some(unique));
 
-    may_end.add_permits(3);
-    wait_for_ends(&client, 3).await;
+    finish_permits.add_permits(3);
+    wait_for_finished_jobs(&client, 3).await;
     worker.stop().await;
     let mut runs = std::mem::take(&mut *runs.lock().unwrap());
     runs.sort_unstable();

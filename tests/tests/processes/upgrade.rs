@@ -18,19 +18,19 @@ const OLD: [&str; 2] = ["--level-max", "1"];
 
 /// Producers that enqueue jobs until they are stopped. Every call must succeed within its deadline.
 struct Load {
-    over: Arc<AtomicBool>,
+    stopped: Arc<AtomicBool>,
     done: Arc<AtomicUsize>,
     callers: Vec<tokio::task::JoinHandle<Vec<JobId>>>,
 }
 
 impl Load {
     fn start(client: &Client) -> Self {
-        let (over, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+        let (stopped, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
         let caller = |_| {
-            let (client, over, done) = (client.clone(), over.clone(), done.clone());
+            let (client, stopped, done) = (client.clone(), stopped.clone(), done.clone());
             tokio::spawn(async move {
                 let mut ids = Vec::new();
-                while !over.load(Ordering::Relaxed) {
+                while !stopped.load(Ordering::Relaxed) {
                     let job = RawJob::new("echo", &b"payload"[..]);
                     let enqueued = client.enqueue_raw(job, Enqueue::new().deadline(LONG)).await;
                     ids.push(enqueued.expect("no call fails in an upgrade").id);
@@ -40,11 +40,11 @@ impl Load {
             })
         };
         let callers = (0..4).map(caller).collect();
-        Self { over, done, callers }
+        Self { stopped, done, callers }
     }
 
     /// Waits until `more` additional calls have succeeded.
-    async fn go_on(&self, more: usize) {
+    async fn wait_for_calls(&self, more: usize) {
         let target = self.done.load(Ordering::Relaxed) + more;
         eventually("calls go on", LONG, || async {
             (self.done.load(Ordering::Relaxed) >= target).then_some(())
@@ -53,7 +53,7 @@ impl Load {
     }
 
     async fn stop(self) -> Vec<JobId> {
-        self.over.store(true, Ordering::Relaxed);
+        self.stopped.store(true, Ordering::Relaxed);
         let mut ids = Vec::new();
         for caller in self.callers {
             ids.extend(caller.await.expect("no caller panicked"));
@@ -62,7 +62,7 @@ impl Load {
     }
 }
 
-async fn heard_of_all(client: &Client, level: u32) {
+async fn wait_for_possible_level(client: &Client, level: u32) {
     eventually("all members are heard of", LONG, || async {
         let info = client.upgrade_info().await.ok()?;
         (info.level_possible == Some(level)).then_some(())
@@ -79,24 +79,24 @@ async fn a_rolling_upgrade_under_load_fails_no_call() {
     cluster.start_all();
     cluster.leader().await;
     let client = cluster.client().await;
-    heard_of_all(&client, 1).await;
+    wait_for_possible_level(&client, 1).await;
     assert_eq!(client.upgrade_info().await.unwrap().level, 1);
     let load = Load::start(&client);
-    load.go_on(50).await;
+    load.wait_for_calls(50).await;
 
     for (at, id) in cluster.ids().into_iter().enumerate() {
         cluster.terminate(id).await;
-        load.go_on(20).await;
+        load.wait_for_calls(20).await;
         cluster.set_arguments(id, &[]);
         cluster.start_node(id);
         eventually("the node is back", LONG, || async {
             cluster.status(id).await?.leader_id
         })
         .await;
-        load.go_on(20).await;
+        load.wait_for_calls(20).await;
         if at < 2 {
             // The level cannot be raised until every node supports it.
-            let refused = eventually("a refusal", LONG, || async {
+            let rejection = eventually("a refusal", LONG, || async {
                 match client.upgrade(Some(LEVEL_MAX)).await {
                     Ok(levels) => panic!("{levels:?} with {} of 3 nodes upgraded", at + 1),
                     Err(error) => error
@@ -106,14 +106,14 @@ async fn a_rolling_upgrade_under_load_fails_no_call() {
                 }
             })
             .await;
-            assert_eq!(refused.code, Code::FailedPrecondition);
-            assert!(refused.message.contains("node 3"), "{refused:?}");
+            assert_eq!(rejection.code, Code::FailedPrecondition);
+            assert!(rejection.message.contains("node 3"), "{rejection:?}");
         }
     }
-    heard_of_all(&client, LEVEL_MAX).await;
+    wait_for_possible_level(&client, LEVEL_MAX).await;
     eventually("node 1 reports that the upgrade is possible", LONG, || async {
         let shown = cluster
-            .muster_beside(&["cluster", "upgrade", "--check", "-a", &cluster.address(1)])
+            .muster_in_dir(&["cluster", "upgrade", "--check", "-a", &cluster.address(1)])
             .await;
         shown
             .stdout
@@ -122,17 +122,17 @@ async fn a_rolling_upgrade_under_load_fails_no_call() {
     })
     .await;
     let switched = cluster
-        .muster_beside(&["cluster", "upgrade", "-a", &cluster.address(1)])
+        .muster_in_dir(&["cluster", "upgrade", "-a", &cluster.address(1)])
         .await;
     assert_eq!(switched.code, Some(0), "{switched:?}");
-    let in_force = format!("feature level {LEVEL_MAX} is now active (previously 1)");
-    assert!(switched.stdout.contains(&in_force), "{switched:?}");
-    load.go_on(50).await;
+    let activated = format!("feature level {LEVEL_MAX} is now active (previously 1)");
+    assert!(switched.stdout.contains(&activated), "{switched:?}");
+    load.wait_for_calls(50).await;
     let again = client.upgrade(None).await.unwrap();
     assert_eq!(again, (LEVEL_MAX, LEVEL_MAX));
-    let falls = client.upgrade(Some(1)).await.unwrap_err();
+    let downgrade_error = client.upgrade(Some(1)).await.unwrap_err();
     assert_eq!(
-        falls.reason().map(|reason| reason.reason.clone()).as_deref(),
+        downgrade_error.reason().map(|reason| reason.reason.clone()).as_deref(),
         Some("LEVEL_FALLS")
     );
 
@@ -194,7 +194,7 @@ async fn older_version_exits_before_applying_unsupported_entry() {
         })
         .await;
     }
-    heard_of_all(&client, LEVEL_MAX).await;
+    wait_for_possible_level(&client, LEVEL_MAX).await;
     cluster.pause(3);
     let switched = client.upgrade(None).await.unwrap();
     assert_eq!(switched, (1, LEVEL_MAX));

@@ -64,7 +64,7 @@ async fn streams_and_exit_codes_become_results_logs_and_failures() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let missing = cluster.muster("worker run script -- no-such-program").await;
-    missing.bad(&["no-such-program", "not found"]);
+    missing.assert_failure(&["no-such-program", "not found"]);
     let _worker = start_worker(&cluster);
     let finish = async |payload| {
         let id = enqueue(&client, payload, Enqueue::new()).await;
@@ -77,7 +77,10 @@ async fn streams_and_exit_codes_become_results_logs_and_failures() {
         (echoed.state, &echoed.result[..]),
         (JobState::Succeeded, hostile.as_bytes())
     );
-    let logs = cluster.muster(&format!("job logs {}", echoed.id)).await.good();
+    let logs = cluster
+        .muster(&format!("job logs {}", echoed.id))
+        .await
+        .assert_success();
     assert!(logs.stdout.contains("working on script"), "{}", logs.stdout);
 
     let versioned = RawJob {
@@ -95,7 +98,10 @@ async fn streams_and_exit_codes_become_results_logs_and_failures() {
     let error = rejected.failure.unwrap();
     assert_eq!((&*error.class, &*error.message), ("Exit65", "no such order"));
     let details = cluster.muster(&format!("job get {} --details", rejected.id)).await;
-    assert_eq!(details.good().stdout.trim(), "line 1 of the trace\nno such order");
+    assert_eq!(
+        details.assert_success().stdout.trim(),
+        "line 1 of the trace\nno such order"
+    );
 
     let flooded = finish("flood").await;
     assert_eq!(flooded.state, JobState::Dead);
@@ -142,12 +148,12 @@ async fn a_running_command_survives_a_leader_change_and_finishes_during_shutdown
     cluster
         .muster(&format!("cluster transfer-leader {successor}"))
         .await
-        .good();
+        .assert_success();
     let later = enqueue(&client, "after the leader change", Enqueue::new()).await;
     assert_eq!(client.wait(later, LONG).await.unwrap().state, JobState::Succeeded);
     worker.interrupt();
     tokio::fs::write(&gate, "released").await.unwrap();
-    worker.end().await.good();
+    worker.end().await.assert_success();
     let finished = client.get(job).await.unwrap();
     assert_eq!((&finished.result[..], finished.attempts), (&b"released"[..], 1));
 }
@@ -164,7 +170,7 @@ async fn command_that_cannot_start_uses_up_no_attempts() {
     let line = format!("worker run script -- {}", script.display());
     install("#!/bin/sh\r\necho done\r\n");
     let rejected = tokio::time::timeout(LONG, cluster.muster(&line)).await;
-    rejected.expect("the script is rejected").bad(&["CRLF"]);
+    rejected.expect("the script is rejected").assert_failure(&["CRLF"]);
 
     install("#!/bin/sh\nrm \"$0\"\n");
     let _worker = cluster.begin(&line);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use muster_client::{Context, JobError, JobId, JobState, RawPayload, Worker, WorkflowInfo, WorkflowState};
-use muster_tests::{Cluster, Working, eventually};
+use muster_tests::{BackgroundWorker, Cluster, eventually};
 use serde_json::Value;
 
 const LONG: Duration = Duration::from_secs(40);
@@ -48,22 +48,25 @@ async fn workflow_survives_failover_and_retries_from_failed_step() {
     std::fs::write(&file, IMPORT).unwrap();
     let run = |id: JobId| format!("workflow run {} --id {id} -o json", file.display());
     let id = JobId::new();
-    let begun = cluster.muster(&run(id)).await.json();
-    assert_eq!(begun["existed"], Value::from(false));
+    let started = cluster.muster(&run(id)).await.json();
+    assert_eq!(started["existed"], Value::from(false));
     let blocked = client.workflow(id).await.unwrap();
     let load = blocked.members.iter().find(|job| job.name == "load").unwrap();
-    let explained = cluster.muster(&format!("job explain {}", load.job)).await.good();
+    let explained = cluster
+        .muster(&format!("job explain {}", load.job))
+        .await
+        .assert_success();
     assert!(explained.stdout.contains("2 jobs in its workflow"), "{explained:?}");
 
     let leader = cluster.leader().await;
     cluster.kill(leader);
     let repeated = cluster.muster(&run(id)).await.json();
     assert_eq!(repeated["existed"], Value::from(true));
-    let mended = Arc::new(AtomicBool::new(false));
+    let fixed = Arc::new(AtomicBool::new(false));
     let check = {
-        let mended = Arc::clone(&mended);
+        let fixed = Arc::clone(&fixed);
         move |_: RawPayload, _: Context| {
-            let good = mended.load(Ordering::SeqCst);
+            let good = fixed.load(Ordering::SeqCst);
             async move {
                 let result = good.then(|| Bytes::from_static(b"fine"));
                 result.ok_or_else(|| JobError::permanent("no such column"))
@@ -78,7 +81,7 @@ async fn workflow_survives_failover_and_retries_from_failed_step() {
     };
     let worker = Worker::builder(&client).concurrency(4);
     let worker = worker.raw_handler("fetch", fetch).raw_handler("check", check);
-    let worker = Working::run(worker.raw_handler("load", load).build().unwrap());
+    let worker = BackgroundWorker::run(worker.raw_handler("load", load).build().unwrap());
     let ended = || {
         eventually("the workflow has ended", LONG, || async {
             let found = client.workflow(id).await.ok()?;
@@ -99,7 +102,7 @@ async fn workflow_survives_failover_and_retries_from_failed_step() {
     // A step cannot be redriven on its own: it would run without the result of `fetch`, and run again when the workflow
     // is retried.
     let alone = cluster.muster(&format!("job redrive {}", failed.members[1].job)).await;
-    alone.bad(&[&format!("workflow retry {id}")]);
+    alone.assert_failure(&[&format!("workflow retry {id}")]);
     let all = cluster.muster("job redrive --kind check -o json").await.json();
     assert_eq!(all["redriven"], 0);
     let group = &client.dead_groups().await.unwrap().groups[0].id;
@@ -109,8 +112,8 @@ async fn workflow_survives_failover_and_retries_from_failed_step() {
         .json();
     assert_eq!((&group["revived"], &group["not_revived"]), (&0.into(), &1.into()));
 
-    mended.store(true, Ordering::SeqCst);
-    let retried = cluster.muster(&format!("workflow retry {id}")).await.good();
+    fixed.store(true, Ordering::SeqCst);
+    let retried = cluster.muster(&format!("workflow retry {id}")).await.assert_success();
     assert_eq!(retried.stdout.trim(), "3 job(s) will run again");
     let good = ended().await;
     assert_eq!((good.state, good.retries), (WorkflowState::Succeeded, 1));
@@ -128,12 +131,16 @@ async fn workflow_survives_failover_and_retries_from_failed_step() {
         (&expected[..], Some("load"))
     );
 
-    let shown = cluster.muster(&format!("workflow get {id}")).await.good();
-    for told in ["state         succeeded", "└─ load", "if check fails", "1 skipped"] {
-        assert!(shown.stdout.contains(told), "{told}: {}", shown.stdout);
+    let shown = cluster.muster(&format!("workflow get {id}")).await.assert_success();
+    for expected_text in ["state         succeeded", "└─ load", "if check fails", "1 skipped"] {
+        assert!(
+            shown.stdout.contains(expected_text),
+            "{expected_text}: {}",
+            shown.stdout
+        );
     }
-    let refused = cluster.muster(&format!("workflow retry {id}")).await;
-    refused.bad(&["no failed jobs"]);
+    let rejected = cluster.muster(&format!("workflow retry {id}")).await;
+    rejected.assert_failure(&["no failed jobs"]);
     worker.stop().await;
     cluster.start_node(leader);
     cluster.agree().await;
@@ -144,7 +151,7 @@ async fn invalid_workflows_are_rejected_and_cancel_stops_all_jobs() {
     let cluster = Cluster::start().await;
     let file = cluster.path().join("flow.toml");
     let run = format!("workflow run {}", file.display());
-    for (text, told) in [
+    for (text, expected_text) in [
         (
             "[job.a]\nkind = \"k\"\nafter = [\"b\"]",
             &["\"b\"", "the name of a job in this workflow"][..],
@@ -156,19 +163,19 @@ async fn invalid_workflows_are_rejected_and_cancel_stops_all_jobs() {
         ("[job.a]\nkind = \"k\"\nunique = \"u\"", &["jobs[0].job.unique"]),
     ] {
         std::fs::write(&file, text).unwrap();
-        cluster.muster(&run).await.bad(told);
+        cluster.muster(&run).await.assert_failure(expected_text);
     }
     std::fs::write(&file, IMPORT).unwrap();
-    let id = cluster.muster(&run).await.good().stdout.trim().to_owned();
+    let id = cluster.muster(&run).await.assert_success().stdout.trim().to_owned();
     let other = format!("workflow get {}", JobId::new());
     cluster
         .muster(&other)
         .await
-        .bad(&["does not exist, or is no longer retained"]);
+        .assert_failure(&["does not exist, or is no longer retained"]);
     cluster
         .muster(&format!("workflow retry {id}"))
         .await
-        .bad(&["has not finished"]);
+        .assert_failure(&["has not finished"]);
     let cancelled = cluster.muster(&format!("workflow cancel {id} -o json")).await.json();
     assert_eq!((&cancelled["cancelled"], &cancelled["running"]), (&4.into(), &0.into()));
     let listed = cluster.muster("workflow list -o json").await.json();

@@ -12,7 +12,7 @@ use bytes::{Buf, BufMut, Bytes};
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt, TryStreamExt};
 use muster_proto::v1::job_service_server;
-use muster_service::{Access, Answers, CallContext, Error, Frames, MESSAGE_BYTES_MAX, Method, Permits, Service};
+use muster_service::{Access, CallContext, Error, Frames, MESSAGE_BYTES_MAX, Method, Permits, ResponseStream, Service};
 use prost::Message;
 use tonic::body::Body;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
@@ -24,7 +24,7 @@ use tower::{ServiceExt, service_fn};
 
 use super::inbound::Metered;
 use super::status::{from_stream_error, to_status, to_stream_error};
-use super::transport_errors::Reasoned;
+use super::transport_errors::WithReasons;
 
 type HttpRequest = http::Request<Body>;
 type HttpFuture = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
@@ -59,9 +59,9 @@ pub(super) fn add_to(
         let adapt = |request: http::Request<axum::body::Body>| request.map(Body::new);
         router = if name == job_service_server::SERVICE_NAME {
             let server = Metered::new(server, arriving.clone(), patience);
-            router.route_service(&path, Reasoned(server).map_request(adapt))
+            router.route_service(&path, WithReasons(server).map_request(adapt))
         } else {
-            router.route_service(&path, Reasoned(server).map_request(adapt))
+            router.route_service(&path, WithReasons(server).map_request(adapt))
         };
     }
     router
@@ -138,7 +138,11 @@ where
     Box::pin(async move { Ok(grpc(codec).unary(handler, request).await) })
 }
 
-fn server_streaming<Q, A>(service: Arc<Service>, method: Method<Q, Answers<A>>, request: HttpRequest) -> HttpFuture
+fn server_streaming<Q, A>(
+    service: Arc<Service>,
+    method: Method<Q, ResponseStream<A>>,
+    request: HttpRequest,
+) -> HttpFuture
 where
     Q: Message + Default + 'static,
     A: Message + 'static,
@@ -147,7 +151,11 @@ where
     Box::pin(async move { Ok(grpc(ProstCodec::<A, Q>::new()).server_streaming(handler, request).await) })
 }
 
-fn bidirectional<Q, A>(service: Arc<Service>, method: Method<Frames<Q>, Answers<A>>, request: HttpRequest) -> HttpFuture
+fn bidirectional<Q, A>(
+    service: Arc<Service>,
+    method: Method<Frames<Q>, ResponseStream<A>>,
+    request: HttpRequest,
+) -> HttpFuture
 where
     Q: Message + Default + 'static,
     A: Message + 'static,
@@ -170,11 +178,11 @@ async fn invoke<Q, A>(service: Arc<Service>, method: Method<Q, A>, request: Requ
 
 async fn open_stream<Q, A>(
     service: Arc<Service>,
-    method: Method<Q, Answers<A>>,
+    method: Method<Q, ResponseStream<A>>,
     request: Request<Q>,
 ) -> Result<Response<impl Stream<Item = Result<A, Status>>>, Status> {
     let response = invoke(service, method, request).await?;
-    Ok(response.map(|answers| answers.map_err(from_stream_error)))
+    Ok(response.map(|responses| responses.map_err(from_stream_error)))
 }
 
 fn context(headers: http::HeaderMap, mut extensions: http::Extensions) -> Result<CallContext, Status> {

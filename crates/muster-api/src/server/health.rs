@@ -39,23 +39,23 @@ pub(crate) const SERVICES: [&str; 24] = [
 
 /// The maximum age of the last confirmation by a leader. A confirmation is requested every second, but a busy leader
 /// may respond late, which must not make a load balancer remove every node.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
+const CONFIRMATION_AGE_MAX: Duration = Duration::from_secs(5);
 /// The interval between health checks.
-const LOOK: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Updates the reported health until Raft or the node stops.
 pub(crate) async fn follow(node: Node, reporter: HealthReporter, stopping: CancellationToken) {
     let (mut roles, age) = (node.raft().role(), node.raft().age());
     drop(node);
-    let mut told = None;
+    let mut reported = None;
     loop {
         let status = status(*roles.borrow_and_update(), age());
-        if told.replace(status) != Some(status) {
+        if reported.replace(status) != Some(status) {
             report(&reporter, status).await;
         }
         tokio::select! {
             changed = roles.changed() => if changed.is_err() { break },
-            () = muster_raft::next_tick(LOOK) => {}
+            () = muster_raft::next_tick(CHECK_INTERVAL) => {}
             () = stopping.cancelled() => break,
         }
     }
@@ -66,7 +66,7 @@ pub(crate) async fn follow(node: Node, reporter: HealthReporter, stopping: Cance
 /// up with that leader. `age` is the staleness of the node's state.
 pub fn is_serving(role: Role, age: Option<Duration>) -> bool {
     let leader = matches!(role, Role::Leader { .. } | Role::Follower { leader: Some(_), .. });
-    leader && age.is_some_and(|age| age <= ANSWERED_WITHIN)
+    leader && age.is_some_and(|age| age <= CONFIRMATION_AGE_MAX)
 }
 
 fn status(role: Role, age: Option<Duration>) -> ServingStatus {
@@ -113,9 +113,9 @@ mod tests {
         let mut services: Vec<String> = services
             .map(|service| format!("muster.v1.{}", service.name()))
             .collect();
-        let mut told = SERVICES[1..].to_vec();
+        let mut reported = SERVICES[1..].to_vec();
         services.sort_unstable();
-        told.sort_unstable();
-        assert_eq!(told, services);
+        reported.sort_unstable();
+        assert_eq!(reported, services);
     }
 }

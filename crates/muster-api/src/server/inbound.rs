@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use muster_core::{DEFAULT_TENANT, Name};
-use muster_service::{Access, Error, Permit, Permits, refused_for_load};
+use muster_service::{Access, Error, Permit, Permits, count_overload_rejections};
 use tokio::time::Sleep;
 use tonic::Status;
 use tonic::body::Body;
@@ -21,17 +21,17 @@ use crate::server::status::to_status;
 #[derive(Clone)]
 pub(crate) struct Metered<S> {
     service: S,
-    gate: Permits,
-    patience: Duration,
+    permits: Permits,
+    receive_timeout: Duration,
 }
 
 impl<S> Metered<S> {
     /// Wraps a service. `receive_timeout` limits the time to receive one message, regardless of the client's deadline.
-    pub(crate) fn new(service: S, gate: Permits, patience: Duration) -> Self {
+    pub(crate) fn new(service: S, permits: Permits, receive_timeout: Duration) -> Self {
         Self {
             service,
-            gate,
-            patience,
+            permits,
+            receive_timeout,
         }
     }
 }
@@ -46,54 +46,56 @@ impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for Metered<S
     }
 
     fn call(&mut self, request: http::Request<Body>) -> S::Future {
-        let (gate, patience) = (self.gate.clone(), self.patience);
+        let (permits, receive_timeout) = (self.permits.clone(), self.receive_timeout);
         let access = request.extensions().get::<Access>();
         let tenant = access.map_or_else(|| DEFAULT_TENANT.into(), |access| access.tenant().clone());
         self.service.call(request.map(|body| {
-            Body::new(Arriving {
+            Body::new(MeteredBody {
                 body,
-                gate,
+                permits,
                 tenant,
-                patience,
-                messages: Messages::default(),
-                begun: None,
+                receive_timeout,
+                messages: MessageBoundaries::default(),
+                partial: None,
             })
         }))
     }
 }
 
 /// A request body that holds a permit for each partially received message.
-struct Arriving {
+struct MeteredBody {
     body: Body,
-    gate: Permits,
+    permits: Permits,
     tenant: Name,
-    patience: Duration,
-    messages: Messages,
+    receive_timeout: Duration,
+    messages: MessageBoundaries,
     /// The message that has been partially received, if any.
-    begun: Option<PartialMessage>,
+    partial: Option<PartialMessage>,
 }
 
 /// The permit and deadline of a partially received message. The deadline prevents a stalled client from locking out
 /// other clients.
 struct PartialMessage {
-    _room: Permit,
+    _permit: Permit,
     /// The deadline timer. It starts when this node first waits for the client, because the client cannot send while
     /// the node is not reading.
     end: Option<Pin<Box<Sleep>>>,
 }
 
-impl HttpBody for Arriving {
+impl HttpBody for MeteredBody {
     type Data = Bytes;
     type Error = Status;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = self.get_mut();
         let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(context) else {
-            if let Some(begun) = &mut this.begun {
-                let patience = this.patience;
-                let end = begun.end.get_or_insert_with(|| Box::pin(tokio::time::sleep(patience)));
+            if let Some(started) = &mut this.partial {
+                let receive_timeout = this.receive_timeout;
+                let end = started
+                    .end
+                    .get_or_insert_with(|| Box::pin(tokio::time::sleep(receive_timeout)));
                 if end.as_mut().poll(context).is_ready() {
-                    this.begun = None;
+                    this.partial = None;
                     let late = Error::DeadlinePassed("timed out receiving a message");
                     return Poll::Ready(Some(Err(to_status(late))));
                 }
@@ -104,15 +106,20 @@ impl HttpBody for Arriving {
             && let Some(data) = frame.data_ref()
         {
             if this.messages.advance(data) {
-                this.begun = None;
+                this.partial = None;
             }
-            if let Some(size) = this.messages.begun()
-                && this.begun.is_none()
+            if let Some(size) = this.messages.partial_size()
+                && this.partial.is_none()
             {
-                match this.gate.enter_with_jobs(&this.tenant, size) {
-                    Ok(room) => this.begun = Some(PartialMessage { _room: room, end: None }),
+                match this.permits.enter_with_jobs(&this.tenant, size) {
+                    Ok(permit) => {
+                        this.partial = Some(PartialMessage {
+                            _permit: permit,
+                            end: None,
+                        })
+                    }
                     Err(error) => {
-                        refused_for_load("arriving", 1);
+                        count_overload_rejections("arriving", 1);
                         return Poll::Ready(Some(Err(to_status(error))));
                     }
                 }
@@ -135,26 +142,26 @@ const HEADER: usize = 5;
 
 /// Tracks the message boundaries in a stream of bytes.
 #[derive(Default)]
-struct Messages {
+struct MessageBoundaries {
     header: [u8; HEADER],
     /// The number of header bytes received.
-    known: usize,
+    header_received: usize,
     /// The length of the current message, and the number of its bytes that have not arrived yet.
     size: usize,
     missing: usize,
 }
 
-impl Messages {
+impl MessageBoundaries {
     /// Consumes bytes. Returns `true` if at least one message ended in them.
     fn advance(&mut self, mut bytes: &[u8]) -> bool {
         let mut ended = false;
         while !bytes.is_empty() {
-            if self.known < HEADER {
-                let (header, rest) = bytes.split_at(bytes.len().min(HEADER - self.known));
-                self.header[self.known..self.known + header.len()].copy_from_slice(header);
-                self.known += header.len();
+            if self.header_received < HEADER {
+                let (header, rest) = bytes.split_at(bytes.len().min(HEADER - self.header_received));
+                self.header[self.header_received..self.header_received + header.len()].copy_from_slice(header);
+                self.header_received += header.len();
                 bytes = rest;
-                if self.known < HEADER {
+                if self.header_received < HEADER {
                     break;
                 }
                 let [_, length @ ..] = self.header;
@@ -165,7 +172,7 @@ impl Messages {
             bytes = &bytes[here..];
             self.missing -= here;
             if self.missing == 0 {
-                self.known = 0;
+                self.header_received = 0;
                 ended = true;
             }
         }
@@ -173,8 +180,8 @@ impl Messages {
     }
 
     /// Returns the size of the partially received message, once its header is complete.
-    fn begun(&self) -> Option<usize> {
-        (self.known == HEADER).then_some(self.size)
+    fn partial_size(&self) -> Option<usize> {
+        (self.header_received == HEADER).then_some(self.size)
     }
 }
 
@@ -189,7 +196,7 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(30);
+    const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
     fn message(size: u32) -> Vec<u8> {
         let mut bytes = vec![0];
@@ -202,21 +209,24 @@ mod tests {
     fn message_boundaries_are_found_regardless_of_chunking() {
         let bytes = [message(3), message(0), message(300)].concat();
         for cut in 1..bytes.len() {
-            let mut messages = Messages::default();
+            let mut messages = MessageBoundaries::default();
             let mut ends = 0;
             for part in bytes.chunks(cut) {
-                let (before, ended) = (messages.begun(), messages.advance(part));
+                let (before, ended) = (messages.partial_size(), messages.advance(part));
                 assert!(
-                    ended || before.is_none() || before == messages.begun(),
+                    ended || before.is_none() || before == messages.partial_size(),
                     "cut after {cut}"
                 );
                 ends += u32::from(ended);
             }
-            assert!(messages.begun().is_none() && (1..=3).contains(&ends), "cut after {cut}");
+            assert!(
+                messages.partial_size().is_none() && (1..=3).contains(&ends),
+                "cut after {cut}"
+            );
         }
-        let mut messages = Messages::default();
+        let mut messages = MessageBoundaries::default();
         assert!(messages.advance(&bytes[..20]));
-        assert_eq!(messages.begun(), Some(300));
+        assert_eq!(messages.partial_size(), Some(300));
         assert!(!messages.advance(&bytes[20..30]));
         assert!(messages.advance(&bytes[30..]));
     }
@@ -226,17 +236,17 @@ mod tests {
     }
 
     /// Returns a body that yields these parts and then stalls forever.
-    fn arriving(parts: Vec<Vec<u8>>, gate: &Permits) -> Arriving {
+    fn metered_body(parts: Vec<Vec<u8>>, permits: &Permits) -> MeteredBody {
         let frames = parts.into_iter().map(|part| Ok(Frame::data(Bytes::from(part))));
-        Arriving {
+        MeteredBody {
             body: Body::new(Parts(
                 futures::stream::iter(frames).chain(futures::stream::pending()).boxed(),
             )),
-            gate: gate.clone(),
+            permits: permits.clone(),
             tenant: tenant(),
-            patience: PATIENCE,
-            messages: Messages::default(),
-            begun: None,
+            receive_timeout: RECEIVE_TIMEOUT,
+            messages: MessageBoundaries::default(),
+            partial: None,
         }
     }
 
@@ -254,16 +264,16 @@ mod tests {
         }
     }
 
-    async fn next(body: &mut Arriving) -> Option<Result<Frame<Bytes>, Status>> {
+    async fn next(body: &mut MeteredBody) -> Option<Result<Frame<Bytes>, Status>> {
         std::future::poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await
     }
 
     #[tokio::test]
     async fn partial_messages_are_limited_and_complete_ones_release_permits() {
-        let gate = Permits::new("bytes of calls that arrive", 100, Duration::from_millis(100));
+        let permits = Permits::new("bytes of calls that arrive", 100, Duration::from_millis(100));
         let whole = message(60);
         let halves = || vec![whole[..30].to_vec(), whole[30..].to_vec()];
-        let (mut first, mut second) = (arriving(halves(), &gate), arriving(halves(), &gate));
+        let (mut first, mut second) = (metered_body(halves(), &permits), metered_body(halves(), &permits));
         assert!(matches!(next(&mut first).await, Some(Ok(_))));
         let Some(Err(status)) = next(&mut second).await else {
             panic!("120 bytes are under way");
@@ -273,29 +283,32 @@ mod tests {
         assert!(details.retry_info().is_some());
         assert!(matches!(next(&mut first).await, Some(Ok(_))));
         // The first message is complete, although its body has not been dropped.
-        let mut third = arriving(halves(), &gate);
+        let mut third = metered_body(halves(), &permits);
         assert!(matches!(next(&mut third).await, Some(Ok(_))));
         drop(third);
-        assert!(gate.enter_with_jobs(&tenant(), 100).is_ok(), "nothing is left behind");
+        assert!(
+            permits.enter_with_jobs(&tenant(), 100).is_ok(),
+            "nothing is left behind"
+        );
     }
 
     #[tokio::test]
     async fn stalled_client_times_out_and_releases_its_permit() {
-        let gate = Permits::new("bytes of calls that arrive", 100, Duration::from_millis(100));
-        let patience = Duration::from_millis(50);
-        let mut body = Arriving {
-            patience,
-            ..arriving(vec![message(60)[..30].to_vec()], &gate)
+        let permits = Permits::new("bytes of calls that arrive", 100, Duration::from_millis(100));
+        let receive_timeout = Duration::from_millis(50);
+        let mut body = MeteredBody {
+            receive_timeout,
+            ..metered_body(vec![message(60)[..30].to_vec()], &permits)
         };
         assert!(matches!(next(&mut body).await, Some(Ok(_))));
-        assert!(gate.enter_with_jobs(&tenant(), 60).is_err());
-        let begun = tokio::time::Instant::now();
+        assert!(permits.enter_with_jobs(&tenant(), 60).is_err());
+        let started = tokio::time::Instant::now();
         let Some(Err(status)) = next(&mut body).await else {
             panic!("nothing more comes");
         };
-        assert!(begun.elapsed() >= patience);
+        assert!(started.elapsed() >= receive_timeout);
         let details = status.get_error_details();
         assert_eq!(details.error_info().expect("facts").reason, "DEADLINE_PASSED");
-        assert!(gate.enter_with_jobs(&tenant(), 100).is_ok());
+        assert!(permits.enter_with_jobs(&tenant(), 100).is_ok());
     }
 }

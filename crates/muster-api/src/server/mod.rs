@@ -68,7 +68,7 @@ pub fn serve(
         tls,
     };
     let age_max = port.tls.as_ref().map(|_| AGE_MAX);
-    let incoming = muster_net::incoming(listener, port).map(|accepted| accepted.map(meet));
+    let incoming = muster_net::incoming(listener, port).map(|accepted| accepted.map(identify));
     let socket = options.socket.clone();
     let services = Services::new(node, backups, options)?;
     let until = |mut stopped: watch::Receiver<bool>| async move {
@@ -104,7 +104,7 @@ pub fn serve(
     Ok((task, services.exporter))
 }
 
-fn meet(connection: Connection) -> Connection<Peer> {
+fn identify(connection: Connection) -> Connection<Peer> {
     let certificate = connection.certificate();
     let read = certificate.and_then(|certificate| Certificate::parse(&certificate).ok());
     let peer = Peer {
@@ -129,18 +129,19 @@ impl Services {
     fn new(node: Node, backups: Option<Backups>, options: ApiOptions) -> Result<Self, tonic_reflection::server::Error> {
         let (reporter, health) = tonic_health::server::health_reporter();
         tokio::spawn(health::follow(node.clone(), reporter, node.stopping()));
-        let arriving = Permits::new(
+        let inbound_permits = Permits::new(
             "bytes of calls that arrive",
             options.job_bytes_max,
             Duration::from_millis(100),
         );
-        let patience = options.call_timeout_max;
+        let receive_timeout = options.call_timeout_max;
         let json = JsonLayer::new(&options)
             .map_err(|error| tonic_reflection::server::Error::InvalidFileDescriptorSet(error.to_string()))?;
         let (service, writer) = Service::start(node, backups, options, &|path| json.request_of(path))
             .map_err(tonic_reflection::server::Error::InvalidFileDescriptorSet)?;
         let routes = reflection::add_to(Routes::new(health)).into_axum_router();
-        let routes = grpc::add_to(routes, &service, &arriving, patience).layer(decoded_size::layer(json.descriptors()));
+        let routes = grpc::add_to(routes, &service, &inbound_permits, receive_timeout)
+            .layer(decoded_size::layer(json.descriptors()));
         Ok(Self {
             routes: routes.layer(json.clone()),
             watch: watch_endpoints::router(&service, &json),
@@ -153,8 +154,8 @@ impl Services {
 
     /// Builds the router for one listener. `local` is true for the Unix socket in the data directory.
     fn router(&self, local: bool, age_max: Option<Duration>) -> Router {
-        let door = AuthMiddleware::new(&self.guard, &self.json, local);
-        let calls = self.routes.clone().layer(door);
+        let auth = AuthMiddleware::new(&self.guard, &self.json, local);
+        let calls = self.routes.clone().layer(auth);
         // The dashboard's pages are public, and prompt for a key themselves.
         let pages = muster_dashboard::router().merge(auth::logins(&self.guard, &self.json));
         server(age_max).add_routes(calls.merge(pages).merge(self.watch.clone()).into())
@@ -199,7 +200,7 @@ mod tests {
     }
 
     /// Returns the type of the next `PING` or `GOAWAY` frame.
-    async fn answer(connection: &mut DuplexStream) -> u8 {
+    async fn next_ping_or_goaway(connection: &mut DuplexStream) -> u8 {
         loop {
             let mut head = [0; 9];
             connection.read_exact(&mut head).await.expect("a frame");
@@ -229,10 +230,10 @@ mod tests {
         }
         bytes.extend(frame(PING, 0, 0, &[0; 8]));
         client.write_all(&bytes).await.expect("written");
-        let answer = answer(&mut client).await;
+        let frame_type = next_ping_or_goaway(&mut client).await;
         drop(client);
         serving.await.expect("it ends").expect("it served");
-        answer
+        frame_type
     }
 
     #[tokio::test]

@@ -30,7 +30,7 @@ pub(crate) fn to_status(error: Error) -> Status {
 
 /// Converts a failure to read a stream of requests. [`from_stream_error`] restores the status.
 pub(crate) fn to_stream_error(status: Status) -> StreamError {
-    StreamError::Transport(std::sync::Arc::new(reasoned(status)))
+    StreamError::Transport(std::sync::Arc::new(with_reason(status)))
 }
 
 /// Converts the error that ends a stream of responses.
@@ -45,7 +45,7 @@ pub(crate) fn from_stream_error(error: StreamError) -> Status {
 }
 
 /// Adds a reason to a status that the gRPC library generated for a request. Returns any other status unchanged.
-pub(crate) fn reasoned(status: Status) -> Status {
+pub(crate) fn with_reason(status: Status) -> Status {
     if !status.details().is_empty() {
         return status;
     }
@@ -69,10 +69,10 @@ pub(crate) fn reasoned(status: Status) -> Status {
         }),
         _ => return status,
     };
-    let mut reasoned = to_status(error);
+    let mut converted = to_status(error);
     // Preserve the metadata, which may list the supported encodings.
-    reasoned.metadata_mut().clone_from(status.metadata());
-    reasoned
+    converted.metadata_mut().clone_from(status.metadata());
+    converted
 }
 
 #[cfg(test)]

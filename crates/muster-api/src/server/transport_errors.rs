@@ -9,33 +9,35 @@ use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::{Code, Status};
 
-use crate::server::status::reasoned;
+use crate::server::status::with_reason;
 
 /// Wraps a service so that all of its errors have a reason.
 #[derive(Clone)]
-pub(crate) struct Reasoned<S>(pub(crate) S);
+pub(crate) struct WithReasons<S>(pub(crate) S);
 
-type Answer = http::Response<Body>;
+type HttpResponse = http::Response<Body>;
 
-impl<S: Service<http::Request<Body>, Response = Answer>> Service<http::Request<Body>> for Reasoned<S> {
-    type Response = Answer;
+impl<S: Service<http::Request<Body>, Response = HttpResponse>> Service<http::Request<Body>> for WithReasons<S> {
+    type Response = HttpResponse;
     type Error = S::Error;
-    type Future = MapOk<S::Future, fn(Answer) -> Answer>;
+    type Future = MapOk<S::Future, fn(HttpResponse) -> HttpResponse>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.0.poll_ready(context)
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        self.0.call(request).map_ok(answer as fn(Answer) -> Answer)
+        self.0
+            .call(request)
+            .map_ok(add_reason as fn(HttpResponse) -> HttpResponse)
     }
 }
 
-fn answer(answer: Answer) -> Answer {
+fn add_reason(response: HttpResponse) -> HttpResponse {
     // The headers contain a status only if the response has no messages.
-    match Status::from_header_map(answer.headers()) {
-        Some(status) if status.code() != Code::Ok && status.details().is_empty() => reasoned(status).into_http(),
-        _ => answer,
+    match Status::from_header_map(response.headers()) {
+        Some(status) if status.code() != Code::Ok && status.details().is_empty() => with_reason(status).into_http(),
+        _ => response,
     }
 }
 
@@ -52,10 +54,10 @@ mod tests {
     use super::*;
     use crate::server::status::to_status;
 
-    struct Nothing;
+    struct StubService;
 
     #[tonic::async_trait]
-    impl KindService for Nothing {
+    impl KindService for StubService {
         async fn list_kinds(
             &self,
             _: Request<v1::ListKindsRequest>,
@@ -86,9 +88,9 @@ mod tests {
     }
 
     /// A request body that consists of a single chunk.
-    struct Part(Option<Bytes>);
+    struct SingleChunkBody(Option<Bytes>);
 
-    impl http_body::Body for Part {
+    impl http_body::Body for SingleChunkBody {
         type Data = Bytes;
         type Error = Status;
 
@@ -100,32 +102,32 @@ mod tests {
         }
     }
 
-    async fn ask(call: &str, body: &[u8]) -> Option<Status> {
-        let service = KindServiceServer::new(Nothing).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    async fn send(call: &str, body: &[u8]) -> Option<Status> {
+        let service = KindServiceServer::new(StubService).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let request = http::Request::builder()
             .uri(format!("http://node/muster.v1.KindService/{call}"))
             .header("content-type", "application/grpc")
-            .body(Body::new(Part(Some(Bytes::copy_from_slice(body)))))
+            .body(Body::new(SingleChunkBody(Some(Bytes::copy_from_slice(body)))))
             .expect("a request");
-        let answer = Reasoned(service).call(request).await.expect("an answer");
-        Status::from_header_map(answer.headers())
+        let response = WithReasons(service).call(request).await.expect("an answer");
+        Status::from_header_map(response.headers())
     }
 
     #[tokio::test]
     async fn every_error_has_a_reason() {
         const EMPTY: [u8; 5] = [0; 5];
-        let check = async |call, body: &[u8], code, reason: &str, said: &str| {
-            let status = ask(call, body).await.expect("an error");
+        let check = async |call, body: &[u8], code, reason: &str, expected_text: &str| {
+            let status = send(call, body).await.expect("an error");
             let info = status.get_details_error_info().expect("an ErrorInfo");
             assert_eq!((status.code(), info.reason.as_str()), (code, reason), "{status:?}");
-            assert!(status.message().contains(said), "{status:?}");
+            assert!(status.message().contains(expected_text), "{status:?}");
         };
-        assert!(ask("ListKinds", &EMPTY).await.is_none(), "done");
+        assert!(send("ListKinds", &EMPTY).await.is_none(), "done");
         let invalid = Code::InvalidArgument;
         let length = (MESSAGE_BYTES_MAX as u32 + 1).to_be_bytes();
         let large = [&[0], &length[..]].concat();
-        let said = "request is 20971521 bytes long; expected at most 20971520 bytes";
-        check("ListKinds", &large, invalid, "REQUEST_TOO_LARGE", said).await;
+        let expected_text = "request is 20971521 bytes long; expected at most 20971520 bytes";
+        check("ListKinds", &large, invalid, "REQUEST_TOO_LARGE", expected_text).await;
         check(
             "ListKinds",
             &[0, 0, 0, 0, 1, 255],
@@ -143,7 +145,7 @@ mod tests {
         )
         .await;
         check("PauseKind", &EMPTY, Code::Unavailable, "STOPPING", "another node").await;
-        let own = ask("ResumeKind", &EMPTY).await.expect("an error");
+        let own = send("ResumeKind", &EMPTY).await.expect("an error");
         assert_eq!((own.code(), own.message()), (Code::NotFound, "as it is"));
     }
 }

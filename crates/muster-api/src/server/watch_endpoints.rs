@@ -36,7 +36,7 @@ impl Endpoints {
         let mut response = match origin {
             Some(origin) if !is_allowed(&origin) => {
                 let origin = shown(&String::from_utf8_lossy(origin.as_bytes()));
-                self.json.refuse(&to_status(Error::WatchForbidden(format!(
+                self.json.error_response(&to_status(Error::WatchForbidden(format!(
                     "the origin {origin} is not listed in api.watch_origins"
                 ))))
             }
@@ -51,7 +51,7 @@ impl Endpoints {
             _ => self
                 .watch(&request)
                 .await
-                .unwrap_or_else(|error| self.json.refuse(&to_status(error))),
+                .unwrap_or_else(|error| self.json.error_response(&to_status(error))),
         };
         let headers = response.headers_mut();
         headers.insert(header::VARY, HeaderValue::from_static("origin"));

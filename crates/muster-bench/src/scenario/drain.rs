@@ -9,7 +9,7 @@ use super::{Bench, Runner, bar, payload};
 use crate::report::Figures;
 
 /// The number of jobs per call while filling the queue.
-const FILL: u64 = 1_000;
+const FILL_BATCH: u64 = 1_000;
 /// The maximum number of jobs to drain. With more, filling the queue would dominate the run.
 const JOBS_MAX: u64 = 100_000;
 
@@ -39,7 +39,7 @@ async fn fill(bench: &Bench, queue: &str) -> Result<u64> {
     let (budget, target) = (bench.budget(), bench.target(queue));
     let mut filled = 0;
     while filled < jobs {
-        let count = FILL.min(jobs - filled);
+        let count = FILL_BATCH.min(jobs - filled);
         if !budget.take(count) {
             break;
         }

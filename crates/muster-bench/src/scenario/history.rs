@@ -10,12 +10,12 @@ use super::{Bench, Runner, bar, payload, start, to};
 use crate::report::{Figures, Operation};
 
 /// The retention period of finished jobs in the `retention` scenario.
-const KEPT: Duration = Duration::from_mins(1);
+const RETENTION: Duration = Duration::from_mins(1);
 /// The number of jobs that `search` enqueues per round. All jobs of a round share a correlation id, and the first one
 /// is tagged.
-const ROUND: u64 = 2_000;
+const JOBS_PER_ROUND: u64 = 2_000;
 /// The number of times that each search is repeated.
-const TRIES: u64 = 21;
+const REPETITIONS: u64 = 21;
 
 /// Runs `--jobs` jobs at the last `--rate`, and reports one row per `--seconds` interval.
 pub(crate) async fn retention(bench: &mut Bench) -> Result<Vec<Figures>> {
@@ -24,7 +24,7 @@ pub(crate) async fn retention(bench: &mut Bench) -> Result<Vec<Figures>> {
         "this scenario changes the retention of finished jobs, so it requires --spawn"
     );
     let rule = Retention {
-        time: Some(KEPT),
+        time: Some(RETENTION),
         ..Retention::default()
     };
     let change = HistoryChange {
@@ -37,10 +37,10 @@ pub(crate) async fn retention(bench: &mut Bench) -> Result<Vec<Figures>> {
         .await
         .context("setting the retention")?;
     let rate = *bench.args.rate.last().context("--rate is empty")?;
-    let (begin, mut ended, mut rows) = (Instant::now(), 0, Vec::new());
-    while ended < bench.args.jobs {
+    let (begin, mut finished, mut rows) = (Instant::now(), 0, Vec::new());
+    while finished < bench.args.jobs {
         let mut row = start::run(bench, rate).await?;
-        ended += row.jobs;
+        finished += row.jobs;
         let history = bench
             .client
             .history()
@@ -58,7 +58,7 @@ pub(crate) async fn search(bench: &mut Bench) -> Result<Vec<Operation>> {
     let queue = bench.queue();
     let times = fill(bench, &queue).await?;
     // Each repetition targets a different round, so that it does not benefit from blocks cached by the previous one.
-    let rounds = (0..TRIES).map(|number| (number * times.len() as u64 / TRIES) as usize);
+    let rounds = (0..REPETITIONS).map(|number| (number * times.len() as u64 / REPETITIONS) as usize);
     type Filter<'a> = &'a dyn Fn(&mut JobSearch, usize);
     let filters: [(&str, Filter); 6] = [
         ("the newest", &|_, _| {}),
@@ -92,11 +92,11 @@ pub(crate) async fn search(bench: &mut Bench) -> Result<Vec<Operation>> {
 async fn fill(bench: &Bench, queue: &str) -> Result<Vec<SystemTime>> {
     let (all, now) = (bench.args.jobs, Instant::now());
     let bar = bar("filling the history", all);
-    let runner = Runner::start(bench, queue, ROUND as u32, |_, _| {}).await?;
+    let runner = Runner::start(bench, queue, JOBS_PER_ROUND as u32, |_, _| {}).await?;
     let mut times = Vec::new();
-    for round in 0..all.div_ceil(ROUND) {
-        let before = round * ROUND;
-        let jobs = (before..all.min(before + ROUND)).map(|number| {
+    for round in 0..all.div_ceil(JOBS_PER_ROUND) {
+        let before = round * JOBS_PER_ROUND;
+        let jobs = (before..all.min(before + JOBS_PER_ROUND)).map(|number| {
             let options = to(queue).correlation_id(format!("{queue}-{round}"));
             let options = if number == before { options.tag("rare") } else { options };
             (payload(bench.args.payload_bytes, now, now), options)

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::upkeep::{own, until_applied};
+use super::upkeep::{require_spawned, until_applied};
 use super::{Bench, bar, payload, to};
 use crate::cluster::Cluster;
 use crate::plot::{Plot, Scale};
@@ -16,13 +16,13 @@ use crate::report::Operation;
 
 const KILLS: u32 = 5;
 /// How long the load runs before the kill, and again after the first acknowledgement that follows the kill.
-const AROUND: Duration = Duration::from_secs(2);
+const LOAD_PERIOD: Duration = Duration::from_secs(2);
 /// The width of the time buckets in which acknowledgements are counted for the plot.
-const SPAN: Duration = Duration::from_millis(50);
+const BUCKET_WIDTH: Duration = Duration::from_millis(50);
 
 /// Returns the measurements, and a plot of the kill with the longest gap between acknowledgements.
 pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Result<(Vec<Operation>, Plot)> {
-    let cluster = own(cluster)?;
+    let cluster = require_spawned(cluster)?;
     let mut gaps = Operation::new("leader killed: longest time without an acknowledgement", "s");
     let mut failed = Operation::new("leader killed: calls that failed", "");
     let mut longest: Option<(Duration, Vec<Duration>)> = None;
@@ -81,13 +81,13 @@ async fn kill_once(bench: &mut Bench, cluster: &mut Cluster) -> Result<Kill> {
             (acknowledged, failed)
         });
     }
-    sleep(AROUND).await;
+    sleep(LOAD_PERIOD).await;
     cluster.kill(leader - 1)?;
     // The client retries until a new leader is elected. If the call's deadline passes first, the scenario fails.
     let now = Instant::now();
     let first = bench.client.enqueue_raw(payload(32, now, now), to(&queue)).await;
     first.context("waiting for an acknowledgement by the next leader")?;
-    sleep(AROUND).await;
+    sleep(LOAD_PERIOD).await;
     stop.store(true, Ordering::Relaxed);
     let mut kill = Kill {
         gap: Duration::ZERO,
@@ -121,24 +121,24 @@ fn longest_gap(times: &[Duration]) -> Duration {
 }
 
 fn plot(acknowledged: &[Duration]) -> Plot {
-    let spans = acknowledged
+    let buckets = acknowledged
         .last()
-        .map_or(0, |last| (last.as_millis() / SPAN.as_millis()) as usize);
-    let mut counts = vec![0.0; spans];
+        .map_or(0, |last| (last.as_millis() / BUCKET_WIDTH.as_millis()) as usize);
+    let mut counts = vec![0.0; buckets];
     for time in acknowledged {
         // The last bucket is incomplete, so it is omitted.
-        if let Some(count) = counts.get_mut((time.as_millis() / SPAN.as_millis()) as usize) {
-            *count += 1.0 / SPAN.as_secs_f64();
+        if let Some(count) = counts.get_mut((time.as_millis() / BUCKET_WIDTH.as_millis()) as usize) {
+            *count += 1.0 / BUCKET_WIDTH.as_secs_f64();
         }
     }
     let points = (0..)
         .zip(counts)
-        .map(|(at, rate)| (f64::from(at) * SPAN.as_secs_f64(), rate));
+        .map(|(at, rate)| (f64::from(at) * BUCKET_WIDTH.as_secs_f64(), rate));
     Plot {
         file: "leader-kill.svg",
         title: format!(
             "Acknowledged jobs per second, with the leader killed after {} s",
-            AROUND.as_secs()
+            LOAD_PERIOD.as_secs()
         ),
         x: Scale::Linear("s"),
         y: Scale::Linear("jobs/s"),

@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use super::Bench;
 
 /// The number of jobs that are cancelled concurrently.
-const AT_ONCE: u32 = 256;
+const CANCEL_CONCURRENCY: u32 = 256;
 
 impl Bench {
     /// Cancels all live jobs in this run's queues, and returns the number of jobs cancelled.
@@ -34,7 +34,7 @@ async fn cancel_all(client: &Client, queue: String) -> Result<u64> {
     let mut filter = ListJobs {
         queue: Some(queue),
         states: JobState::ALL.into_iter().filter(|state| !state.is_terminal()).collect(),
-        page_size: AT_ONCE,
+        page_size: CANCEL_CONCURRENCY,
         ..ListJobs::default()
     };
     let mut cancelled = 0;

@@ -4,7 +4,7 @@
 use anyhow::Result;
 use tokio::time::Instant;
 
-use super::{Bench, Runner, Starts, bar, enqueue};
+use super::{Bench, Runner, StartLatencies, bar, enqueue};
 use crate::report::Figures;
 
 pub(crate) async fn run(bench: &mut Bench) -> Result<Figures> {
@@ -13,9 +13,9 @@ pub(crate) async fn run(bench: &mut Bench) -> Result<Figures> {
     let name = format!("life, {producers} producers, {workers} workers");
     let bar = bar(&name, bench.args.jobs);
     let epoch = Instant::now();
-    let starts = Starts::new(epoch)?;
+    let starts = StartLatencies::new(epoch)?;
     let seen = starts.clone();
-    let runner = Runner::start(bench, &queue, workers, move |payload, _| seen.note(&payload)).await?;
+    let runner = Runner::start(bench, &queue, workers, move |payload, _| seen.record(&payload)).await?;
     let meter = bench.meter(name).await?;
     let done = enqueue::call(bench, &bench.budget(), producers, &queue, epoch, &bar).await?;
     runner.until_succeeded(done.jobs, &bar).await?;

@@ -42,15 +42,15 @@ use crate::report::Figures;
 /// The kind of all benchmark jobs.
 const KIND: &str = "muster-bench";
 /// The worker concurrency for draining a queue outside a measurement.
-const CLEANERS: u32 = 512;
+const CLEANUP_CONCURRENCY: u32 = 512;
 /// How long a queue can go without progress before the scenario fails.
-const STALL: Duration = Duration::from_secs(15);
+const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// State shared by all scenarios.
 pub(crate) struct Bench {
     pub client: Client,
     /// Builds additional clients.
-    clients: ClientBuilder,
+    client_builder: ClientBuilder,
     pids: Vec<u32>,
     pub args: BenchArgs,
     run: String,
@@ -64,7 +64,7 @@ impl Bench {
         let run = JobId::new().as_uuid().simple().to_string();
         Self {
             client,
-            clients,
+            client_builder: clients,
             pids,
             args: args.clone(),
             run,
@@ -114,7 +114,11 @@ impl Bench {
 
     /// Opens a separate connection, as a worker in another process would.
     async fn other_client(&self) -> Result<Client> {
-        self.clients.clone().connect().await.context("connecting the worker")
+        self.client_builder
+            .clone()
+            .connect()
+            .await
+            .context("connecting the worker")
     }
 
     async fn meter(&self, name: String) -> Result<Meter> {
@@ -133,7 +137,7 @@ impl Bench {
     /// Drains the queue without measuring it.
     async fn empty(&self, queue: &str, jobs: u64) -> Result<()> {
         let bar = bar(&format!("emptying {queue}"), jobs);
-        let runner = Runner::start(self, queue, CLEANERS, |_, _| {}).await?;
+        let runner = Runner::start(self, queue, CLEANUP_CONCURRENCY, |_, _| {}).await?;
         runner.until_succeeded(jobs, &bar).await?;
         runner.stop().await?;
         bar.finish_and_clear();
@@ -228,7 +232,7 @@ async fn log_index(client: &Client) -> Result<u64> {
 
 /// Returns incompressible bytes that differ on each call, so that compression cannot reduce the amount of data sent and
 /// stored.
-fn noise(bytes: u32) -> Vec<u8> {
+fn random_bytes(bytes: u32) -> Vec<u8> {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     // Marsaglia, *Xorshift RNGs*, 2003.
     let mut state = NEXT.fetch_add(1, Ordering::Relaxed).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
@@ -245,7 +249,7 @@ fn noise(bytes: u32) -> Vec<u8> {
 
 /// Builds a job whose payload starts with the time at which it was due, in microseconds since `epoch`.
 fn payload(bytes: u32, epoch: Instant, due: Instant) -> RawJob {
-    let mut data = noise(bytes);
+    let mut data = random_bytes(bytes);
     let stamp = (due.saturating_duration_since(epoch).as_micros() as u64).to_le_bytes();
     for (to, from) in data.iter_mut().zip(stamp) {
         *to = from;
@@ -255,12 +259,12 @@ fn payload(bytes: u32, epoch: Instant, due: Instant) -> RawJob {
 
 /// Collects start latencies: the time from when each job was due until its handler started.
 #[derive(Clone)]
-struct Starts {
+struct StartLatencies {
     epoch: Instant,
     times: Arc<Mutex<Times>>,
 }
 
-impl Starts {
+impl StartLatencies {
     /// Creates a collector for jobs whose payload timestamps are relative to `epoch`.
     fn new(epoch: Instant) -> Result<Self> {
         let times = Arc::new(Mutex::new(Times::new()?));
@@ -272,7 +276,7 @@ impl Starts {
     }
 
     /// Records the latency of a job that is starting now.
-    fn note(&self, payload: &RawPayload) {
+    fn record(&self, payload: &RawPayload) {
         if let Some(age) = age(payload, self.epoch) {
             self.times.lock().unwrap_or_else(PoisonError::into_inner).add(age);
         }
@@ -322,19 +326,19 @@ impl Runner {
         bench: &Bench,
         queue: &str,
         concurrency: u32,
-        seen: impl Fn(RawPayload, Context) + Send + Sync + 'static,
+        on_job: impl Fn(RawPayload, Context) + Send + Sync + 'static,
     ) -> Result<Self> {
         let all: &[&str] = if bench.args.tenants > 0 { &["*"] } else { &[] };
-        Self::of_tenants(bench, all, queue, concurrency, seen).await
+        Self::start_for_tenants(bench, all, queue, concurrency, on_job).await
     }
 
     /// Starts a worker for the given tenants, or for the client's tenant if `tenants` is empty.
-    async fn of_tenants(
+    async fn start_for_tenants(
         bench: &Bench,
         tenants: &[&str],
         queue: &str,
         concurrency: u32,
-        seen: impl Fn(RawPayload, Context) + Send + Sync + 'static,
+        on_job: impl Fn(RawPayload, Context) + Send + Sync + 'static,
     ) -> Result<Self> {
         let client = bench.other_client().await?;
         let mut builder = Worker::builder(&client);
@@ -347,7 +351,7 @@ impl Runner {
             .concurrency(concurrency)
             .prefetch(bench.args.prefetch)
             .raw_handler(KIND, move |payload, context: Context| {
-                seen(payload, context);
+                on_job(payload, context);
                 std::future::ready(Ok::<_, JobError>(Default::default()))
             })
             .build()?;
@@ -368,7 +372,7 @@ impl Runner {
     /// Waits until `jobs` jobs have succeeded or `time` has elapsed, and returns the number of jobs that succeeded.
     async fn succeeded_within(&self, time: Duration, jobs: u64, bar: &ProgressBar) -> Result<u64> {
         let begin = Instant::now();
-        let (mut last, mut moved_at) = (0, begin);
+        let (mut last, mut progressed_at) = (0, begin);
         loop {
             let stats = (self.stats)();
             bar.set_position(stats.succeeded);
@@ -376,9 +380,9 @@ impl Runner {
                 return Ok(stats.succeeded);
             }
             if stats.succeeded > last {
-                (last, moved_at) = (stats.succeeded, Instant::now());
-            } else if moved_at.elapsed() > STALL {
-                bail!("only {last} of {jobs} jobs succeeded, none in the last {STALL:?}: {stats:?}");
+                (last, progressed_at) = (stats.succeeded, Instant::now());
+            } else if progressed_at.elapsed() > STALL_TIMEOUT {
+                bail!("only {last} of {jobs} jobs succeeded, none in the last {STALL_TIMEOUT:?}: {stats:?}");
             }
             if self.task.is_finished() {
                 bail!("the worker exited early: {stats:?}");

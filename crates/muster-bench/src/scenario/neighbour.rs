@@ -9,14 +9,14 @@ use muster_client::Client;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::others::{Others, make_tenant};
+use super::others::{BackgroundLoad, make_tenant};
 use super::pace::pace;
 use super::target::Target;
-use super::{Bench, Runner, Starts, bar, payload, to};
+use super::{Bench, Runner, StartLatencies, bar, payload, to};
 use crate::report::Figures;
 
 /// The noisy tenant's enqueue rates, as multiples of the quiet tenant's rate.
-const TIMES: [u32; 3] = [10, 100, 1_000];
+const RATE_MULTIPLIERS: [u32; 3] = [10, 100, 1_000];
 /// The number of the noisy tenant's callers. Each waits for a response before its next call, which bounds the calls in
 /// flight on a busy cluster.
 const CALLERS: u32 = 16;
@@ -31,9 +31,9 @@ pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Figures>> {
     let noisy = bench.client.with_tenant(NOISY)?;
     let mut all = Vec::new();
     let quiet = bench.args.quiet;
-    let loads = TIMES.map(|times| Some(Load::of_rate(quiet, times)));
+    let loads = RATE_MULTIPLIERS.map(|times| Some(Load::of_rate(quiet, times)));
     for load in [None].into_iter().chain(loads).chain([Some(Load::flood())]) {
-        all.push(beside(bench, &noisy, load).await?);
+        all.push(measure_with_load(bench, &noisy, load).await?);
     }
     Ok(all)
 }
@@ -75,24 +75,24 @@ impl Load {
     }
 }
 
-async fn beside(bench: &mut Bench, noisy: &Client, load: Option<Load>) -> Result<Figures> {
+async fn measure_with_load(bench: &mut Bench, noisy: &Client, load: Option<Load>) -> Result<Figures> {
     let queue = bench.queue();
     let rate = bench.args.quiet;
     let alone = format!("quiet tenant, {rate}/s, alone");
     let name = load.as_ref().map_or(alone, |load| load.name.clone());
     let bar = bar(&name, u64::from(rate) * bench.args.seconds);
-    let starts = Starts::new(Instant::now())?;
+    let starts = StartLatencies::new(Instant::now())?;
     let (seen, quiet) = (starts.clone(), bench.client.tenant().to_owned());
-    let runner = Runner::of_tenants(bench, &["*"], &queue, bench.args.workers, move |payload, context| {
+    let runner = Runner::start_for_tenants(bench, &["*"], &queue, bench.args.workers, move |payload, context| {
         if context.tenant() == quiet {
-            seen.note(&payload);
+            seen.record(&payload);
         }
     })
     .await?;
     let budget = bench.budget();
     let meter = bench.meter(name).await?;
-    let others = Others::start(bench, &queue).await?;
-    let noise = Noise::start(noisy, load.as_ref(), bench.args.payload_bytes, &queue);
+    let others = BackgroundLoad::start(bench, &queue).await?;
+    let noise = NoisyCallers::start(noisy, load.as_ref(), bench.args.payload_bytes, &queue);
     let bytes = bench.args.payload_bytes;
     let done = pace(
         &bench.client,
@@ -105,8 +105,8 @@ async fn beside(bench: &mut Bench, noisy: &Client, load: Option<Load>) -> Result
     )
     .await?;
     let seconds = meter.seconds();
-    let beside = noise.stop().await?;
-    let all = done.jobs + beside + others.stop().await?;
+    let noisy_jobs = noise.stop().await?;
+    let all = done.jobs + noisy_jobs + others.stop().await?;
     bar.set_length(all);
     runner.until_succeeded(all, &bar).await?;
     let mut figures = meter
@@ -114,7 +114,7 @@ async fn beside(bench: &mut Bench, noisy: &Client, load: Option<Load>) -> Result
         .await?;
     // Label the row with the rate that the cluster accepted from the noisy tenant, which can be below the offered rate.
     if load.is_some() {
-        figures.name = format!("{} ({:.0}/s)", figures.name, beside as f64 / seconds);
+        figures.name = format!("{} ({:.0}/s)", figures.name, noisy_jobs as f64 / seconds);
     }
     figures.jobs = done.jobs;
     figures.rate = done.jobs as f64 / seconds;
@@ -125,13 +125,13 @@ async fn beside(bench: &mut Bench, noisy: &Client, load: Option<Load>) -> Result
 
 /// The noisy tenant's running callers. They enqueue at the load's rate, or as fast as the cluster accepts if that is
 /// slower.
-struct Noise {
+struct NoisyCallers {
     stop: Arc<AtomicBool>,
     accepted: Arc<AtomicU64>,
     callers: JoinSet<Result<()>>,
 }
 
-impl Noise {
+impl NoisyCallers {
     fn start(client: &Client, load: Option<&Load>, bytes: u32, queue: &str) -> Self {
         let mut noise = Self {
             stop: Arc::default(),

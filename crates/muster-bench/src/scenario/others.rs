@@ -56,12 +56,12 @@ pub(super) fn name(number: u32) -> String {
 }
 
 /// Enqueues jobs for the background tenants in round-robin order. Does nothing if there are no background tenants.
-pub(super) struct Others {
+pub(super) struct BackgroundLoad {
     stop: Arc<AtomicBool>,
     jobs: Option<JoinHandle<Result<u64>>>,
 }
 
-impl Others {
+impl BackgroundLoad {
     pub(super) async fn start(bench: &Bench, queue: &str) -> Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         if bench.args.tenants == 0 {
@@ -69,12 +69,12 @@ impl Others {
         }
         // Use a separate connection, so that these jobs do not share frames with the measured jobs.
         let client = bench.other_client().await?;
-        let (bytes, target, over) = (bench.args.payload_bytes, bench.target(queue), Arc::clone(&stop));
+        let (bytes, target, stopped) = (bench.args.payload_bytes, bench.target(queue), Arc::clone(&stop));
         let jobs = tokio::spawn(async move {
             let mut clock = tokio::time::interval(Duration::from_secs(1) / RATE);
             clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
             let mut calls = JoinSet::new();
-            while !over.load(Ordering::Relaxed) {
+            while !stopped.load(Ordering::Relaxed) {
                 clock.tick().await;
                 let (client, options) = (client.clone(), target.next());
                 let job = payload(bytes, Instant::now(), Instant::now());

@@ -9,7 +9,7 @@ use muster_outbox::{Connection, Table};
 use tokio::process::Child;
 use tokio::time::{Instant, sleep};
 
-use super::{Bench, KIND, Runner, STALL, bar, batch, noise};
+use super::{Bench, KIND, Runner, STALL_TIMEOUT, bar, batch, random_bytes};
 use crate::cluster::{Cluster, free_ports};
 use crate::measure::Times;
 use crate::postgres::Postgres;
@@ -64,7 +64,7 @@ async fn backlog(
     let mut relay = command.spawn().context("starting the relay")?;
     // Rows are relayed in order, and the last one is cheap to look up.
     let last = "SELECT EXISTS (SELECT FROM muster_outbox WHERE seq = $1)";
-    let deadline = Instant::now() + STALL + Duration::from_millis(jobs);
+    let deadline = Instant::now() + STALL_TIMEOUT + Duration::from_millis(jobs);
     while database.client.query_one(last, &[&(jobs as i64)]).await?.get(0) {
         ensure!(relay.try_wait()?.is_none(), "the relay exited early");
         ensure!(Instant::now() < deadline, "the relay did not empty the outbox in time");
@@ -108,5 +108,8 @@ async fn latency(bench: &mut Bench, database: &Connection) -> Result<Figures> {
 
 /// Returns random letters.
 fn text(bytes: u32) -> String {
-    noise(bytes).iter().map(|byte| char::from(b'a' + byte % 26)).collect()
+    random_bytes(bytes)
+        .iter()
+        .map(|byte| char::from(b'a' + byte % 26))
+        .collect()
 }

@@ -65,12 +65,12 @@ async fn caller(
     let mut times = Vec::new();
     while budget.take(1) {
         let begin = Instant::now();
-        let answer = if stale {
+        let response = if stale {
             client.stale().get(job).await.map(drop)
         } else {
             client.get(job).await.map(drop)
         };
-        match answer {
+        match response {
             Ok(()) => {}
             // A follower may not have applied the job yet.
             Err(error) if stale && error.is_not_found() => continue,

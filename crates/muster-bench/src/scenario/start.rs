@@ -4,7 +4,7 @@ use anyhow::Result;
 use tokio::time::Instant;
 
 use super::pace::pace;
-use super::{Bench, Runner, Starts, bar};
+use super::{Bench, Runner, StartLatencies, bar};
 use crate::report::Figures;
 
 pub(crate) async fn run(bench: &mut Bench, rate: u32) -> Result<Figures> {
@@ -12,9 +12,12 @@ pub(crate) async fn run(bench: &mut Bench, rate: u32) -> Result<Figures> {
     let name = format!("start, {rate}/s");
     let bar = bar(&name, bench.args.jobs.min(u64::from(rate) * bench.args.seconds));
     let epoch = Instant::now();
-    let starts = Starts::new(epoch)?;
+    let starts = StartLatencies::new(epoch)?;
     let seen = starts.clone();
-    let runner = Runner::start(bench, &queue, bench.args.workers, move |payload, _| seen.note(&payload)).await?;
+    let runner = Runner::start(bench, &queue, bench.args.workers, move |payload, _| {
+        seen.record(&payload)
+    })
+    .await?;
     let budget = bench.budget();
     let meter = bench.meter(name).await?;
     let done = pace(

@@ -21,30 +21,30 @@ const RATE: u32 = 1_000;
 /// The number of jobs that the victim is running when it is killed.
 const HELD: u32 = 64;
 /// How long to wait for the victim to fill its slots, and for another worker to start the victim's jobs.
-const PATIENCE: Duration = Duration::from_mins(1);
-const LOOK: Duration = Duration::from_millis(5);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The jobs that the victim has started and that have not yet restarted on another worker.
 type Held = Arc<Mutex<HashSet<JobId>>>;
 
 pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Operation>> {
-    let mut back = Operation::new("worker killed: until all 64 jobs that it ran run elsewhere", "s");
+    let mut recovery = Operation::new("worker killed: until all 64 jobs that it ran run elsewhere", "s");
     let mut failed = Operation::new("worker killed: calls of producers that failed", "");
     let bar = bar("killing workers", u64::from(KILLS));
     for _ in 0..KILLS {
         let (time, errors) = kill_once(bench).await?;
-        back.values.push(time.as_secs_f64());
+        recovery.values.push(time.as_secs_f64());
         failed.values.push(errors as f64);
         bar.inc(1);
     }
     bar.finish_and_clear();
-    Ok(vec![back, failed])
+    Ok(vec![recovery, failed])
 }
 
 async fn kill_once(bench: &mut Bench) -> Result<(Duration, u64)> {
     let queue = bench.queue();
     let held = Held::default();
-    let again = Arc::clone(&held);
+    let awaiting_restart = Arc::clone(&held);
     let victim = Victim::start(bench, &queue, Arc::clone(&held)).await?;
     let budget = Bench::budget_of(u64::MAX);
     let load = {
@@ -65,7 +65,7 @@ async fn kill_once(bench: &mut Bench) -> Result<(Duration, u64)> {
     };
     until("the worker to receive its jobs", || count(&held) == HELD as usize).await?;
     let others = Runner::start(bench, &queue, bench.args.workers, move |_, context| {
-        again
+        awaiting_restart
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .remove(&context.job_id());
@@ -87,12 +87,12 @@ fn count(held: &Held) -> usize {
 }
 
 async fn until(what: &str, reached: impl Fn() -> bool) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !reached() {
         if Instant::now() > deadline {
-            bail!("timed out after {PATIENCE:?} waiting for {what}");
+            bail!("timed out after {WAIT_TIMEOUT:?} waiting for {what}");
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
@@ -105,7 +105,7 @@ impl Victim {
     async fn start(bench: &Bench, queue: &str, held: Held) -> Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.context("starting a runtime for the victim")?;
-        let client = runtime.spawn(bench.clients.clone().connect());
+        let client = runtime.spawn(bench.client_builder.clone().connect());
         let victim = Self(Some(runtime));
         let client = client.await.context("joining the victim")??;
         let worker = Worker::builder(&client)

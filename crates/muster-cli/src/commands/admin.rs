@@ -67,13 +67,13 @@ fn socket(args: &InitArgs) -> Result<PathBuf, Failure> {
         .iter()
         .find(|socket| std::os::unix::net::UnixStream::connect(socket).is_ok());
     open.cloned().ok_or_else(|| {
-        let places: Vec<String> = sockets.iter().map(|socket| socket.display().to_string()).collect();
+        let paths: Vec<String> = sockets.iter().map(|socket| socket.display().to_string()).collect();
         let message = format!(
             "no node is listening on {}: start a node on this machine, and run this command as the node's user or as root",
-            if places.is_empty() {
+            if paths.is_empty() {
                 "any socket".to_owned()
             } else {
-                places.join(", ")
+                paths.join(", ")
             }
         );
         Failure::usage(ACTION, message)

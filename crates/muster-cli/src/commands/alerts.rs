@@ -175,7 +175,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                     rule: Some(rule.clone()),
                 })
                 .await;
-            set.map_err(|error| Failure::repeatable(format!("set alert rule {name:?}"), error))?;
+            set.map_err(|error| Failure::idempotent(format!("set alert rule {name:?}"), error))?;
             run.output.text(
                 alerts::rule_json(&rule),
                 &format!("alert rule {name} set: {}", alerts::condition(&rule)),
@@ -220,7 +220,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .client
                 .delete_alert_rule(proto::DeleteAlertRuleRequest { name: name.clone() })
                 .await;
-            deleted.map_err(|error| Failure::repeatable(format!("delete alert rule {name:?}"), error))?;
+            deleted.map_err(|error| Failure::idempotent(format!("delete alert rule {name:?}"), error))?;
             run.output.text(
                 json!({ "name": name, "deleted": true }),
                 &format!("alert rule {name} deleted"),
@@ -237,7 +237,7 @@ async fn silence(run: &Run, name: &str, duration: Duration, note: String) -> Res
         note,
     };
     let changed = run.client.silence_alert_rule(request).await;
-    changed.map_err(|error| Failure::repeatable(format!("change the silence of alert rule {name:?}"), error))?;
+    changed.map_err(|error| Failure::idempotent(format!("change the silence of alert rule {name:?}"), error))?;
     let text = if duration.is_zero() {
         format!("alert rule {name} is not silenced")
     } else {

@@ -144,16 +144,16 @@ pub(super) fn run(args: ContextArgs) -> Result<(), Failure> {
 fn set(contexts: &mut Contexts, name: &str, options: Options) -> Result<(), Failure> {
     let action = format!("set the context {name}");
     // Store absolute paths, because later commands can run in other directories.
-    let whole = |path: Option<PathBuf>| path.map(std::path::absolute).transpose();
+    let absolute = |path: Option<PathBuf>| path.map(std::path::absolute).transpose();
     let paths = || -> std::io::Result<_> {
         Ok(Context {
             address: options.address,
             tenant: options.tenant,
-            ca: whole(options.ca)?,
-            key_file: whole(options.key_file)?,
-            certificate: whole(options.certificate)?,
-            certificate_key: whole(options.certificate_key)?,
-            keyring: whole(options.keyring)?,
+            ca: absolute(options.ca)?,
+            key_file: absolute(options.key_file)?,
+            certificate: absolute(options.certificate)?,
+            certificate_key: absolute(options.certificate_key)?,
+            keyring: absolute(options.keyring)?,
             ..Context::default()
         })
     };

@@ -68,7 +68,7 @@ pub struct Redrive {
     #[arg(long, short = 'p', value_name = "JSON|@FILE|-", conflicts_with = "merge")]
     payload: Option<String>,
     /// Apply this JSON merge patch (RFC 7396) to each payload: its fields replace existing ones, and null removes a field
-    #[arg(long, value_name = "JSON", value_parser = object)]
+    #[arg(long, value_name = "JSON", value_parser = json_object)]
     merge: Option<String>,
     /// Only count the matching jobs
     #[arg(long)]
@@ -79,7 +79,7 @@ pub struct Redrive {
 }
 
 /// The interval at which the status of a redrive is polled.
-const LOOK: Duration = Duration::from_millis(150);
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
 const REDRIVES: [&str; 7] = [
     "ID",
@@ -97,8 +97,8 @@ const ERROR_CHARS: usize = 80;
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     match verb {
         Verb::Groups => groups(run).await,
-        Verb::List { group, limit, stale } => jobs::list(run, of(group), None, limit, stale).await,
-        Verb::Redrive(which) => redrive(run, which).await,
+        Verb::List { group, limit, stale } => jobs::list(run, group_search(group), None, limit, stale).await,
+        Verb::Redrive(args) => redrive(run, args).await,
         Verb::Redrives => {
             let redrives = run.client.redrives().await;
             let redrives = redrives.map_err(|error| Failure::new("list the redrives", error))?;
@@ -114,36 +114,36 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 Failure::new(format!("stop redrive {id}"), error).if_unknown("it is safe to retry the command")
             })?;
             let redrive = find(run, &id).await?;
-            run.output.text(redrive_json(&redrive), &said(&redrive));
+            run.output.text(redrive_json(&redrive), &summary(&redrive));
             Ok(())
         }
-        Verb::Discard { group, dry_run } => history::purge(run, &of(group), dry_run).await,
+        Verb::Discard { group, dry_run } => history::purge(run, &group_search(group), dry_run).await,
     }
 }
 
 /// Checks that the argument is a JSON object. The check is local, so that a dry run also rejects an invalid patch.
-fn object(text: &str) -> Result<String, String> {
+fn json_object(text: &str) -> Result<String, String> {
     let read = serde_json::from_str::<serde_json::Map<String, Value>>(text);
     read.map(|_| text.to_owned())
         .map_err(|error| format!("expected a JSON object: {error}"))
 }
 
-fn of(group: String) -> JobSearch {
+fn group_search(group: String) -> JobSearch {
     let mut jobs = JobSearch::default();
     jobs.group = Some(group);
     jobs
 }
 
-async fn redrive(run: &Run, which: Redrive) -> Result<(), Failure> {
-    let mut jobs = of(which.group);
-    let payload = which.payload.as_deref();
+async fn redrive(run: &Run, args: Redrive) -> Result<(), Failure> {
+    let mut jobs = group_search(args.group);
+    let payload = args.payload.as_deref();
     let payload = payload
         .map(|payload| payload::read("any", Some(payload), None))
         .transpose()?;
-    if which.dry_run {
+    if args.dry_run {
         let count = run.client.count_history(&jobs).await;
         let count = count.map_err(|error| Failure::new("count the jobs to redrive", error))?;
-        let count = which.limit.map_or(count, |limit| count.min(limit));
+        let count = args.limit.map_or(count, |limit| count.min(limit));
         let value = json!({ "jobs": count, "redriven": false });
         run.output.text(
             value,
@@ -157,17 +157,17 @@ async fn redrive(run: &Run, which: Redrive) -> Result<(), Failure> {
     }
     let redrive = NewRedrive {
         jobs,
-        rate: which.rate,
-        limit: which.limit.unwrap_or_default(),
+        rate: args.rate,
+        limit: args.limit.unwrap_or_default(),
         payload: payload.map(|payload| (payload.payload, payload.content_type)),
-        merge_json: which.merge,
+        merge_json: args.merge,
     };
-    let begun = run.client.start_redrive(&redrive).await;
-    let id = begun.map_err(|error| {
+    let started = run.client.start_redrive(&redrive).await;
+    let id = started.map_err(|error| {
         Failure::new("redrive the group", error)
             .if_unknown("check `muster dead redrives`; it is safe to retry the command")
     })?;
-    let redrive = if which.no_wait {
+    let redrive = if args.no_wait {
         find(run, &id).await?
     } else {
         run.output.remark(&format!(
@@ -175,7 +175,7 @@ async fn redrive(run: &Run, which: Redrive) -> Result<(), Failure> {
         ));
         follow(run, &id, Duration::MAX).await?
     };
-    run.output.text(redrive_json(&redrive), &said(&redrive));
+    run.output.text(redrive_json(&redrive), &summary(&redrive));
     report_skipped(run, &redrive);
     Ok(())
 }
@@ -197,7 +197,7 @@ pub(super) async fn follow(run: &Run, id: &str, blocked_max: Duration) -> Result
             return Ok(redrive);
         }
         bar.set_position(revived);
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -247,7 +247,7 @@ fn state(redrive: &RedriveInfo) -> &'static str {
     }
 }
 
-pub(super) fn said(redrive: &RedriveInfo) -> String {
+pub(super) fn summary(redrive: &RedriveInfo) -> String {
     let (noun, verb) = if redrive.replay {
         ("replay", "replayed")
     } else {

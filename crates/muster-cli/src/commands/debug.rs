@@ -16,7 +16,7 @@ pub(super) async fn job(run: &Run, id: JobId) -> Result<(), Failure> {
         ..SetDebugRequest::default()
     };
     let set = run.client.set_debug(request).await;
-    set.map_err(|error| Failure::repeatable(format!("turn on debug mode for job {id}"), error))?;
+    set.map_err(|error| Failure::idempotent(format!("turn on debug mode for job {id}"), error))?;
     run.output.text(
         json!({ "id": id.to_string(), "debug": true }),
         &format!("job {id} is in debug mode from its next attempt"),
@@ -32,7 +32,7 @@ pub(super) async fn kind(run: &Run, kind: &str, duration: Duration) -> Result<()
         ..SetDebugRequest::default()
     };
     let set = run.client.set_debug(request).await;
-    set.map_err(|error| Failure::repeatable(format!("change the debug mode of kind {kind:?}"), error))?;
+    set.map_err(|error| Failure::idempotent(format!("change the debug mode of kind {kind:?}"), error))?;
     let text = if duration.is_zero() {
         format!("kind {kind} is not in debug mode")
     } else {

@@ -21,7 +21,7 @@ pub enum Verb {
     /// Delete finished jobs from the history immediately, except dead jobs that block an ordering key
     Purge {
         #[command(flatten)]
-        which: Which,
+        which: Filter,
         /// Only count the matching jobs
         #[arg(long)]
         dry_run: bool,
@@ -36,7 +36,7 @@ pub enum Verb {
 #[command(mut_arg("state", |arg| {
     arg.help("Select jobs in any of these states, e.g. succeeded,dead")
 }))]
-pub struct Which {
+pub struct Filter {
     #[command(flatten)]
     filter: JobFilter,
     /// Select jobs that finished before this time: a timestamp such as 2026-01-31T08:00:00Z, or an age such as 7d
@@ -47,14 +47,14 @@ pub struct Which {
     all: bool,
 }
 
-fn search(which: Which) -> JobSearch {
+fn search(which: Filter) -> JobSearch {
     let mut jobs = which.filter.search();
     jobs.ended_before = which.ended_before;
     jobs
 }
 
 pub(super) async fn purge(run: &Run, jobs: &JobSearch, dry_run: bool) -> Result<(), Failure> {
-    let (count, said) = if dry_run {
+    let (count, outcome) = if dry_run {
         let counted = run.client.count_purgeable(jobs).await;
         (
             counted.map_err(|error| Failure::new("count the jobs to purge", error))?,
@@ -67,7 +67,7 @@ pub(super) async fn purge(run: &Run, jobs: &JobSearch, dry_run: bool) -> Result<
     };
     let value = json!({ "jobs": count, "purged": !dry_run });
     run.output
-        .text(value, &format!("{} job(s) {said}", human::count(count)));
+        .text(value, &format!("{} job(s) {outcome}", human::count(count)));
     Ok(())
 }
 

@@ -28,13 +28,13 @@ pub enum Verb {
 }
 
 pub(super) fn run(output: Output, verb: Verb) -> Result<(), Failure> {
-    let (action, made, file) = match verb {
+    let (action, result, file) = match verb {
         Verb::Create { file } => ("create", Keyring::create(&file), file),
         Verb::Rotate { file, digest: false } => ("rotate", Keyring::rotate(&file), file),
         Verb::Rotate { file, digest: true } => ("rotate", Keyring::rotate_with_digest(&file), file),
     };
     let file = file.display();
-    let key = made.map_err(|error| Failure::new(format!("{action} keyring {file}"), error))?;
+    let key = result.map_err(|error| Failure::new(format!("{action} keyring {file}"), error))?;
     let text = format!(
         "{file}: key {key} is now the current key. Deploy the file to your workers first, then to your producers"
     );

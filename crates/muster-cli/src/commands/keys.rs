@@ -95,8 +95,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 
 /// Creates an API key and prints it.
 pub(super) async fn create(run: &Run, name: &str, grants: &[Grant], ttl: Option<Duration>) -> Result<(), Failure> {
-    let made = run.client.create_key(name, grants, ttl).await;
-    let (secret, info) = made.map_err(|error| {
+    let created = run.client.create_key(name, grants, ttl).await;
+    let (secret, info) = created.map_err(|error| {
         Failure::new("create a key", error).if_unknown("it is safe to retry the command, which creates another key")
     })?;
     run.output.text(json!({ "secret": secret, "key": info }), &secret);

@@ -84,24 +84,24 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             run.client
                 .pause_kind(&kind, &note)
                 .await
-                .map_err(|error| again(action, error))?;
+                .map_err(|error| retryable_failure(action, error))?;
             run.output.text(
                 json!({ "name": kind, "paused": true, "note": note }),
                 &format!("kind {kind} paused"),
             );
-            names::tell_if_unused(run, LimitLevel::Kind, &kind).await;
+            names::warn_if_unused(run, LimitLevel::Kind, &kind).await;
         }
         Verb::Resume { kind } => {
             let action = format!("resume kind {kind:?}");
             run.client
                 .resume_kind(&kind)
                 .await
-                .map_err(|error| again(action, error))?;
+                .map_err(|error| retryable_failure(action, error))?;
             run.output.text(
                 json!({ "name": kind, "paused": false }),
                 &format!("kind {kind} resumed"),
             );
-            names::tell_if_unused(run, LimitLevel::Kind, &kind).await;
+            names::warn_if_unused(run, LimitLevel::Kind, &kind).await;
         }
         Verb::Get { kind } => {
             let failed = |error| Failure::new(format!("get kind {kind:?}"), error);
@@ -114,22 +114,22 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             ];
             let page = table::settings(&kinds::KINDS, kinds::row(&found), more);
             run.output.text(pauses.json(&kind, kinds::json(&found)), &page);
-            names::tell_if_unused(run, LimitLevel::Kind, &kind).await;
+            names::warn_if_unused(run, LimitLevel::Kind, &kind).await;
         }
         Verb::Set { kind, defaults } => {
             let (set, clear) = defaults.split();
             let action = format!("set the defaults of kind {kind:?}");
             let defaults = run.client.set_kind_defaults(&kind, &set, &clear).await;
-            let defaults = defaults.map_err(|error| again(action, error))?;
-            let text = defaults::told(&format!("kind {kind}"), &defaults);
+            let defaults = defaults.map_err(|error| retryable_failure(action, error))?;
+            let text = defaults::summary(&format!("kind {kind}"), &defaults);
             run.output
                 .text(json!({ "name": kind, "defaults": defaults::json(&defaults) }), &text);
-            names::tell_if_unused(run, LimitLevel::Kind, &kind).await;
+            names::warn_if_unused(run, LimitLevel::Kind, &kind).await;
         }
     }
     Ok(())
 }
 
-fn again(action: String, error: muster_client::Error) -> Failure {
+fn retryable_failure(action: String, error: muster_client::Error) -> Failure {
     Failure::new(action, error).if_unknown("it is safe to retry the command")
 }

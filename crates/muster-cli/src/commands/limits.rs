@@ -122,7 +122,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             if let LimitLevel::Queue | LimitLevel::Kind = level
                 && explained.running + explained.waiting == 0
             {
-                names::tell_if_unused(run, level, &name).await;
+                names::warn_if_unused(run, level, &name).await;
             }
             Ok(())
         }
@@ -145,7 +145,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             run.client
                 .open_limit_key(&key)
                 .await
-                .map_err(|error| again(format!("open limit key {key:?}"), error))?;
+                .map_err(|error| retryable_failure(format!("open limit key {key:?}"), error))?;
             run.output.text(
                 json!({ "key": key, "open": true }),
                 &format!("limit key {key} is no longer throttled"),
@@ -173,11 +173,11 @@ async fn set(run: &Run, what: What, given: Limits) -> Result<(), Failure> {
         .client
         .set_limit(&limit)
         .await
-        .map_err(|error| again(action, error))?;
+        .map_err(|error| retryable_failure(action, error))?;
     // The limit is already set, so a failure of this call does not matter.
     let rules = run.client.limits(true).await.unwrap_or_default();
     let mut text = limits::line(&limit);
-    for line in limits::beside(&limit, rules.iter().map(|rule| &rule.limit)) {
+    for line in limits::overlaps(&limit, rules.iter().map(|rule| &rule.limit)) {
         text.push_str("\n  ");
         text.push_str(&line);
     }
@@ -190,7 +190,7 @@ async fn set(run: &Run, what: What, given: Limits) -> Result<(), Failure> {
         level @ (LimitLevel::Queue | LimitLevel::Kind)
             if limit.selector.tenants == run.client.tenant() && !limit.selector.names.ends_with('*') =>
         {
-            names::tell_if_unused(run, level, &limit.selector.names).await;
+            names::warn_if_unused(run, level, &limit.selector.names).await;
         }
         _ if unused => run.output.remark("the limit currently matches no jobs"),
         _ => {}
@@ -211,6 +211,6 @@ fn named(level: LimitLevel, name: &str) -> String {
     }
 }
 
-fn again(action: String, error: muster_client::Error) -> Failure {
+fn retryable_failure(action: String, error: muster_client::Error) -> Failure {
     Failure::new(action, error).if_unknown("it is safe to retry the command")
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::exit;
 use crate::failure::Failure;
-use crate::input::context::{Context, Contexts, forget, keep_key, keep_login};
+use crate::input::context::{Context, Contexts, delete_credentials, save_key, save_login};
 use crate::input::global::{Access, Global, KEY};
 use crate::output::Output;
 
@@ -56,11 +56,11 @@ pub(super) async fn run(args: LoginArgs) -> Result<(), Failure> {
     })?;
     let context = contexts.get(&name).map_err(|error| Failure::usage(ACTION, error))?;
     // The stored credentials may be invalid.
-    let access = Access(context.without_proof());
+    let access = Access(context.without_credentials());
     let (key_file, login, text) = if args.oidc {
-        let session = at_provider(&access, &args.global, output).await?;
-        try_it(&access, &name, &session.token, &args.global).await?;
-        let file = keep_login(&name, &session).map_err(failed)?;
+        let session = log_in_with_provider(&access, &args.global, output).await?;
+        verify_credentials(&access, &name, &session.token, &args.global).await?;
+        let file = save_login(&name, &session).map_err(failed)?;
         (
             None,
             Some(file),
@@ -68,8 +68,8 @@ pub(super) async fn run(args: LoginArgs) -> Result<(), Failure> {
         )
     } else {
         let key = read_key(&name).map_err(|error| Failure::usage(ACTION, error))?;
-        try_it(&access, &name, &key, &args.global).await?;
-        let file = keep_key(&name, &key).map_err(failed)?;
+        verify_credentials(&access, &name, &key, &args.global).await?;
+        let file = save_key(&name, &key).map_err(failed)?;
         (Some(file), None, "the cluster accepted the key")
     };
     let file: PathBuf = key_file.iter().chain(&login).cloned().collect();
@@ -95,7 +95,7 @@ pub(super) async fn run(args: LoginArgs) -> Result<(), Failure> {
 }
 
 /// Deletes the credentials that a login stored, and removes the context's reference to a user-supplied key file.
-pub(super) async fn end(args: LogoutArgs) -> Result<(), Failure> {
+pub(super) async fn logout(args: LogoutArgs) -> Result<(), Failure> {
     let failed = |message: String| Failure::local(LOGOUT, message, exit::FAILED);
     let output = Output::new(args.global.output);
     let mut contexts = Contexts::read().map_err(failed)?;
@@ -106,25 +106,25 @@ pub(super) async fn end(args: LogoutArgs) -> Result<(), Failure> {
         .or_else(|| contexts.current.clone());
     let name = name.ok_or_else(|| Failure::usage(LOGOUT, "no current context; select one with --context"))?;
     let context = contexts.get(&name).map_err(|error| Failure::usage(LOGOUT, error))?;
-    let had_proof = context.key_file.is_some() || context.login.is_some();
-    let without = context.without_proof();
+    let had_credentials = context.key_file.is_some() || context.login.is_some();
+    let without = context.without_credentials();
     contexts.named.insert(name.clone(), without);
     contexts.write().map_err(failed)?;
-    let (session, had_secret) = forget(&name).map_err(failed)?;
-    let told = match &session {
+    let (session, had_secret) = delete_credentials(&name).map_err(failed)?;
+    let revoked = match &session {
         Some(session) => session.end().await,
         None => Ok(()),
     };
-    let text = if had_proof || had_secret {
+    let text = if had_credentials || had_secret {
         format!("logged out of {name}")
     } else {
         format!("you were not logged in to {name}")
     };
     output.text(
-        json!({ "context": name, "was_logged_in": had_proof || had_secret }),
+        json!({ "context": name, "was_logged_in": had_credentials || had_secret }),
         &text,
     );
-    if let Err(error) = told {
+    if let Err(error) = revoked {
         output.remark(&format!(
             "the session could not be revoked at the identity provider ({error}); any copy of its token remains valid \
              until the session ends there"
@@ -138,24 +138,24 @@ pub(super) async fn end(args: LogoutArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn try_it(access: &Access, name: &str, key: &str, global: &Global) -> Result<(), Failure> {
+async fn verify_credentials(access: &Access, name: &str, key: &str, global: &Global) -> Result<(), Failure> {
     let client = access.client_with_key(key, global.deadline())?;
-    let answered = client.cluster_status().await;
-    answered
+    let response = client.cluster_status().await;
+    response
         .map(drop)
         .map_err(|error| Failure::new(format!("log in to {name}"), error))
 }
 
 /// Logs the user in with the cluster's identity provider.
-async fn at_provider(access: &Access, global: &Global, output: Output) -> Result<Session, Failure> {
+async fn log_in_with_provider(access: &Access, global: &Global, output: Output) -> Result<Session, Failure> {
     if std::env::var_os(KEY).is_some_and(|key| !key.is_empty()) {
         return Err(Failure::usage(
             ACTION,
             format!("{KEY} is set and overrides any login; first run: unset {KEY}"),
         ));
     }
-    let asked = access.client(global.deadline())?.cluster_status().await;
-    let reason = match asked {
+    let result = access.client(global.deadline())?.cluster_status().await;
+    let reason = match result {
         Ok(_) => return Err(Failure::usage(ACTION, "this cluster does not require a login")),
         Err(Error::NotDone(reason)) if reason.reason == "KEY_REQUIRED" => reason,
         Err(error) => return Err(Failure::new(ACTION, error)),
@@ -191,8 +191,8 @@ fn provider(reason: &Reason) -> Option<(&str, &str)> {
 /// Reads an API key from the terminal without echoing it, or from standard input.
 fn read_key(name: &str) -> Result<String, String> {
     let key = if std::io::stdin().is_terminal() {
-        let asked = rpassword::prompt_password(format!("Key for {name}: "));
-        asked.map_err(|error| format!("cannot read from the terminal: {error}"))?
+        let result = rpassword::prompt_password(format!("Key for {name}: "));
+        result.map_err(|error| format!("cannot read from the terminal: {error}"))?
     } else {
         // The 64 KiB limit is enough for the longest token, even in UTF-16.
         let mut bytes = Vec::new();

@@ -262,7 +262,7 @@ pub(crate) struct Run {
 
 pub(crate) async fn run(command: Command, mut root: clap::Command) -> u8 {
     let command = match command {
-        Command::Context(args) => return ended(args.output, context::run(args)),
+        Command::Context(args) => return report_outcome(args.output, context::run(args)),
         Command::Completion { shell } => {
             muster_print::bytes(&complete(shell, &mut root));
             return exit::OK;
@@ -301,10 +301,10 @@ pub(crate) async fn run(command: Command, mut root: clap::Command) -> u8 {
         Command::Completion { .. } | Command::Context(_) => return exit::OK,
     };
     let format = global.output;
-    ended(format, Box::pin(call(command, global)).await)
+    report_outcome(format, Box::pin(dispatch(command, global)).await)
 }
 
-fn ended(format: Format, outcome: Result<(), Failure>) -> u8 {
+fn report_outcome(format: Format, outcome: Result<(), Failure>) -> u8 {
     match outcome {
         Ok(()) => exit::OK,
         Err(failure) => {
@@ -314,13 +314,13 @@ fn ended(format: Format, outcome: Result<(), Failure>) -> u8 {
     }
 }
 
-async fn call(command: Command, global: Global) -> Result<(), Failure> {
+async fn dispatch(command: Command, global: Global) -> Result<(), Failure> {
     // Commands that need no cluster. The stored key may be invalid, so a login creates its own client.
     let command = match command {
         Command::Keyring(args) => return keyring::run(Output::new(global.output), args.verb),
         Command::Tls(args) => return tls::run(Output::new(global.output), args.verb),
         Command::Login(args) => return Box::pin(login::run(args)).await,
-        Command::Logout(args) => return Box::pin(login::end(args)).await,
+        Command::Logout(args) => return Box::pin(login::logout(args)).await,
         Command::Admin(args) => return admin::run(global, args.verb).await,
         Command::Outbox(args) => return Box::pin(outbox::run(global, args.verb)).await,
         other => other,

@@ -6,14 +6,14 @@ use crate::commands::Run;
 use crate::input::global::Format;
 
 /// The maximum number of similar names to suggest.
-const SHOWN: usize = 3;
+const SUGGESTIONS_MAX: usize = 3;
 
 /// Prints a remark if the queue or kind that was just configured has no live jobs.
-pub(super) async fn tell_if_unused(run: &Run, level: LimitLevel, name: &str) {
+pub(super) async fn warn_if_unused(run: &Run, level: LimitLevel, name: &str) {
     if run.output.format == Format::Json {
         return;
     }
-    let mut live = of(level, name);
+    let mut live = name_filter(level, name);
     live.states = crate::commands::jobs::live(Vec::new());
     live.page_size = 1;
     // The setting is already stored, so a failure of this lookup does not matter.
@@ -26,7 +26,7 @@ pub(super) async fn tell_if_unused(run: &Run, level: LimitLevel, name: &str) {
 }
 
 /// Suggests similar queue and kind names after a filtered search has found nothing.
-pub(super) async fn tell_similar(run: &Run, filter: &ListJobs) {
+pub(super) async fn suggest_similar(run: &Run, filter: &ListJobs) {
     if run.output.format == Format::Json {
         return;
     }
@@ -40,7 +40,7 @@ pub(super) async fn tell_similar(run: &Run, filter: &ListJobs) {
     }
 }
 
-fn of(level: LimitLevel, name: &str) -> ListJobs {
+fn name_filter(level: LimitLevel, name: &str) -> ListJobs {
     let name = Some(name.to_owned());
     match level {
         LimitLevel::Queue => ListJobs {
@@ -69,18 +69,22 @@ fn similar(name: &str, known: &[String]) -> String {
     let plain = |name: &str| name.to_lowercase().replace(['-', '_', '.'], "");
     let wanted = plain(name);
     // Allow one edit per four characters, and at least one.
-    let slips = (wanted.chars().count() / 4).max(1);
+    let distance_max = (wanted.chars().count() / 4).max(1);
     let mut found: Vec<_> = known
         .iter()
         .filter(|other| *other != name)
         .map(|other| (strsim::osa_distance(&wanted, &plain(other)), other.as_str()))
-        .filter(|(distance, _)| *distance <= slips)
+        .filter(|(distance, _)| *distance <= distance_max)
         .collect();
     found.sort_unstable();
     if found.is_empty() {
         return String::new();
     }
-    let names: Vec<_> = found.into_iter().take(SHOWN).map(|(_, other)| other).collect();
+    let names: Vec<_> = found
+        .into_iter()
+        .take(SUGGESTIONS_MAX)
+        .map(|(_, other)| other)
+        .collect();
     format!("; similar names: {}", names.join(", "))
 }
 

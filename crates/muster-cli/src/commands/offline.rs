@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::input::global::Format;
 
 /// The timeout for detecting a running cluster.
-const RUNNING: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Where the configuration is.
 #[derive(Args, Clone, Debug)]
@@ -117,7 +117,7 @@ impl Source {
             let writers = location.writers().await?;
             let newest = writers.last().filter(|_| or_newest).copied();
             let Some(writer) = Writer::successor(&writers).or(newest) else {
-                return Err(location.which(&writers));
+                return Err(location.ambiguous_cluster_error(&writers));
             };
             (writer.cluster, "it created the latest backup")
         };
@@ -133,7 +133,7 @@ impl Source {
         let configured = ServerConfig::load(&self.config.config).ok();
         let nodes = configured.iter().flat_map(|config| &config.nodes);
         let nodes: Vec<_> = nodes.map(|node| node.api.to_string()).collect();
-        let client = run.access.client_among(&nodes, RUNNING).ok()?;
+        let client = run.access.client_among(&nodes, PROBE_TIMEOUT).ok()?;
         cluster_id(&client.cluster_status().await.ok()?.cluster_id).ok()
     }
 

@@ -203,7 +203,7 @@ impl Rows {
     fn report(&self, output: Output, action: &str, count: u64) -> Result<(), Failure> {
         if count == 0 && !self.ids.is_empty() {
             let message = "no row with any of these ids has been set aside";
-            return Err(Failure::local("find the rows", message, exit::NOT_FOUND).advise("see `muster outbox list`"));
+            return Err(Failure::local("find the rows", message, exit::NOT_FOUND).with_hint("see `muster outbox list`"));
         }
         let noun = if count == 1 { "row" } else { "rows" };
         output.text(json!({ action: count }), &format!("{count} {noun} {action}"));

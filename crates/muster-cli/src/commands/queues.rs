@@ -92,44 +92,45 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .iter()
                 .map(|queue| pauses.row(&queue.name, queues::row(queue)))
                 .collect();
-            run.output.rows_of(value, &queues::HEADINGS, rows, stale.as_ref());
+            run.output
+                .rows_with_freshness(value, &queues::HEADINGS, rows, stale.as_ref());
         }
         Verb::Pause { queue, note } => {
             let action = format!("pause queue {queue:?}");
             run.client
                 .pause_queue(&queue, &note)
                 .await
-                .map_err(|error| again(action, error))?;
+                .map_err(|error| retryable_failure(action, error))?;
             run.output.text(
                 json!({ "name": queue, "paused": true, "note": note }),
                 &format!("queue {queue} paused"),
             );
-            names::tell_if_unused(run, LimitLevel::Queue, &queue).await;
+            names::warn_if_unused(run, LimitLevel::Queue, &queue).await;
         }
         Verb::Resume { queue } => {
             let action = format!("resume queue {queue:?}");
             run.client
                 .resume_queue(&queue)
                 .await
-                .map_err(|error| again(action, error))?;
+                .map_err(|error| retryable_failure(action, error))?;
             run.output.text(
                 json!({ "name": queue, "paused": false }),
                 &format!("queue {queue} resumed"),
             );
-            names::tell_if_unused(run, LimitLevel::Queue, &queue).await;
+            names::warn_if_unused(run, LimitLevel::Queue, &queue).await;
         }
         Verb::Weight { queue, weight, none: _ } => {
             let action = format!("set the weight of queue {queue:?}");
             run.client
                 .set_queue_weight(&queue, weight)
                 .await
-                .map_err(|error| again(action, error))?;
+                .map_err(|error| retryable_failure(action, error))?;
             let text = match weight {
                 Some(weight) => format!("queue {queue} now has weight {weight}"),
                 None => format!("queue {queue} no longer has a weight"),
             };
             run.output.text(json!({ "name": queue, "weight": weight }), &text);
-            names::tell_if_unused(run, LimitLevel::Queue, &queue).await;
+            names::warn_if_unused(run, LimitLevel::Queue, &queue).await;
         }
         Verb::Get { queue } => {
             let failed = |error| Failure::new(format!("get queue {queue:?}"), error);
@@ -143,17 +144,17 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             ];
             let page = table::settings(&queues::HEADINGS, queues::row(&found), more);
             run.output.text(pauses.json(&queue, queues::json(&found)), &page);
-            names::tell_if_unused(run, LimitLevel::Queue, &queue).await;
+            names::warn_if_unused(run, LimitLevel::Queue, &queue).await;
         }
         Verb::Set { queue, defaults } => {
             let (set, clear) = defaults.split();
             let action = format!("set the defaults of queue {queue:?}");
             let defaults = run.client.set_queue_defaults(&queue, &set, &clear).await;
-            let defaults = defaults.map_err(|error| again(action, error))?;
-            let text = defaults::told(&format!("queue {queue}"), &defaults);
+            let defaults = defaults.map_err(|error| retryable_failure(action, error))?;
+            let text = defaults::summary(&format!("queue {queue}"), &defaults);
             run.output
                 .text(json!({ "name": queue, "defaults": defaults::json(&defaults) }), &text);
-            names::tell_if_unused(run, LimitLevel::Queue, &queue).await;
+            names::warn_if_unused(run, LimitLevel::Queue, &queue).await;
         }
         Verb::Held { queue } => {
             let action = format!("list the held ordering keys of queue {queue:?}");
@@ -166,7 +167,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             run.output
                 .rows(value, &limits::HELD, orders.iter().map(limits::held_row).collect());
             if orders.is_empty() {
-                names::tell_if_unused(run, LimitLevel::Queue, &queue).await;
+                names::warn_if_unused(run, LimitLevel::Queue, &queue).await;
             }
         }
         Verb::Release { queue, key } => {
@@ -185,6 +186,6 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     Ok(())
 }
 
-fn again(action: String, error: muster_client::Error) -> Failure {
+fn retryable_failure(action: String, error: muster_client::Error) -> Failure {
     Failure::new(action, error).if_unknown("it is safe to retry the command")
 }

@@ -108,7 +108,7 @@ impl Settings {
 
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     let client = &run.client;
-    let failed = |verb: &'static str| move |error| Failure::repeatable(format!("{verb} the rollout"), error);
+    let failed = |verb: &'static str| move |error| Failure::idempotent(format!("{verb} the rollout"), error);
     let rollout = match verb {
         Verb::Start { build, settings } => set(run, "start", settings.into_request(build)).await?,
         Verb::Set { build, settings } => set(run, "change", settings.into_request(build.unwrap_or_default())).await?,
@@ -170,7 +170,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 async fn set(run: &Run, verb: &str, request: SetRolloutRequest) -> Result<Option<Rollout>, Failure> {
     let (action, wants_fallback) = (format!("{verb} the rollout"), request.stable_fallback());
     let response = run.client.set_rollout(request).await;
-    let rollout = response.map_err(|error| Failure::repeatable(&action, error))?.rollout;
+    let rollout = response.map_err(|error| Failure::idempotent(&action, error))?.rollout;
     match &rollout {
         Some(rollout) if rollout.state() == RolloutState::Promoted => {
             let note = format!(
@@ -181,7 +181,7 @@ async fn set(run: &Run, verb: &str, request: SetRolloutRequest) -> Result<Option
         }
         Some(rollout) if wants_fallback && !rollout.stable_fallback && rollout.state() == RolloutState::Active => {
             let message = "the cluster applied the other settings but ignored it; install release 0.4 on all nodes and run `muster cluster upgrade`";
-            return Err(Failure::undone("turn on --stable-fallback", message));
+            return Err(Failure::not_applied("turn on --stable-fallback", message));
         }
         _ => {}
     }

@@ -61,19 +61,19 @@ pub(super) async fn run(run: &Run, args: &StatsArgs) -> Result<(), Failure> {
         return table(run, args).await;
     }
     let (since, all) = (args.since, args.all_tenants);
-    let whose = if all {
+    let scope = if all {
         "all tenants".to_owned()
     } else {
         format!("tenant {:?}", run.client.tenant())
     };
-    let failed = |error| Failure::new(format!("get the statistics of {whose}"), error);
+    let failed = |error| Failure::new(format!("get the statistics of {scope}"), error);
     let (found, stale) = if args.stale.stale {
         let (found, stale) = run.client.stale().stats(since, all).await.map_err(failed)?.split();
         (found, Some(stale))
     } else {
         (run.client.stats(since, all).await.map_err(failed)?, None)
     };
-    let (json, page) = (stats::json(&found), stats::page(&found, &whose));
+    let (json, page) = (stats::json(&found), stats::page(&found, &scope));
     match &stale {
         None => run.output.text(json, &page),
         Some(stale) => run.output.stale_text(json, &page, stale),
@@ -107,7 +107,7 @@ async fn table(run: &Run, args: &StatsArgs) -> Result<(), Failure> {
         (run.client.query_stats(request).await.map_err(failed)?, None)
     };
     let rows = found.groups.iter().map(|group| stats_groups::row(group, &by)).collect();
-    run.output.rows_of(
+    run.output.rows_with_freshness(
         stats_groups::json(&found),
         &stats_groups::headings(&by),
         rows,

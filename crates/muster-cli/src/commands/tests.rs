@@ -12,7 +12,7 @@ struct Muster {
 
 /// Parses a command line in the same way as the binary.
 fn parse<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Muster, clap::Error> {
-    let command = crate::refuse_empty(Muster::command());
+    let command = crate::reject_empty_values(Muster::command());
     let matches = command.try_get_matches_from(std::iter::once("muster").chain(words))?;
     Muster::from_arg_matches(&matches)
 }
@@ -389,33 +389,38 @@ fn out_of_range_error_names_option_and_valid_range() {
     for (line, option, allowed) in lines {
         let error = parse(line.split(' ')).unwrap_err().to_string();
         // Check only the first line, because the usage text and hints below it also name options.
-        let told = error.lines().next().unwrap_or_default();
-        assert!(told.contains(option) && told.contains(allowed), "{line}: {error}");
+        let message = error.lines().next().unwrap_or_default();
+        assert!(message.contains(option) && message.contains(allowed), "{line}: {error}");
     }
 }
 
 /// `--key "$ORDER"` with an unset variable must not be treated as if no key had been given.
 #[test]
 fn options_reject_empty_values_with_known_exceptions() {
-    fn check(command: &clap::Command, path: &[&str], taken: &mut BTreeSet<String>) {
+    fn check(command: &clap::Command, path: &[&str], accepting: &mut BTreeSet<String>) {
         for option in command.get_arguments().filter_map(clap::Arg::get_long) {
             let empty = format!("--{option}=");
             let parsed = parse(path.iter().copied().chain([empty.as_str()]));
-            let told = parsed.err().map(|error| error.to_string()).unwrap_or_default();
+            let message = parsed.err().map(|error| error.to_string()).unwrap_or_default();
             // Check only the first line, because the usage text and hints below it also name options.
-            if !told.lines().next().unwrap_or_default().contains(&format!("--{option}")) {
-                taken.insert(option.to_owned());
+            if !message
+                .lines()
+                .next()
+                .unwrap_or_default()
+                .contains(&format!("--{option}"))
+            {
+                accepting.insert(option.to_owned());
             }
         }
-        for below in command.get_subcommands() {
-            check(below, &[path, &[below.get_name()]].concat(), taken);
+        for subcommand in command.get_subcommands() {
+            check(subcommand, &[path, &[subcommand.get_name()]].concat(), accepting);
         }
     }
-    let mut taken = BTreeSet::new();
-    check(&Muster::command(), &[], &mut taken);
+    let mut accepting = BTreeSet::new();
+    check(&Muster::command(), &[], &mut accepting);
     // Options that can come from the environment are validated when connecting; notes may be empty.
     let expected = ["address", "context", "note", "reason", "tenant"];
-    assert_eq!(taken, BTreeSet::from(expected.map(str::to_owned)));
+    assert_eq!(accepting, BTreeSet::from(expected.map(str::to_owned)));
 }
 
 #[test]

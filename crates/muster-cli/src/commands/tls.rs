@@ -90,9 +90,9 @@ fn authority(dir: &Path) -> (PathBuf, PathBuf) {
 
 fn init(output: Output, dir: &Path, domain: Option<&str>) -> Result<(), Failure> {
     let (certificate, key) = authority(dir);
-    let made = Authority::create(&certificate, &key, domain).map_err(failed("create a certificate authority"))?;
+    let created = Authority::create(&certificate, &key, domain).map_err(failed("create a certificate authority"))?;
     let value = json!({
-        "domain": made.domain(),
+        "domain": created.domain(),
         "certificate": certificate.display().to_string(),
         "key": key.display().to_string(),
     });
@@ -100,7 +100,7 @@ fn init(output: Output, dir: &Path, domain: Option<&str>) -> Result<(), Failure>
         "{} is the CA certificate for the cluster domain {}\n{} is the CA's signing key: keep it private, and only on \
          the machine where you issue certificates\nnext, for each node: muster tls issue 1 --host ADDRESS",
         certificate.display(),
-        made.domain(),
+        created.domain(),
         key.display()
     );
     output.text(value, &text);
@@ -123,23 +123,25 @@ fn issue(output: Output, holder: &Subject, days: u32, dir: &Path) -> Result<(), 
         if key.exists() {
             failure
         } else {
-            failure.advise("create a CA with muster tls init, or pass the directory of an existing CA with --dir")
+            failure.with_hint("create a CA with muster tls init, or pass the directory of an existing CA with --dir")
         }
     })?;
-    let (own, own_key) = (dir.join(format!("{name}.pem")), dir.join(format!("{name}.key")));
-    let made = authority.issue(holder, days, &own, &own_key).map_err(failed(&action))?;
+    let (certificate_path, key_path) = (dir.join(format!("{name}.pem")), dir.join(format!("{name}.key")));
+    let created = authority
+        .issue(holder, days, &certificate_path, &key_path)
+        .map_err(failed(&action))?;
     let text = format!(
         "{} is valid until {}\ncopy this file, {} and {} to the machine of {who}",
-        own.display(),
-        date(made.until),
-        own_key.display(),
+        certificate_path.display(),
+        date(created.until),
+        key_path.display(),
         certificate.display(),
     );
     let value = json!({
-        "certificate": own.display().to_string(),
-        "key": own_key.display().to_string(),
+        "certificate": certificate_path.display().to_string(),
+        "key": key_path.display().to_string(),
         "authority": certificate.display().to_string(),
-        "expires_at": show::rfc3339(made.until),
+        "expires_at": show::rfc3339(created.until),
     });
     output.text(value, &text);
     Ok(())
@@ -158,7 +160,7 @@ fn show_files(output: Output, files: &[PathBuf]) -> Result<(), Failure> {
     Ok(())
 }
 
-fn places(certificate: &Certificate) -> Vec<String> {
+fn host_names(certificate: &Certificate) -> Vec<String> {
     let addresses = certificate.addresses.iter().map(ToString::to_string);
     certificate.names.iter().cloned().chain(addresses).collect()
 }
@@ -168,7 +170,7 @@ fn row(file: &Path, certificate: &Certificate, now: SystemTime) -> Vec<String> {
     vec![
         file.display().to_string(),
         certificate.subject.clone(),
-        places(certificate).join(" "),
+        host_names(certificate).join(" "),
         certificate.issuer.clone(),
         date(certificate.until),
         left.map_or_else(|_| "expired".to_owned(), human::duration),
@@ -179,7 +181,7 @@ fn value(file: &Path, certificate: &Certificate) -> Value {
     json!({
         "file": file.display().to_string(),
         "subject": certificate.subject,
-        "names": places(certificate),
+        "names": host_names(certificate),
         "uris": certificate.uris,
         "issuer": certificate.issuer,
         "authority": certificate.is_authority,

@@ -130,7 +130,7 @@ pub(super) async fn run(run: &Run, args: UsageArgs) -> Result<(), Failure> {
                 stored_gib_day: given.stored_gib_day,
             });
             let set = run.client.set_prices(proto::SetPricesRequest { prices }).await;
-            set.map_err(|error| Failure::repeatable("set the prices", error))?
+            set.map_err(|error| Failure::idempotent("set the prices", error))?
                 .prices
         }
     };
@@ -201,7 +201,7 @@ pub(super) async fn history_quota(run: &Run, name: &str, size: Option<u64>) -> R
             bytes_max,
         };
         let set = run.client.set_history_quota(request).await;
-        set.map_err(|error| Failure::repeatable(format!("set the history quota of tenant {name:?}"), error))?;
+        set.map_err(|error| Failure::idempotent(format!("set the history quota of tenant {name:?}"), error))?;
         bytes_max
     } else {
         let failed = |error| Failure::new(format!("get the history quota of tenant {name:?}"), error);

@@ -147,13 +147,13 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             })
             .map_err(|why| unreadable(&file, why))?
             .id(id);
-            let begun = client.run_workflow(workflow).await.map_err(|error| {
+            let started = client.run_workflow(workflow).await.map_err(|error| {
                 let advice = format!("to retry safely, add --id {id}");
                 Failure::new(format!("run the workflow in {}", file.display()), error).if_unknown(advice)
             })?;
             run.output.text(
-                json!({ "id": begun.id.to_string(), "existed": begun.existed }),
-                &begun.id.to_string(),
+                json!({ "id": started.id.to_string(), "existed": started.existed }),
+                &started.id.to_string(),
             );
         }
         Verb::List { limit } => {
@@ -217,7 +217,7 @@ mod tests {
             after = "fetch"
         "#;
         assert_eq!(read(good).map(drop), Ok(()));
-        for (wrong, told) in [
+        for (invalid_file, expected) in [
             ("", "job"),
             ("[job.a]\nafter = [\"b\"]", "`kind` is missing"),
             ("[job.a]\nkind = \"k\"\nafter = [\"b:died\"]", "NAME:failed"),
@@ -229,8 +229,8 @@ mod tests {
             ("[job.a]\nkind = \"k\"\nwait = true", "wait"),
             ("[jobs.a]\nkind = \"k\"", "jobs"),
         ] {
-            let refused = read(wrong).unwrap_err();
-            assert!(refused.contains(told), "{wrong}: {refused}");
+            let error = read(invalid_file).unwrap_err();
+            assert!(error.contains(expected), "{invalid_file}: {error}");
         }
     }
 }

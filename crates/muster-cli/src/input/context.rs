@@ -55,7 +55,7 @@ impl Context {
     }
 
     /// Returns a copy of the context without its API key, login and token.
-    pub(crate) fn without_proof(&self) -> Self {
+    pub(crate) fn without_credentials(&self) -> Self {
         Self {
             key_file: None,
             login: None,
@@ -95,7 +95,7 @@ impl Contexts {
 
     /// Replaces the user's contexts file.
     pub(crate) fn write(&self) -> Result<(), String> {
-        self.write_to(&dir().ok_or(HOMELESS)?)
+        self.write_to(&dir().ok_or(NO_CONFIG_DIR)?)
     }
 
     fn write_to(&self, dir: &Path) -> Result<(), String> {
@@ -130,26 +130,26 @@ impl Contexts {
 }
 
 /// Saves the API key of a context, and returns the path of the file.
-pub(crate) fn keep_key(name: &str, key: &str) -> Result<PathBuf, String> {
-    let path = dir().ok_or(HOMELESS)?.join("keys").join(name);
+pub(crate) fn save_key(name: &str, key: &str) -> Result<PathBuf, String> {
+    let path = dir().ok_or(NO_CONFIG_DIR)?.join("keys").join(name);
     write(&path, &format!("{key}\n"))?;
     Ok(path)
 }
 
 /// Saves the identity provider session of a context, and returns the path of the file.
-pub(crate) fn keep_login(name: &str, session: &Session) -> Result<PathBuf, String> {
-    let path = dir().ok_or(HOMELESS)?.join("logins").join(name);
+pub(crate) fn save_login(name: &str, session: &Session) -> Result<PathBuf, String> {
+    let path = dir().ok_or(NO_CONFIG_DIR)?.join("logins").join(name);
     write_login(&path, session)?;
     Ok(path)
 }
 
-/// Deletes the files that [`keep_key`] and [`keep_login`] saved for a context. Returns the login session, if there was
+/// Deletes the files that [`save_key`] and [`save_login`] saved for a context. Returns the login session, if there was
 /// one, and whether any file was deleted.
-pub(crate) fn forget(name: &str) -> Result<(Option<Session>, bool), String> {
-    forget_in(&dir().ok_or(HOMELESS)?, name)
+pub(crate) fn delete_credentials(name: &str) -> Result<(Option<Session>, bool), String> {
+    delete_credentials_in(&dir().ok_or(NO_CONFIG_DIR)?, name)
 }
 
-fn forget_in(dir: &Path, name: &str) -> Result<(Option<Session>, bool), String> {
+fn delete_credentials_in(dir: &Path, name: &str) -> Result<(Option<Session>, bool), String> {
     let login = dir.join("logins").join(name);
     let session = read_login(&login).ok();
     let mut found = false;
@@ -178,29 +178,29 @@ fn read_login(path: &Path) -> Result<Session, String> {
 /// Returns the token of the login in this file, after renewing it if it is about to expire.
 pub(crate) async fn token(path: &Path) -> Result<String, Failure> {
     const ACTION: &str = "renew the login";
-    let ended = |why: String| {
+    let login_expired = |why: String| {
         Failure::usage(
             ACTION,
             format!("{}: {why}; log in again: muster login --oidc", path.display()),
         )
     };
     let failed = |why: String| Failure::local(ACTION, why, exit::FAILED);
-    let session = read_login(path).map_err(ended)?;
+    let session = read_login(path).map_err(login_expired)?;
     if session.is_fresh() {
         return Ok(session.token);
     }
     // Providers that rotate refresh tokens end the login when one is used twice, so only one command may renew at a time.
     let _lock = lock(path).await.map_err(failed)?;
-    let mut session = read_login(path).map_err(ended)?;
+    let mut session = read_login(path).map_err(login_expired)?;
     if session.is_fresh() {
         return Ok(session.token);
     }
     match session.renew().await {
         Ok(()) => write_login(path, &session).map_err(failed)?,
         Err(_) if !session.is_expired() => {}
-        Err(error @ LoginError::Refused(_)) => return Err(ended(error.to_string())),
+        Err(error @ LoginError::Refused(_)) => return Err(login_expired(error.to_string())),
         Err(error) => {
-            return Err(Failure::local(ACTION, error.to_string(), exit::UNAVAILABLE).advise("try again later"));
+            return Err(Failure::local(ACTION, error.to_string(), exit::UNAVAILABLE).with_hint("try again later"));
         }
     }
     Ok(session.token)
@@ -228,7 +228,7 @@ fn write(path: &Path, text: &str) -> Result<(), String> {
     file::write(path, text, Readers::Owner).map_err(|error| format!("{}: cannot be written: {error}", path.display()))
 }
 
-const HOMELESS: &str = "cannot locate the contexts file because neither HOME nor XDG_CONFIG_HOME is set";
+const NO_CONFIG_DIR: &str = "cannot locate the contexts file because neither HOME nor XDG_CONFIG_HOME is set";
 
 fn dir() -> Option<PathBuf> {
     let variable = |name| {
@@ -279,11 +279,11 @@ mod tests {
             write(&dir.path().join("keys").join(name), "mst_a").unwrap();
             write(&dir.path().join("logins").join(name), "damaged").unwrap();
         }
-        let (session, found) = forget_in(dir.path(), "prod").unwrap();
+        let (session, found) = delete_credentials_in(dir.path(), "prod").unwrap();
         assert!(session.is_none() && found);
         assert!(!dir.path().join("keys/prod").exists() && !dir.path().join("logins/prod").exists());
         assert!(dir.path().join("keys/test").exists() && dir.path().join("logins/test").exists());
-        assert!(!forget_in(dir.path(), "prod").unwrap().1);
+        assert!(!delete_credentials_in(dir.path(), "prod").unwrap().1);
     }
 
     #[test]

@@ -188,7 +188,7 @@ pub(crate) fn json(defaults: &JobDefaults) -> Value {
 }
 
 /// Describes all defaults of the queue or kind `what`, as confirmation after a change.
-pub(crate) fn told(what: &str, defaults: &JobDefaults) -> String {
+pub(crate) fn summary(what: &str, defaults: &JobDefaults) -> String {
     match text(defaults) {
         none if none.is_empty() => format!("{what} has no defaults"),
         some => format!("defaults of {what}: {some}"),
@@ -218,7 +218,10 @@ mod tests {
         assert_eq!(clear, [JobOption::Backoff, JobOption::PreferredLabels]);
         let expected = "max-attempts 5, attempt-timeout 2h, priority low, require gpu=a100";
         assert_eq!(text(&set), expected);
-        assert_eq!(told("queue mail", &set), format!("defaults of queue mail: {expected}"));
+        assert_eq!(
+            summary("queue mail", &set),
+            format!("defaults of queue mail: {expected}")
+        );
         assert_eq!(json(&set)["attempt_timeout_ms"], 7_200_000);
         assert_eq!(json(&JobDefaults::default()), Value::Null);
         for wrong in ["x", "x --max-attempts 0", "x --priority urgent", "x --require gpu"] {

@@ -87,7 +87,7 @@ const NO_HELP: Option<&'static str> = None;
 ///
 /// Two kinds of option are exempt: options whose default is an empty string, such as notes, and options that can be set
 /// by an environment variable, because an empty variable is commonly treated as unset.
-pub fn refuse_empty(command: clap::Command) -> clap::Command {
+pub fn reject_empty_values(command: clap::Command) -> clap::Command {
     let text = format!("{:?}", ValueParser::string());
     let strict = |arg: Arg| {
         let is_text = arg.get_action().takes_values() && format!("{:?}", arg.get_value_parser()) == text;
@@ -98,7 +98,7 @@ pub fn refuse_empty(command: clap::Command) -> clap::Command {
             arg
         }
     };
-    command.mut_args(strict).mut_subcommands(refuse_empty)
+    command.mut_args(strict).mut_subcommands(reject_empty_values)
 }
 
 impl Global {
@@ -118,7 +118,7 @@ impl Global {
         let address: Vec<_> = address.filter(|address| !address.is_empty()).collect();
         if address.is_empty() && !self.address.is_empty() {
             let message = format!("--address (or MUSTER_ADDRESS) is empty; omit it to use {DEFAULT_ADDRESS}");
-            return Err(Failure::usage(READ, message));
+            return Err(Failure::usage(ACTION, message));
         }
         let given = Context {
             address,
@@ -128,9 +128,9 @@ impl Global {
             keyring: self.keyring.clone().filter(|file| !file.as_os_str().is_empty()),
             ..Context::default()
         };
-        let contexts = Contexts::read().map_err(|error| Failure::usage(READ, error))?;
+        let contexts = Contexts::read().map_err(|error| Failure::usage(ACTION, error))?;
         let chosen = contexts.choose(given, self.context());
-        let mut chosen = chosen.map_err(|error| Failure::usage(READ, error))?;
+        let mut chosen = chosen.map_err(|error| Failure::usage(ACTION, error))?;
         chosen.no_discovery = self.no_discovery;
         if std::env::var_os(KEY).is_some_and(|key| !key.is_empty()) {
             // The client library reads the key from the environment, which overrides the context's credentials but not
@@ -142,7 +142,7 @@ impl Global {
     }
 }
 
-const READ: &str = "read the command line";
+const ACTION: &str = "read the command line";
 /// The environment variable that holds the API key. There is no option for the key itself, because other users can see
 /// a command line.
 pub(crate) const KEY: &str = "MUSTER_KEY";
@@ -185,7 +185,7 @@ impl Access {
     }
 
     /// Returns the URL for a member's `host:port` address, using the same scheme as the configured addresses.
-    fn reach(&self, node: &str) -> String {
+    fn node_url(&self, node: &str) -> String {
         let is_encrypted = self.0.address.iter().any(|address| address.starts_with("https://"));
         let scheme = if is_encrypted { "https" } else { "http" };
         format!("{scheme}://{node}")
@@ -203,19 +203,19 @@ impl Access {
 
     /// Returns a client that connects to the given node first.
     pub(crate) fn client_at(&self, node: &str, deadline: Duration) -> Result<Client, Failure> {
-        connect(self.builder(vec![self.reach(node)], deadline)?)
+        connect(self.builder(vec![self.node_url(node)], deadline)?)
     }
 
     /// Returns a client that uses the given nodes in addition to the configured addresses.
     pub(crate) fn client_among(&self, nodes: &[String], deadline: Duration) -> Result<Client, Failure> {
-        let nodes = nodes.iter().map(|node| self.reach(node));
+        let nodes = nodes.iter().map(|node| self.node_url(node));
         connect(self.builder(self.addresses().into_iter().chain(nodes).collect(), deadline)?)
     }
 
     /// Returns the outbox relay's access to the cluster. It also trusts the bundled root certificates, for images without a trust store.
     pub(crate) fn direct(&self, deadline: Duration) -> Result<direct::Cluster, Failure> {
         let settings = self.builder(self.addresses(), deadline)?;
-        direct::Cluster::new(settings, muster_tls::BUNDLED_ROOTS).map_err(|error| Failure::new(READ, error))
+        direct::Cluster::new(settings, muster_tls::BUNDLED_ROOTS).map_err(|error| Failure::new(ACTION, error))
     }
 
     fn builder(&self, addresses: Vec<String>, deadline: Duration) -> Result<ClientBuilder, Failure> {
@@ -239,12 +239,12 @@ impl Access {
             client = client.client_certificate(certificate, key);
         }
         if let Some(file) = &self.0.keyring {
-            client = client.keyring(Keyring::read(file).map_err(|error| Failure::new(READ, error))?);
+            client = client.keyring(Keyring::read(file).map_err(|error| Failure::new(ACTION, error))?);
         }
         Ok(client)
     }
 }
 
 fn connect(client: ClientBuilder) -> Result<Client, Failure> {
-    client.connect_lazy().map_err(|error| Failure::new(READ, error))
+    client.connect_lazy().map_err(|error| Failure::new(ACTION, error))
 }

@@ -56,7 +56,7 @@ impl Source<'_> {
     pub(crate) fn parse<A: Args>(self, noun: &str, name: &Key, options: &Options) -> Result<A, String> {
         let error = |key: &Key, message: String| self.error(key, format!("{noun} {name}: {message}"));
         let command = Command::new("file").no_binary_name(true).disable_help_flag(true);
-        let command = crate::refuse_empty(A::augment_args(command));
+        let command = crate::reject_empty_values(A::augment_args(command));
         let (mut words, mut positional) = (Vec::new(), vec!["--".to_owned()]);
         for (key, value) in options {
             let wanted = key.get_ref().replace('-', "_");

@@ -106,7 +106,7 @@ pub(crate) fn percent(text: &str) -> Result<u32, String> {
 }
 
 /// Parses a state from which a job can be redriven.
-pub(crate) fn revivable(text: &str) -> Result<JobState, String> {
+pub(crate) fn redrivable_state(text: &str) -> Result<JobState, String> {
     match text.parse() {
         Ok(state @ (JobState::Dead | JobState::Cancelled | JobState::Expired)) => Ok(state),
         _ => Err(format!("expected dead, cancelled or expired, but got {text:?}")),

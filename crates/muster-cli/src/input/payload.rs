@@ -25,13 +25,13 @@ pub(crate) fn read(kind: &str, argument: Option<&str>, content_type: Option<Stri
     // `must_be_json` is set if the input has to be JSON unless a content type is given. It holds the input's name and a
     // hint for the error message.
     let (data, must_be_json) = if argument == "-" {
-        (limited(std::io::stdin().lock(), "standard input")?, None)
+        (read_limited(std::io::stdin().lock(), "standard input")?, None)
     } else if let Some(path) = argument.strip_prefix('@') {
         let file =
             std::fs::File::open(path).map_err(|error| Failure::usage(ACTION, format!("file {path:?}: {error}")))?;
         let named_json = path.to_ascii_lowercase().ends_with(".json");
         (
-            limited(file, path)?,
+            read_limited(file, path)?,
             named_json.then(|| (format!("file {path:?}"), "fix the file")),
         )
     } else {
@@ -61,8 +61,8 @@ fn is_json(content_type: &str) -> bool {
 
 /// Decodes `data` and returns its text if it is valid JSON. Otherwise returns an error that includes the position.
 fn json(data: &[u8], named_json: bool) -> Result<String, String> {
-    let marked = data.starts_with(&[0xff, 0xfe]) || data.starts_with(&[0xfe, 0xff]);
-    if !named_json && !marked && data.contains(&0) {
+    let has_bom = data.starts_with(&[0xff, 0xfe]) || data.starts_with(&[0xfe, 0xff]);
+    if !named_json && !has_bom && data.contains(&0) {
         // This could be UTF-16 without a byte-order mark, but it could also be binary data that resembles it.
         return Err("it contains NUL bytes".to_owned());
     }
@@ -73,7 +73,7 @@ fn json(data: &[u8], named_json: bool) -> Result<String, String> {
     }
 }
 
-fn limited(reader: impl Read, name: &str) -> Result<Vec<u8>, Failure> {
+fn read_limited(reader: impl Read, name: &str) -> Result<Vec<u8>, Failure> {
     let mut data = Vec::new();
     reader
         .take(BYTES_MAX + 1)
@@ -149,8 +149,8 @@ mod tests {
     #[test]
     fn invalid_json_file_is_rejected_with_position() {
         let check = |data: &[u8], words: &str| {
-            let refusal = file("order.JSON", data, None).unwrap_err();
-            assert!(refusal.contains("order.JSON") && refusal.contains(words), "{refusal}");
+            let message = file("order.JSON", data, None).unwrap_err();
+            assert!(message.contains("order.JSON") && message.contains(words), "{message}");
             let job = file("order.json", data, Some("application/json")).unwrap();
             assert_eq!(&job.payload[..], data, "the caller says what it is");
             assert_eq!(
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn oversized_payload_is_rejected_before_sending() {
-        assert!(limited(std::io::repeat(0), "endless").is_err());
-        assert_eq!(limited(&b"abc"[..], "short").unwrap(), b"abc");
+        assert!(read_limited(std::io::repeat(0), "endless").is_err());
+        assert_eq!(read_limited(&b"abc"[..], "short").unwrap(), b"abc");
     }
 }

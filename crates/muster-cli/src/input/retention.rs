@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::output::human;
 
-const EVER: &str = "forever";
+const FOREVER: &str = "forever";
 const ANY: &str = "any";
 
 /// Parses a rule of the form `[QUEUE/][KIND:]STATE=TIME`.
@@ -32,7 +32,7 @@ pub(crate) fn rule(text: &str) -> Result<Retention, String> {
         },
     };
     let time = match time {
-        EVER => None,
+        FOREVER => None,
         time => Some(muster_text::duration::parse(time).map_err(|error| wrong(&error))?),
     };
     Ok(Retention {
@@ -46,7 +46,9 @@ pub(crate) fn rule(text: &str) -> Result<Retention, String> {
 /// Formats a rule in the syntax that `rule` accepts.
 pub(crate) fn text(rule: &Retention) -> String {
     let state = rule.state.map_or(ANY, JobState::as_str);
-    let time = rule.time.map_or_else(|| EVER.to_owned(), muster_text::duration::show);
+    let time = rule
+        .time
+        .map_or_else(|| FOREVER.to_owned(), muster_text::duration::show);
     let slash = if rule.queue.is_empty() { "" } else { "/" };
     let colon = if rule.kind.is_empty() { "" } else { ":" };
     format!("{}{slash}{}{colon}{state}={time}", rule.queue, rule.kind)
@@ -76,7 +78,7 @@ pub(crate) fn page(history: &HistoryInfo) -> String {
         let _ = writeln!(page, "{name:<14}{value}");
     };
     if history.retention.is_empty() {
-        line("keep", EVER.to_owned());
+        line("keep", FOREVER.to_owned());
     }
     for rule in &history.retention {
         line("keep", text(rule));

@@ -9,13 +9,13 @@ use crate::exit;
 use crate::failure::Failure;
 
 /// The destination of an export.
-pub(crate) struct Lines {
+pub(crate) struct LineWriter {
     action: &'static str,
     /// The output file, or `None` for standard output.
     file: Option<(PathBuf, BufWriter<File>)>,
 }
 
-impl Lines {
+impl LineWriter {
     /// Creates the file, which must not exist yet. `None` or `-` selects standard output.
     pub(crate) fn open(action: &'static str, path: Option<&Path>) -> Result<Self, Failure> {
         let Some(path) = path.filter(|path| *path != Path::new("-")) else {
@@ -66,12 +66,12 @@ mod tests {
     fn new_file_is_owner_only_and_existing_file_is_preserved() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lines");
-        let mut lines = Lines::open("try", Some(&path)).unwrap();
+        let mut lines = LineWriter::open("try", Some(&path)).unwrap();
         lines.write("a").unwrap();
         lines.write("b").unwrap();
         lines.finish().unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "a\nb\n");
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert!(Lines::open("try", Some(&path)).is_err());
+        assert!(LineWriter::open("try", Some(&path)).is_err());
     }
 }

@@ -55,7 +55,7 @@ impl Output {
     }
 
     /// Prints a table as `rows` does, adding the freshness of the result if it came from a stale read.
-    pub(crate) fn rows_of<T>(
+    pub(crate) fn rows_with_freshness<T>(
         self,
         value: impl Into<Json>,
         headings: &[&str],

@@ -7,33 +7,33 @@ use crate::output::human;
 use crate::views::jobs::explain;
 
 /// The number of log entries by which a node can lag under load before it is reported.
-const BEHIND_MAX: u64 = 50_000;
+const LAG_ENTRIES_MAX: u64 = 50_000;
 /// The clock offset above which a node is reported, in milliseconds.
-const CLOCK_OFF_MAX: u64 = 1_000;
+const CLOCK_OFFSET_MAX_MS: u64 = 1_000;
 
 /// A problem to show to the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Trouble {
+pub(super) struct Problem {
     /// Whether the problem is severe, because it prevents jobs from running or has caused them to fail permanently.
-    pub(super) bad: bool,
+    pub(super) severe: bool,
     pub(super) label: String,
     pub(super) text: String,
 }
 
-fn trouble(bad: bool, label: impl Into<String>, text: impl Into<String>) -> Trouble {
+fn new_problem(severe: bool, label: impl Into<String>, text: impl Into<String>) -> Problem {
     let (label, text) = (label.into(), text.into());
-    Trouble { bad, label, text }
+    Problem { severe, label, text }
 }
 
 /// Returns the problems of the nodes, as seen by the node that responded.
-pub(super) fn of_nodes(status: &ClusterStatus) -> Vec<Trouble> {
+pub(super) fn node_problems(status: &ClusterStatus) -> Vec<Problem> {
     let mut found = Vec::new();
     if status.leader_id.is_none() {
         let text = format!(
             "node {} has no leader: new jobs are rejected, but running jobs continue",
             status.node_id
         );
-        found.push(trouble(true, "no leader", text));
+        found.push(new_problem(true, "no leader", text));
     }
     for member in &status.members {
         let node = format!("node {}", member.node_id);
@@ -41,17 +41,17 @@ pub(super) fn of_nodes(status: &ClusterStatus) -> Vec<Trouble> {
             .matched_index
             .map_or(0, |index| status.committed_index.saturating_sub(index));
         if member.reachable == Some(false) {
-            found.push(trouble(true, "node down", format!("{node} is not responding")));
-        } else if behind > BEHIND_MAX {
+            found.push(new_problem(true, "node down", format!("{node} is not responding")));
+        } else if behind > LAG_ENTRIES_MAX {
             let text = format!("{node} is {} log entries behind", human::count(behind));
-            found.push(trouble(false, "behind", text));
+            found.push(new_problem(false, "behind", text));
         }
-        let off = member.clock_ahead_ms.unwrap_or_default();
-        if off.unsigned_abs() > CLOCK_OFF_MAX {
-            found.push(trouble(
+        let offset = member.clock_ahead_ms.unwrap_or_default();
+        if offset.unsigned_abs() > CLOCK_OFFSET_MAX_MS {
+            found.push(new_problem(
                 false,
                 "clock",
-                format!("the clock of {node} differs from the others by {off} ms"),
+                format!("the clock of {node} differs from the others by {offset} ms"),
             ));
         }
         if member.drained {
@@ -60,13 +60,13 @@ pub(super) fn of_nodes(status: &ClusterStatus) -> Vec<Trouble> {
             } else {
                 &member.drain_note
             };
-            found.push(trouble(false, "drained", format!("{node}: {why}")));
+            found.push(new_problem(false, "drained", format!("{node}: {why}")));
         }
     }
     let storage = &status.storage;
     if matches!(storage.room, "low" | "out") {
         let free = human::size(storage.disk_free_bytes);
-        found.push(trouble(
+        found.push(new_problem(
             true,
             "disk",
             format!("node {} has only {free} of free disk space", status.node_id),
@@ -74,27 +74,29 @@ pub(super) fn of_nodes(status: &ClusterStatus) -> Vec<Trouble> {
     }
     if storage.refilling {
         let text = format!("node {} is rebuilding its data from the other nodes", status.node_id);
-        found.push(trouble(false, "refilling", text));
+        found.push(new_problem(false, "refilling", text));
     }
     let memory = status.memory;
     if memory.limit_bytes > 0 && memory.used_bytes / 9 >= memory.limit_bytes / 10 {
         let (used, limit) = (human::size(memory.used_bytes), human::size(memory.limit_bytes));
-        found.push(trouble(true, "memory", format!("live jobs use {used} of {limit}")));
+        found.push(new_problem(true, "memory", format!("live jobs use {used} of {limit}")));
     }
     found
 }
 
-pub(super) fn of_dead(groups: &[DeadGroup]) -> impl Iterator<Item = Trouble> {
+pub(super) fn dead_job_problems(groups: &[DeadGroup]) -> impl Iterator<Item = Problem> {
     groups.iter().map(|group| {
         let label = format!("{} dead", human::count(group.jobs));
-        trouble(true, label, format!("{} failed with {}", group.kind, group.failure))
+        new_problem(true, label, format!("{} failed with {}", group.kind, group.failure))
     })
 }
 
-pub(super) fn of_unroutable(groups: &[(UnroutableJobs, Option<RoutingProblem>)]) -> impl Iterator<Item = Trouble> {
+pub(super) fn unroutable_problems(
+    groups: &[(UnroutableJobs, Option<RoutingProblem>)],
+) -> impl Iterator<Item = Problem> {
     groups.iter().map(|(group, problem)| {
         let (jobs, waited) = (human::count(group.jobs), human::duration(group.oldest_wait));
-        let reason = match (problem, explain::lacking(&group.workers)) {
+        let reason = match (problem, explain::unmet_requirement(&group.workers)) {
             (Some(problem), _) => problem.reason.clone(),
             (None, "connection") => "no worker is connected".to_owned(),
             (None, other) => format!("no worker matches the required {other}"),
@@ -103,12 +105,12 @@ pub(super) fn of_unroutable(groups: &[(UnroutableJobs, Option<RoutingProblem>)])
             "{jobs} {} job(s) in {} waiting for up to {waited}: {reason}",
             group.kind, group.queue
         );
-        trouble(true, "no worker", text)
+        new_problem(true, "no worker", text)
     })
 }
 
 /// Returns a problem for each suspended tenant. It is severe only for `shown`, the tenant on the screen.
-pub(super) fn of_tenants(tenants: &[TenantInfo], shown: &str) -> Vec<Trouble> {
+pub(super) fn tenant_problems(tenants: &[TenantInfo], shown: &str) -> Vec<Problem> {
     let suspended = tenants.iter().filter_map(|tenant| {
         let note = tenant.suspended.as_ref()?;
         let why = if note.is_empty() {
@@ -116,7 +118,7 @@ pub(super) fn of_tenants(tenants: &[TenantInfo], shown: &str) -> Vec<Trouble> {
         } else {
             note
         };
-        Some(trouble(
+        Some(new_problem(
             tenant.name == shown,
             "suspended",
             format!("tenant {}: {why}", tenant.name),
@@ -125,7 +127,7 @@ pub(super) fn of_tenants(tenants: &[TenantInfo], shown: &str) -> Vec<Trouble> {
     suspended.collect()
 }
 
-pub(super) fn of_pauses(queues: &[QueueInfo], kinds: &[KindInfo]) -> Vec<Trouble> {
+pub(super) fn pause_problems(queues: &[QueueInfo], kinds: &[KindInfo]) -> Vec<Problem> {
     let queues = queues
         .iter()
         .map(|queue| ("queue", &queue.name, queue.paused, queue.available, &queue.note));
@@ -133,17 +135,17 @@ pub(super) fn of_pauses(queues: &[QueueInfo], kinds: &[KindInfo]) -> Vec<Trouble
         .iter()
         .map(|kind| ("kind", &kind.name, kind.paused, kind.available, &kind.note));
     let paused = queues.chain(kinds).filter(|(_, _, paused, ..)| *paused);
-    let told = paused.map(|(what, name, _, waiting, note)| {
+    let problems = paused.map(|(what, name, _, waiting, note)| {
         let note = if note.is_empty() {
             String::new()
         } else {
             format!(": {note}")
         };
-        trouble(
+        new_problem(
             false,
             "paused",
             format!("{what} {name}, {} job(s) waiting{note}", human::count(waiting)),
         )
     });
-    told.collect()
+    problems.collect()
 }

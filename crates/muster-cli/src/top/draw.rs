@@ -14,13 +14,13 @@ use crate::output::json;
 use crate::views::stats;
 
 /// The minimum terminal width and height.
-const LEAST: (u16, u16) = (30, 8);
+const SIZE_MIN: (u16, u16) = (30, 8);
 /// The minimum terminal height at which the bar charts are shown.
-const WITH_BARS: u16 = 18;
+const CHART_MIN_HEIGHT: u16 = 18;
 /// The number of lines that the bar charts occupy.
-const BARS: u16 = 3;
+const CHART_LINES: u16 = 3;
 /// The width of the label to the left of each bar chart.
-const LABEL: usize = 26;
+const LABEL_WIDTH: usize = 26;
 
 pub(super) fn draw(frame: &mut Frame, screen: &mut Screen) {
     widgets(frame, screen);
@@ -34,19 +34,23 @@ pub(super) fn draw(frame: &mut Frame, screen: &mut Screen) {
 
 fn widgets(frame: &mut Frame, screen: &mut Screen) {
     let area = frame.area();
-    if area.width < LEAST.0 || area.height < LEAST.1 {
-        let (width, height) = LEAST;
+    if area.width < SIZE_MIN.0 || area.height < SIZE_MIN.1 {
+        let (width, height) = SIZE_MIN;
         let text = format!("muster top needs a terminal of at least {width}×{height}; press q to quit");
         frame.render_widget(Paragraph::new(text).wrap(Wrap { trim: true }), area);
         return;
     }
-    let troubles = screen.troubles();
+    let problems = screen.problems();
     // Problems take up at most a quarter of the screen. If there are more, the last line shows how many are hidden.
-    let room = usize::from(area.height / 4).max(1);
-    let bars = if area.height >= WITH_BARS { BARS } else { 0 };
+    let capacity = usize::from(area.height / 4).max(1);
+    let bars = if area.height >= CHART_MIN_HEIGHT {
+        CHART_LINES
+    } else {
+        0
+    };
     let layout = Layout::vertical([
         Constraint::Length(1),
-        Constraint::Length(troubles.len().clamp(1, room) as u16),
+        Constraint::Length(problems.len().clamp(1, capacity) as u16),
         Constraint::Length(bars),
         Constraint::Length(1),
         Constraint::Min(2),
@@ -54,40 +58,40 @@ fn widgets(frame: &mut Frame, screen: &mut Screen) {
     ]);
     let [head, attention, throughput, tabs, table, foot] = layout.areas(area);
     frame.render_widget(header(screen), head);
-    let left = troubles.len().saturating_sub(room);
+    let hidden = problems.len().saturating_sub(capacity);
     let mut lines: Vec<Line> = Vec::new();
-    for trouble in troubles.iter().take(room) {
-        let color = if trouble.bad { Color::Red } else { Color::Yellow };
+    for problem in problems.iter().take(capacity) {
+        let color = if problem.severe { Color::Red } else { Color::Yellow };
         lines.push(Line::from(vec![
-            Span::styled(format!("{:<10} ", trouble.label), Style::new().fg(color).bold()),
-            Span::raw(trouble.text.clone()),
+            Span::styled(format!("{:<10} ", problem.label), Style::new().fg(color).bold()),
+            Span::raw(problem.text.clone()),
         ]));
     }
-    if left > 0
+    if hidden > 0
         && let Some(last) = lines.last_mut()
     {
-        *last = Line::from(format!("and {} more", left + 1)).yellow();
+        *last = Line::from(format!("and {} more", hidden + 1)).yellow();
     }
     if lines.is_empty() {
-        let calm = if screen.status.is_some() {
+        let placeholder = if screen.status.is_some() {
             "nothing needs attention in this tenant"
         } else {
             "loading …"
         };
-        lines.push(Line::from(calm).green());
+        lines.push(Line::from(placeholder).green());
     }
     frame.render_widget(Paragraph::new(lines), attention);
     if bars > 0 {
-        frame.render_widget(Paragraph::new(flow(screen, throughput.width)), throughput);
+        frame.render_widget(Paragraph::new(throughput_charts(screen, throughput.width)), throughput);
     }
     screen.lines = usize::from(table.height.saturating_sub(1)).max(1);
     if let Some(page) = &screen.page {
         draw_page(frame, page, tabs, table);
     } else {
-        frame.render_widget(names(screen), tabs);
+        frame.render_widget(tab_bar(screen), tabs);
         draw_table(frame, screen, table);
     }
-    let color = if screen.asked.is_some() || screen.silent.is_some() {
+    let color = if screen.pending_pause.is_some() || screen.failing_since.is_some() {
         Color::Yellow
     } else {
         Color::Reset
@@ -112,10 +116,10 @@ fn header(screen: &Screen) -> Line<'static> {
 }
 
 /// Returns bar charts of the last hour, with one bar per minute for as many minutes as fit.
-fn flow(screen: &Screen, width: u16) -> Vec<Line<'static>> {
+fn throughput_charts(screen: &Screen, width: u16) -> Vec<Line<'static>> {
     let points = &screen.stats.points;
-    let room = usize::from(width).saturating_sub(LABEL);
-    let shown = &points[points.len().saturating_sub(room)..];
+    let capacity = usize::from(width).saturating_sub(LABEL_WIDTH);
+    let shown = &points[points.len().saturating_sub(capacity)..];
     // Show the value of the last complete minute, because the current minute is partial.
     let last = points.len().checked_sub(2).map(|at| &points[at]);
     let line = |name: &str, of: fn(&StatsPoint) -> u64, show: fn(u64) -> String, color| {
@@ -140,7 +144,7 @@ fn flow(screen: &Screen, width: u16) -> Vec<Line<'static>> {
     ]
 }
 
-fn names(screen: &Screen) -> Line<'static> {
+fn tab_bar(screen: &Screen) -> Line<'static> {
     let mut spans = Vec::new();
     for (number, tab) in (1..).zip(Tab::ALL) {
         let mut name = format!(" {number} {} ", tab.name());
@@ -173,11 +177,11 @@ fn draw_table(frame: &mut Frame, screen: &Screen, area: Rect) {
             (*name).to_owned()
         }
     });
-    let chosen = screen.chosen();
+    let selected = screen.selected();
     // There can be many rows, so only the visible ones are drawn.
-    let first = chosen.saturating_sub(screen.lines.saturating_sub(1));
-    let seen = screen.items().iter().skip(first).take(screen.lines);
-    let rows = seen.map(|item| {
+    let first = selected.saturating_sub(screen.lines.saturating_sub(1));
+    let visible = screen.items().iter().skip(first).take(screen.lines);
+    let rows = visible.map(|item| {
         let row = Row::new(item.cells.iter().take(count).map(|cell| cell.text.clone()));
         if item.halted { row.yellow() } else { row }
     });
@@ -188,7 +192,7 @@ fn draw_table(frame: &mut Frame, screen: &Screen, area: Rect) {
     let table = Table::new(rows, widths)
         .header(Row::new(heads).add_modifier(Modifier::DIM))
         .row_highlight_style(Style::new().reversed());
-    let mut state = TableState::new().with_selected(Some(chosen - first));
+    let mut state = TableState::new().with_selected(Some(selected - first));
     frame.render_stateful_widget(table, area, &mut state);
 }
 

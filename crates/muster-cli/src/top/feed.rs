@@ -13,10 +13,10 @@ use tokio::time::Instant;
 /// The maximum number of jobs to fetch for the screen.
 pub(super) const JOBS_MAX: u32 = 200;
 /// The period that the bar charts cover.
-const SINCE: Duration = Duration::from_hours(1);
+const CHART_PERIOD: Duration = Duration::from_hours(1);
 /// The pause between two polls is at least this multiple of the last poll's duration, up to a maximum.
-const REST: u32 = 20;
-const REST_MAX: Duration = Duration::from_mins(1);
+const PAUSE_FACTOR: u32 = 20;
+const PAUSE_MAX: Duration = Duration::from_mins(1);
 
 /// The data that the feeds fetch, and the client for the selected tenant.
 #[derive(Clone)]
@@ -39,13 +39,13 @@ impl FeedQuery {
 }
 
 /// A response, or the error that prevented one.
-pub(super) type Got<T> = Result<T, Error>;
+pub(super) type Fetched<T> = Result<T, Error>;
 
 pub(super) enum Update {
     Live(Box<Live>),
-    Troubles(Box<Troubles>),
+    Problems(Box<Problems>),
     /// A message for the status line that reports the outcome of an action.
-    Said(String),
+    Message(String),
 }
 
 /// Data that any node can serve, even without a leader.
@@ -54,42 +54,42 @@ pub(super) struct Live {
     /// The queue that `jobs` was fetched for.
     pub(super) queue: Option<String>,
     pub(super) at: Instant,
-    pub(super) status: Got<ClusterStatus>,
-    pub(super) queues: Got<Vec<QueueInfo>>,
-    pub(super) jobs: Got<Vec<JobInfo>>,
-    pub(super) workers: Got<Vec<WorkerInfo>>,
-    pub(super) tenants: Got<Vec<TenantInfo>>,
-    pub(super) stats: Got<Stats>,
-    pub(super) job: Option<(JobId, Got<JobInfo>)>,
+    pub(super) status: Fetched<ClusterStatus>,
+    pub(super) queues: Fetched<Vec<QueueInfo>>,
+    pub(super) jobs: Fetched<Vec<JobInfo>>,
+    pub(super) workers: Fetched<Vec<WorkerInfo>>,
+    pub(super) tenants: Fetched<Vec<TenantInfo>>,
+    pub(super) stats: Fetched<Stats>,
+    pub(super) job: Option<(JobId, Fetched<JobInfo>)>,
 }
 
 /// Data that requires a leader.
-pub(super) struct Troubles {
+pub(super) struct Problems {
     pub(super) tenant: String,
-    pub(super) dead: Got<Vec<DeadGroup>>,
-    pub(super) unroutable: Got<Vec<(UnroutableJobs, Option<RoutingProblem>)>>,
-    pub(super) kinds: Got<Vec<KindInfo>>,
+    pub(super) dead: Fetched<Vec<DeadGroup>>,
+    pub(super) unroutable: Fetched<Vec<(UnroutableJobs, Option<RoutingProblem>)>>,
+    pub(super) kinds: Fetched<Vec<KindInfo>>,
 }
 
 /// Polls until the screen closes its channels. The next poll starts immediately if the query changes, and otherwise
 /// after a pause.
-pub(super) async fn follow(
-    mut wanted: watch::Receiver<FeedQuery>,
-    told: mpsc::Sender<Update>,
+pub(super) async fn poll(
+    mut query: watch::Receiver<FeedQuery>,
+    updates: mpsc::Sender<Update>,
     every: Duration,
-    look: impl AsyncFn(FeedQuery) -> (Update, bool),
+    fetch: impl AsyncFn(FeedQuery) -> (Update, bool),
 ) {
     loop {
-        let asked = wanted.borrow_and_update().clone();
-        let began = Instant::now();
-        let (update, answered) = look(asked).await;
-        let took = if answered { began.elapsed() } else { Duration::ZERO };
-        if told.send(update).await.is_err() {
+        let current_query = query.borrow_and_update().clone();
+        let started = Instant::now();
+        let (update, responded) = fetch(current_query).await;
+        let took = if responded { started.elapsed() } else { Duration::ZERO };
+        if updates.send(update).await.is_err() {
             return;
         }
         tokio::select! {
-            () = tokio::time::sleep(every.max((took * REST).min(REST_MAX))) => {}
-            changed = wanted.changed() => if changed.is_err() {
+            () = tokio::time::sleep(every.max((took * PAUSE_FACTOR).min(PAUSE_MAX))) => {}
+            changed = query.changed() => if changed.is_err() {
                 return;
             }
         }
@@ -98,7 +98,7 @@ pub(super) async fn follow(
 
 /// Returns the busiest tenants and the selected tenant, sorted by name. The list is limited because a cluster can have
 /// 100,000 tenants.
-async fn tenants(client: &Client) -> Got<Vec<TenantInfo>> {
+async fn tenants(client: &Client) -> Fetched<Vec<TenantInfo>> {
     const BUSIEST: u32 = 200;
     let mut tenants = client.stale().busiest_tenants(BUSIEST).await?.value;
     if tenants.iter().all(|tenant| tenant.name != client.tenant()) {
@@ -108,8 +108,8 @@ async fn tenants(client: &Client) -> Got<Vec<TenantInfo>> {
     Ok(tenants)
 }
 
-pub(super) async fn live(wanted: FeedQuery) -> (Update, bool) {
-    let FeedQuery { client, queue, job } = wanted;
+pub(super) async fn live(query: FeedQuery) -> (Update, bool) {
+    let FeedQuery { client, queue, job } = query;
     let running = vec![JobState::Running];
     let live = [
         running.clone(),
@@ -139,10 +139,10 @@ pub(super) async fn live(wanted: FeedQuery) -> (Update, bool) {
         stale.list(&filter),
         stale.workers(),
         tenants(&client),
-        stale.stats(SINCE, false),
+        stale.stats(CHART_PERIOD, false),
         page,
     );
-    let answered = status.is_ok();
+    let responded = status.is_ok();
     let live = Live {
         tenant: client.tenant().to_owned(),
         queue,
@@ -155,21 +155,21 @@ pub(super) async fn live(wanted: FeedQuery) -> (Update, bool) {
         stats: stats.map(|stale| stale.value),
         job,
     };
-    (Update::Live(Box::new(live)), answered)
+    (Update::Live(Box::new(live)), responded)
 }
 
-pub(super) async fn troubles(wanted: FeedQuery) -> (Update, bool) {
-    let client = wanted.client;
+pub(super) async fn problems(query: FeedQuery) -> (Update, bool) {
+    let client = query.client;
     let (dead, unroutable, kinds) =
         tokio::join!(client.dead_groups(), client.unroutable_with_routing(), client.kinds());
-    let answered = dead.is_ok();
-    let troubles = Troubles {
+    let responded = dead.is_ok();
+    let problems = Problems {
         tenant: client.tenant().to_owned(),
         dead: dead.map(|found| found.groups),
         unroutable,
         kinds,
     };
-    (Update::Troubles(Box::new(troubles)), answered)
+    (Update::Problems(Box::new(problems)), responded)
 }
 
 /// Pauses or resumes a queue and reports the outcome.

@@ -25,12 +25,12 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::input::global::{Access, Format, Global};
 use feed::{FeedQuery, Update};
-use screen::{Act, Screen};
+use screen::{Action, Screen};
 
 /// The timeout of a call unless `--timeout` is given. After a timeout, the screen continues to show the previous data.
-const PATIENCE: Duration = Duration::from_secs(3);
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval at which the input thread checks whether it should exit.
-const LOOK: Duration = Duration::from_millis(100);
+const INPUT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const ACTION: &str = "start the live view";
 
@@ -43,14 +43,14 @@ pub(crate) async fn run(access: &Access, global: &Global, every: Duration) -> Re
         let message = "standard input and output must be a terminal; in scripts, use `muster stats` or a list command such as `muster queue list`";
         return Err(Failure::usage(ACTION, message));
     }
-    let patience = global.timeout.unwrap_or(PATIENCE);
-    let client = access.client(patience)?;
+    let timeout = global.timeout.unwrap_or(CALL_TIMEOUT);
+    let client = access.client(timeout)?;
     let failed = |error: std::io::Error| Failure::local(ACTION, format!("terminal error: {error}"), exit::FAILED);
     let mut terminal = ratatui::try_init().map_err(failed)?;
     let client_of = |tenant: &str| {
         let mut access = access.clone();
         access.0.tenant = Some(tenant.to_owned());
-        access.client(patience).ok()
+        access.client(timeout).ok()
     };
     // The future is boxed because it contains the state of all calls of both feeds.
     let outcome = Box::pin(show(&mut terminal, client, every, client_of)).await;
@@ -66,51 +66,53 @@ async fn show(
     every: Duration,
     client_of: impl Fn(&str) -> Option<Client>,
 ) -> std::io::Result<()> {
-    let (told, mut updates) = mpsc::channel(8);
-    let (ask, wanted) = watch::channel(FeedQuery::new(client));
+    let (update_sender, mut updates) = mpsc::channel(8);
+    let (query_sender, query) = watch::channel(FeedQuery::new(client));
     let mut keys = Keys::listen();
     let feeds = async {
         tokio::join!(
-            feed::follow(wanted.clone(), told.clone(), every, feed::live),
-            feed::follow(wanted.clone(), told.clone(), every, feed::troubles),
+            feed::poll(query.clone(), update_sender.clone(), every, feed::live),
+            feed::poll(query.clone(), update_sender.clone(), every, feed::problems),
         )
     };
-    let mut screen = Screen::new(ask.borrow().client.tenant());
-    let shown = async {
+    let mut screen = Screen::new(query_sender.borrow().client.tenant());
+    let event_loop = async {
         loop {
             terminal.draw(|frame| draw::draw(frame, &mut screen))?;
-            let act = tokio::select! {
+            let action = tokio::select! {
                 Some(event) = keys.events.recv() => screen.event(&event?),
                 Some(update) = updates.recv() => {
-                    screen.take(update);
-                    Act::Nothing
+                    screen.apply(update);
+                    Action::Nothing
                 }
             };
-            match act {
-                Act::Nothing => {}
-                Act::Leave => return Ok(()),
-                Act::Look { queue, job } => ask.send_modify(|wanted| (wanted.queue, wanted.job) = (queue, job)),
-                Act::Enter(tenant) => {
+            match action {
+                Action::Nothing => {}
+                Action::Quit => return Ok(()),
+                Action::Fetch { queue, job } => {
+                    query_sender.send_modify(|query| (query.queue, query.job) = (queue, job))
+                }
+                Action::SwitchTenant(tenant) => {
                     if let Some(client) = client_of(&tenant) {
-                        screen.enter(&tenant);
-                        ask.send_replace(FeedQuery::new(client));
+                        screen.switch_tenant(&tenant);
+                        query_sender.send_replace(FeedQuery::new(client));
                     }
                 }
-                Act::Pause { queue, paused } => {
-                    let (client, told) = (ask.borrow().client.clone(), told.clone());
+                Action::Pause { queue, paused } => {
+                    let (client, update_sender) = (query_sender.borrow().client.clone(), update_sender.clone());
                     tokio::spawn(async move {
-                        let said = feed::pause(&client, &queue, paused).await;
+                        let message = feed::pause(&client, &queue, paused).await;
                         // The view may have been closed in the meantime.
-                        let _ = told.send(Update::Said(said)).await;
+                        let _ = update_sender.send(Update::Message(message)).await;
                     });
                     // Trigger a poll, so that the change is shown promptly.
-                    ask.send_modify(|_| ());
+                    query_sender.send_modify(|_| ());
                 }
             }
         }
     };
     tokio::select! {
-        outcome = shown => outcome,
+        outcome = event_loop => outcome,
         _ = feeds => Ok(()),
         () = muster_client::shutdown_signal() => Ok(()),
     }
@@ -119,17 +121,17 @@ async fn show(
 /// Terminal input events, read by a dedicated thread that exits when this value is dropped.
 struct Keys {
     events: mpsc::Receiver<std::io::Result<Event>>,
-    over: Arc<AtomicBool>,
+    stopped: Arc<AtomicBool>,
 }
 
 impl Keys {
     fn listen() -> Self {
         let (typed, events) = mpsc::channel(64);
-        let over = Arc::new(AtomicBool::new(false));
-        let stop = Arc::clone(&over);
+        let stopped = Arc::new(AtomicBool::new(false));
+        let stop = Arc::clone(&stopped);
         std::thread::spawn(move || {
             while !stop.load(Ordering::Relaxed) {
-                let event = match event::poll(LOOK) {
+                let event = match event::poll(INPUT_POLL_INTERVAL) {
                     Ok(false) => continue,
                     Ok(true) => event::read(),
                     Err(error) => Err(error),
@@ -140,12 +142,12 @@ impl Keys {
                 }
             }
         });
-        Self { events, over }
+        Self { events, stopped }
     }
 }
 
 impl Drop for Keys {
     fn drop(&mut self) {
-        self.over.store(true, Ordering::Relaxed);
+        self.stopped.store(true, Ordering::Relaxed);
     }
 }

@@ -68,7 +68,7 @@ impl Tab {
     }
 
     /// Returns the index of the default sort column.
-    pub(super) fn first_sort(self) -> usize {
+    pub(super) fn default_sort(self) -> usize {
         match self {
             Self::Queues | Self::Jobs | Self::Tenants => 2,
             Self::Workers => 1,
@@ -153,13 +153,13 @@ pub(super) fn queue(queue: &QueueInfo) -> Item {
 pub(super) fn job(job: &JobInfo, now: SystemTime) -> Item {
     let progress = job.progress.as_ref().filter(|progress| progress.total > 0);
     let percent = progress.map(|progress| progress.done.saturating_mul(100) / progress.total);
-    let began = job.started_at.filter(|_| job.state == muster_client::JobState::Running);
+    let started = job.started_at.filter(|_| job.state == muster_client::JobState::Running);
     Item {
         id: job.id.clone(),
         cells: vec![
             text(&job.kind),
             text(job.state.as_str()),
-            since(began.or(job.available_at), now),
+            since(started.or(job.available_at), now),
             Cell {
                 text: format!("{}/{}", job.attempts, job.max_attempts),
                 by: Some(job.attempts.into()),
@@ -194,7 +194,7 @@ pub(super) fn worker(worker: &WorkerInfo, now: SystemTime) -> Item {
 }
 
 /// Returns the number of a tenant's finished jobs, in all terminal states.
-pub(super) fn ended(tenant: &TenantInfo) -> u64 {
+pub(super) fn finished_jobs(tenant: &TenantInfo) -> u64 {
     let totals = &tenant.totals;
     totals.succeeded + totals.dead + totals.cancelled + totals.expired
 }

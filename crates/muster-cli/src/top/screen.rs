@@ -7,24 +7,24 @@ use muster_client::{ClusterStatus, JobId, JobInfo, Stats};
 use ratatui::crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use tokio::time::Instant;
 
-use super::attention::{self, Trouble};
-use super::feed::{Got, Live, Troubles, Update};
+use super::attention::{self, Problem};
+use super::feed::{Fetched, Live, Problems, Update};
 use super::rows::{self, Item, Tab};
 use crate::output::human;
 use crate::views::jobs;
 
 /// The action to take after a key press.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Act {
+pub(super) enum Action {
     Nothing,
-    Leave,
+    Quit,
     /// Fetch the jobs of a queue and the details of a job.
-    Look {
+    Fetch {
         queue: Option<String>,
         job: Option<JobId>,
     },
     /// Switch to another tenant.
-    Enter(String),
+    SwitchTenant(String),
     Pause {
         queue: String,
         paused: bool,
@@ -36,7 +36,7 @@ pub(super) enum Act {
 struct TablePosition {
     sort: usize,
     /// The id of the selected row, so that the selection follows the row when the order changes.
-    chosen: Option<String>,
+    selected: Option<String>,
 }
 
 /// The detail page of one job.
@@ -49,41 +49,41 @@ pub(super) struct Page {
 pub(super) struct Screen {
     pub(super) tenant: String,
     pub(super) tab: Tab,
-    places: [TablePosition; Tab::ALL.len()],
+    positions: [TablePosition; Tab::ALL.len()],
     /// The rows of each table, in the order of [`Tab::ALL`].
     items: [Vec<Item>; Tab::ALL.len()],
     /// The queue whose jobs are shown.
     pub(super) queue: Option<String>,
     pub(super) status: Option<ClusterStatus>,
     pub(super) stats: Stats,
-    nodes: Vec<Trouble>,
-    tenants: Vec<Trouble>,
-    dead: Vec<Trouble>,
-    stuck: Vec<Trouble>,
+    nodes: Vec<Problem>,
+    tenants: Vec<Problem>,
+    dead: Vec<Problem>,
+    unroutable: Vec<Problem>,
     queues: Vec<muster_client::QueueInfo>,
     kinds: Vec<muster_client::KindInfo>,
     pub(super) page: Option<Page>,
     /// The queue to pause or resume if the user confirms.
-    pub(super) asked: Option<(String, bool)>,
-    pub(super) said: String,
+    pub(super) pending_pause: Option<(String, bool)>,
+    pub(super) message: String,
     /// The time since which some requests have been failing, and the error.
-    pub(super) silent: Option<(Instant, String)>,
+    pub(super) failing_since: Option<(Instant, String)>,
     /// The time of the previous poll, and each tenant's count of finished jobs at that time.
-    ended: Option<(Instant, BTreeMap<String, u64>)>,
+    finished_counts: Option<(Instant, BTreeMap<String, u64>)>,
     /// The number of table rows that fitted on the screen in the last draw.
     pub(super) lines: usize,
 }
 
 impl Screen {
     pub(super) fn new(tenant: &str) -> Self {
-        let places = Tab::ALL.map(|tab| TablePosition {
-            sort: tab.first_sort(),
-            chosen: None,
+        let positions = Tab::ALL.map(|tab| TablePosition {
+            sort: tab.default_sort(),
+            selected: None,
         });
         Self {
             tenant: tenant.to_owned(),
             tab: Tab::Queues,
-            places,
+            positions,
             items: Default::default(),
             queue: None,
             status: None,
@@ -91,36 +91,36 @@ impl Screen {
             nodes: Vec::new(),
             tenants: Vec::new(),
             dead: Vec::new(),
-            stuck: Vec::new(),
+            unroutable: Vec::new(),
             queues: Vec::new(),
             kinds: Vec::new(),
             page: None,
-            asked: None,
-            said: String::new(),
-            silent: None,
-            ended: None,
+            pending_pause: None,
+            message: String::new(),
+            failing_since: None,
+            finished_counts: None,
             lines: 1,
         }
     }
 
     /// Resets the screen for another tenant.
-    pub(super) fn enter(&mut self, tenant: &str) {
-        let (status, ended) = (self.status.take(), self.ended.take());
+    pub(super) fn switch_tenant(&mut self, tenant: &str) {
+        let (status, finished_counts) = (self.status.take(), self.finished_counts.take());
         *self = Self::new(tenant);
-        (self.status, self.ended) = (status, ended);
+        (self.status, self.finished_counts) = (status, finished_counts);
     }
 
     /// Returns the problems that need attention, most severe first.
-    pub(super) fn troubles(&self) -> Vec<Trouble> {
+    pub(super) fn problems(&self) -> Vec<Problem> {
         let mut all = self.nodes.clone();
-        all.extend(self.tenants.iter().chain(&self.dead).chain(&self.stuck).cloned());
-        all.extend(attention::of_pauses(&self.queues, &self.kinds));
-        all.sort_by_key(|trouble| !trouble.bad);
+        all.extend(self.tenants.iter().chain(&self.dead).chain(&self.unroutable).cloned());
+        all.extend(attention::pause_problems(&self.queues, &self.kinds));
+        all.sort_by_key(|problem| !problem.severe);
         all
     }
 
     pub(super) fn sort(&self) -> usize {
-        self.places[self.tab as usize].sort
+        self.positions[self.tab as usize].sort
     }
 
     /// Returns the sorted rows of the current table.
@@ -130,70 +130,72 @@ impl Screen {
 
     /// Returns the index of the selected row. This is the first row unless the user has selected another that still
     /// exists.
-    pub(super) fn chosen(&self) -> usize {
-        let chosen = self.places[self.tab as usize].chosen.as_ref();
-        let at = self.items().iter().position(|item| Some(&item.id) == chosen);
+    pub(super) fn selected(&self) -> usize {
+        let selected = self.positions[self.tab as usize].selected.as_ref();
+        let at = self.items().iter().position(|item| Some(&item.id) == selected);
         at.unwrap_or_default()
     }
 
-    fn chosen_id(&self) -> Option<String> {
-        self.items().get(self.chosen()).map(|item| item.id.clone())
+    fn selected_id(&self) -> Option<String> {
+        self.items().get(self.selected()).map(|item| item.id.clone())
     }
 
-    fn put(&mut self, tab: Tab, mut items: Vec<Item>) {
-        let sort = self.places[tab as usize].sort;
+    fn set_rows(&mut self, tab: Tab, mut items: Vec<Item>) {
+        let sort = self.positions[tab as usize].sort;
         items.sort_by(|one, other| one.compare(other, sort));
         self.items[tab as usize] = items;
     }
 
-    pub(super) fn take(&mut self, update: Update) {
+    pub(super) fn apply(&mut self, update: Update) {
         match update {
             // Ignore late responses for a tenant that is no longer selected.
-            Update::Live(live) if live.tenant == self.tenant => self.take_live(*live),
-            Update::Troubles(troubles) if troubles.tenant == self.tenant => self.take_troubles(*troubles),
-            Update::Live(_) | Update::Troubles(_) => {}
-            Update::Said(said) => self.said = said,
+            Update::Live(live) if live.tenant == self.tenant => self.apply_live(*live),
+            Update::Problems(problems) if problems.tenant == self.tenant => self.apply_problems(*problems),
+            Update::Live(_) | Update::Problems(_) => {}
+            Update::Message(message) => self.message = message,
         }
     }
 
-    fn take_live(&mut self, live: Live) {
+    fn apply_live(&mut self, live: Live) {
         let (now, mut failed) = (SystemTime::now(), None);
-        if let Some(status) = kept(live.status, &mut failed) {
-            self.nodes = attention::of_nodes(&status);
+        if let Some(status) = value_or_record_error(live.status, &mut failed) {
+            self.nodes = attention::node_problems(&status);
             self.status = Some(status);
         }
-        if let Some(queues) = kept(live.queues, &mut failed) {
-            self.put(Tab::Queues, queues.iter().map(rows::queue).collect());
+        if let Some(queues) = value_or_record_error(live.queues, &mut failed) {
+            self.set_rows(Tab::Queues, queues.iter().map(rows::queue).collect());
             self.queues = queues;
         }
-        if let Some(jobs) = kept(live.jobs, &mut failed).filter(|_| live.queue == self.queue) {
-            self.put(Tab::Jobs, jobs.iter().map(|job| rows::job(job, now)).collect());
+        if let Some(jobs) = value_or_record_error(live.jobs, &mut failed).filter(|_| live.queue == self.queue) {
+            self.set_rows(Tab::Jobs, jobs.iter().map(|job| rows::job(job, now)).collect());
         }
-        if let Some(workers) = kept(live.workers, &mut failed) {
-            self.put(
+        if let Some(workers) = value_or_record_error(live.workers, &mut failed) {
+            self.set_rows(
                 Tab::Workers,
                 workers.iter().map(|worker| rows::worker(worker, now)).collect(),
             );
         }
-        if let Some(tenants) = kept(live.tenants, &mut failed) {
-            self.tenants = attention::of_tenants(&tenants, &self.tenant);
-            let ended = tenants.iter().map(|tenant| (tenant.name.clone(), rows::ended(tenant)));
-            let ended: BTreeMap<String, u64> = ended.collect();
-            let before = self.ended.take();
+        if let Some(tenants) = value_or_record_error(live.tenants, &mut failed) {
+            self.tenants = attention::tenant_problems(&tenants, &self.tenant);
+            let finished_counts = tenants
+                .iter()
+                .map(|tenant| (tenant.name.clone(), rows::finished_jobs(tenant)));
+            let finished_counts: BTreeMap<String, u64> = finished_counts.collect();
+            let before = self.finished_counts.take();
             let per_second = |name: &str| {
                 let (at, before) = before.as_ref()?;
                 let millis = live.at.duration_since(*at).as_millis().max(1);
-                let more = ended.get(name)?.saturating_sub(*before.get(name)?);
+                let more = finished_counts.get(name)?.saturating_sub(*before.get(name)?);
                 u64::try_from(u128::from(more) * 10_000 / millis).ok()
             };
             let items = tenants
                 .iter()
                 .map(|tenant| rows::tenant(tenant, per_second(&tenant.name)));
             let items = items.collect();
-            self.put(Tab::Tenants, items);
-            self.ended = Some((live.at, ended));
+            self.set_rows(Tab::Tenants, items);
+            self.finished_counts = Some((live.at, finished_counts));
         }
-        if let Some(stats) = kept(live.stats, &mut failed) {
+        if let Some(stats) = value_or_record_error(live.stats, &mut failed) {
             self.stats = stats;
         }
         if let (Some(page), Some((job, found))) = (&mut self.page, live.job)
@@ -201,43 +203,43 @@ impl Screen {
         {
             page.text = found.map_or_else(|error| error.to_string(), |job: JobInfo| jobs::page(&job, now));
         }
-        self.silent = failed.map(|why| (self.silent.take().map_or(live.at, |(since, _)| since), why));
+        self.failing_since = failed.map(|why| (self.failing_since.take().map_or(live.at, |(since, _)| since), why));
     }
 
-    fn take_troubles(&mut self, troubles: Troubles) {
+    fn apply_problems(&mut self, problems: Problems) {
         // On an error, keep the previous data. The other feed reports the failure.
         let mut failed = None;
-        if let Some(groups) = kept(troubles.dead, &mut failed) {
-            self.dead = attention::of_dead(&groups).collect();
+        if let Some(groups) = value_or_record_error(problems.dead, &mut failed) {
+            self.dead = attention::dead_job_problems(&groups).collect();
         }
-        if let Some(groups) = kept(troubles.unroutable, &mut failed) {
-            self.stuck = attention::of_unroutable(&groups).collect();
+        if let Some(groups) = value_or_record_error(problems.unroutable, &mut failed) {
+            self.unroutable = attention::unroutable_problems(&groups).collect();
         }
-        if let Some(kinds) = kept(troubles.kinds, &mut failed) {
+        if let Some(kinds) = value_or_record_error(problems.kinds, &mut failed) {
             self.kinds = kinds;
         }
     }
 
-    pub(super) fn event(&mut self, event: &Event) -> Act {
+    pub(super) fn event(&mut self, event: &Event) -> Action {
         match event {
             Event::Key(key) if key.kind != KeyEventKind::Release => self.key(*key),
-            _ => Act::Nothing,
+            _ => Action::Nothing,
         }
     }
 
-    fn key(&mut self, key: KeyEvent) -> Act {
-        self.said.clear();
+    fn key(&mut self, key: KeyEvent) -> Action {
+        self.message.clear();
         if key.modifiers.contains(KeyModifiers::CONTROL) {
             return if key.code == KeyCode::Char('c') {
-                Act::Leave
+                Action::Quit
             } else {
-                Act::Nothing
+                Action::Nothing
             };
         }
-        if let Some((queue, paused)) = self.asked.take() {
+        if let Some((queue, paused)) = self.pending_pause.take() {
             return match key.code {
-                KeyCode::Char('y') => Act::Pause { queue, paused },
-                _ => Act::Nothing,
+                KeyCode::Char('y') => Action::Pause { queue, paused },
+                _ => Action::Nothing,
             };
         }
         if self.page.is_some() {
@@ -245,35 +247,35 @@ impl Screen {
         }
         match key.code {
             KeyCode::Esc if self.queue.is_some() => return self.show_jobs_of(None),
-            KeyCode::Esc | KeyCode::Char('q') => return Act::Leave,
-            KeyCode::Tab | KeyCode::Right => self.turn(1),
-            KeyCode::BackTab | KeyCode::Left => self.turn(Tab::ALL.len() - 1),
+            KeyCode::Esc | KeyCode::Char('q') => return Action::Quit,
+            KeyCode::Tab | KeyCode::Right => self.cycle_tab(1),
+            KeyCode::BackTab | KeyCode::Left => self.cycle_tab(Tab::ALL.len() - 1),
             KeyCode::Char(digit @ '1'..='4') => self.tab = Tab::ALL[digit as usize - '1' as usize],
-            KeyCode::Down | KeyCode::Char('j') => self.choose(self.chosen() + 1),
-            KeyCode::Up | KeyCode::Char('k') => self.choose(self.chosen().saturating_sub(1)),
-            KeyCode::PageDown => self.choose(self.chosen() + self.lines),
-            KeyCode::PageUp => self.choose(self.chosen().saturating_sub(self.lines)),
-            KeyCode::Home => self.choose(0),
-            KeyCode::End => self.choose(usize::MAX),
+            KeyCode::Down | KeyCode::Char('j') => self.select(self.selected() + 1),
+            KeyCode::Up | KeyCode::Char('k') => self.select(self.selected().saturating_sub(1)),
+            KeyCode::PageDown => self.select(self.selected() + self.lines),
+            KeyCode::PageUp => self.select(self.selected().saturating_sub(self.lines)),
+            KeyCode::Home => self.select(0),
+            KeyCode::End => self.select(usize::MAX),
             KeyCode::Char('s') => self.sort_by(1),
             KeyCode::Char('S') => self.sort_by(self.tab.columns().len() - 1),
-            KeyCode::Char('p') if self.tab == Tab::Queues => self.ask(),
+            KeyCode::Char('p') if self.tab == Tab::Queues => self.confirm_pause(),
             KeyCode::Enter => return self.open(),
             _ => {}
         }
-        Act::Nothing
+        Action::Nothing
     }
 
-    fn key_on_page(&mut self, code: KeyCode) -> Act {
+    fn key_on_page(&mut self, code: KeyCode) -> Action {
         let Some(page) = &mut self.page else {
-            return Act::Nothing;
+            return Action::Nothing;
         };
         let last = u16::try_from(page.text.lines().count().saturating_sub(1)).unwrap_or(u16::MAX);
         let step = u16::try_from(self.lines).unwrap_or(u16::MAX);
         let to = match code {
             KeyCode::Esc | KeyCode::Char('q') | KeyCode::Enter => {
                 self.page = None;
-                return self.look();
+                return self.fetch_action();
             }
             KeyCode::Down | KeyCode::Char('j') => page.scrolled.saturating_add(1),
             KeyCode::Up | KeyCode::Char('k') => page.scrolled.saturating_sub(1),
@@ -281,66 +283,66 @@ impl Screen {
             KeyCode::PageUp => page.scrolled.saturating_sub(step),
             KeyCode::Home => 0,
             KeyCode::End => last,
-            _ => return Act::Nothing,
+            _ => return Action::Nothing,
         };
         page.scrolled = to.min(last);
-        Act::Nothing
+        Action::Nothing
     }
 
-    fn turn(&mut self, by: usize) {
+    fn cycle_tab(&mut self, by: usize) {
         self.tab = Tab::ALL[(self.tab as usize + by) % Tab::ALL.len()];
     }
 
-    fn choose(&mut self, line: usize) {
+    fn select(&mut self, line: usize) {
         let last = self.items().len().saturating_sub(1);
-        let chosen = self.items().get(line.min(last)).map(|item| item.id.clone());
-        self.places[self.tab as usize].chosen = chosen;
+        let selected = self.items().get(line.min(last)).map(|item| item.id.clone());
+        self.positions[self.tab as usize].selected = selected;
     }
 
     fn sort_by(&mut self, further: usize) {
-        let place = &mut self.places[self.tab as usize];
-        place.sort = (place.sort + further) % self.tab.columns().len();
+        let position = &mut self.positions[self.tab as usize];
+        position.sort = (position.sort + further) % self.tab.columns().len();
         let items = std::mem::take(&mut self.items[self.tab as usize]);
-        self.put(self.tab, items);
+        self.set_rows(self.tab, items);
     }
 
-    fn ask(&mut self) {
-        if let Some(item) = self.items().get(self.chosen()) {
-            self.asked = Some((item.id.clone(), !item.halted));
+    fn confirm_pause(&mut self) {
+        if let Some(item) = self.items().get(self.selected()) {
+            self.pending_pause = Some((item.id.clone(), !item.halted));
         }
     }
 
-    fn open(&mut self) -> Act {
-        let Some(id) = self.chosen_id() else {
-            return Act::Nothing;
+    fn open(&mut self) -> Action {
+        let Some(id) = self.selected_id() else {
+            return Action::Nothing;
         };
         match self.tab {
             Tab::Queues => self.show_jobs_of(Some(id)),
             Tab::Jobs => {
                 let Ok(job) = id.parse::<JobId>() else {
-                    return Act::Nothing;
+                    return Action::Nothing;
                 };
                 self.page = Some(Page {
                     job,
                     text: "Loading …".to_owned(),
                     scrolled: 0,
                 });
-                self.look()
+                self.fetch_action()
             }
-            Tab::Workers => Act::Nothing,
-            Tab::Tenants => Act::Enter(id),
+            Tab::Workers => Action::Nothing,
+            Tab::Tenants => Action::SwitchTenant(id),
         }
     }
 
-    fn show_jobs_of(&mut self, queue: Option<String>) -> Act {
+    fn show_jobs_of(&mut self, queue: Option<String>) -> Action {
         self.tab = if queue.is_some() { Tab::Jobs } else { Tab::Queues };
         self.queue = queue;
         self.items[Tab::Jobs as usize].clear();
-        self.look()
+        self.fetch_action()
     }
 
-    fn look(&self) -> Act {
-        Act::Look {
+    fn fetch_action(&self) -> Action {
+        Action::Fetch {
             queue: self.queue.clone(),
             job: self.page.as_ref().map(|page| page.job),
         }
@@ -348,14 +350,14 @@ impl Screen {
 
     /// Returns the text of the status line.
     pub(super) fn footer(&self) -> String {
-        if let Some((queue, paused)) = &self.asked {
+        if let Some((queue, paused)) = &self.pending_pause {
             let what = if *paused { "Pause" } else { "Resume" };
             return format!("{what} queue {queue}? Press y to confirm or any other key to cancel");
         }
-        if !self.said.is_empty() {
-            return self.said.clone();
+        if !self.message.is_empty() {
+            return self.message.clone();
         }
-        if let Some((since, why)) = &self.silent {
+        if let Some((since, why)) = &self.failing_since {
             return format!("some data is {} old: {why}", human::duration(since.elapsed()));
         }
         let keys = match (&self.page, self.tab) {
@@ -371,8 +373,8 @@ impl Screen {
 
 /// Returns the value of a successful response. Otherwise records the error in `failed`, unless it already holds an
 /// earlier one.
-fn kept<T>(answer: Got<T>, failed: &mut Option<String>) -> Option<T> {
-    match answer {
+fn value_or_record_error<T>(response: Fetched<T>, failed: &mut Option<String>) -> Option<T> {
+    match response {
         Ok(value) => Some(value),
         Err(error) => {
             failed.get_or_insert_with(|| error.to_string());

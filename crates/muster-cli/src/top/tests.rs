@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::draw::draw;
 use super::feed::{Live, Update};
-use super::screen::{Act, Screen};
+use super::screen::{Action, Screen};
 
 fn queue(name: &str, available: u64, paused: bool) -> QueueInfo {
     QueueInfo {
@@ -49,18 +49,18 @@ fn live(queues: Vec<QueueInfo>) -> Live {
     }
 }
 
-fn shown() -> Screen {
+fn screen_with_queues() -> Screen {
     let mut screen = Screen::new("shop");
     let queues = vec![queue("mail", 3, false), queue("video", 7, false), queue("old", 1, true)];
-    screen.take(Update::Live(Box::new(live(queues))));
+    screen.apply(Update::Live(Box::new(live(queues))));
     screen
 }
 
-fn press(screen: &mut Screen, code: KeyCode) -> Act {
+fn press(screen: &mut Screen, code: KeyCode) -> Action {
     screen.event(&Event::Key(KeyEvent::new(code, KeyModifiers::NONE)))
 }
 
-fn drawn(screen: &mut Screen, width: u16, height: u16) -> String {
+fn render(screen: &mut Screen, width: u16, height: u16) -> String {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
     terminal.draw(|frame| draw(frame, screen)).unwrap();
     terminal.backend().to_string()
@@ -68,20 +68,20 @@ fn drawn(screen: &mut Screen, width: u16, height: u16) -> String {
 
 #[test]
 fn busiest_queue_sorts_first_and_selection_follows_row() {
-    let mut screen = shown();
+    let mut screen = screen_with_queues();
     let ids = |screen: &Screen| screen.items().iter().map(|item| item.id.clone()).collect::<Vec<_>>();
     assert_eq!(ids(&screen), ["video", "mail", "old"]);
     press(&mut screen, KeyCode::Down);
     let queues = vec![queue("mail", 9, false), queue("video", 7, false)];
-    screen.take(Update::Live(Box::new(live(queues))));
+    screen.apply(Update::Live(Box::new(live(queues))));
     assert_eq!(
-        (ids(&screen), screen.chosen()),
+        (ids(&screen), screen.selected()),
         (vec!["mail".to_owned(), "video".to_owned()], 0)
     );
     // Move the sort back to the first column, which is the name.
     press(&mut screen, KeyCode::Char('S'));
     press(&mut screen, KeyCode::Char('S'));
-    screen.take(Update::Live(Box::new(live(vec![
+    screen.apply(Update::Live(Box::new(live(vec![
         queue("z", 9, false),
         queue("a", 7, false),
     ]))));
@@ -98,24 +98,24 @@ fn suspended_tenant_needs_attention() {
     };
     let mut update = live(Vec::new());
     update.tenants = Ok(vec![tenant]);
-    screen.take(Update::Live(Box::new(update)));
-    assert_eq!(screen.troubles()[0].text, "tenant shop: unpaid");
+    screen.apply(Update::Live(Box::new(update)));
+    assert_eq!(screen.problems()[0].text, "tenant shop: unpaid");
 }
 
 #[test]
 fn pausing_queue_requires_confirmation() {
-    let mut screen = shown();
+    let mut screen = screen_with_queues();
     press(&mut screen, KeyCode::Char('p'));
-    assert!(drawn(&mut screen, 80, 24).contains("Pause queue video?"));
-    assert_eq!(press(&mut screen, KeyCode::Enter), Act::Nothing);
+    assert!(render(&mut screen, 80, 24).contains("Pause queue video?"));
+    assert_eq!(press(&mut screen, KeyCode::Enter), Action::Nothing);
     assert_eq!(
         press(&mut screen, KeyCode::Char('y')),
-        Act::Nothing,
+        Action::Nothing,
         "nobody asked any more"
     );
     press(&mut screen, KeyCode::End);
     press(&mut screen, KeyCode::Char('p'));
-    let resume = Act::Pause {
+    let resume = Action::Pause {
         queue: "old".to_owned(),
         paused: false,
     };
@@ -124,8 +124,8 @@ fn pausing_queue_requires_confirmation() {
 
 #[test]
 fn keys_navigate_to_job_and_back() {
-    let mut screen = shown();
-    let of_queue = |job| Act::Look {
+    let mut screen = screen_with_queues();
+    let of_queue = |job| Action::Fetch {
         queue: Some("video".to_owned()),
         job,
     };
@@ -134,16 +134,16 @@ fn keys_navigate_to_job_and_back() {
     let mut update = live(Vec::new());
     update.queue = Some("video".to_owned());
     update.jobs = Ok(vec![job(id)]);
-    screen.take(Update::Live(Box::new(update)));
+    screen.apply(Update::Live(Box::new(update)));
     assert_eq!(press(&mut screen, KeyCode::Enter), of_queue(Some(id)));
     let mut update = live(Vec::new());
     update.job = Some((id, Ok(job(id))));
-    screen.take(Update::Live(Box::new(update)));
-    assert!(drawn(&mut screen, 80, 24).contains("encode (version 1)"));
+    screen.apply(Update::Live(Box::new(update)));
+    assert!(render(&mut screen, 80, 24).contains("encode (version 1)"));
     assert_eq!(press(&mut screen, KeyCode::Esc), of_queue(None));
-    let all = Act::Look { queue: None, job: None };
+    let all = Action::Fetch { queue: None, job: None };
     assert_eq!(press(&mut screen, KeyCode::Esc), all);
-    assert_eq!(press(&mut screen, KeyCode::Esc), Act::Leave);
+    assert_eq!(press(&mut screen, KeyCode::Esc), Action::Quit);
 }
 
 fn job(id: JobId) -> JobInfo {
@@ -157,22 +157,22 @@ fn job(id: JobId) -> JobInfo {
 
 #[test]
 fn draws_at_all_terminal_sizes() {
-    let mut screen = shown();
+    let mut screen = screen_with_queues();
     let mut stats = Stats::default();
     let mut point = StatsPoint::default();
     (point.succeeded, point.longest_wait) = (1_234, Some(Duration::from_secs(90)));
     stats.points = vec![point; 61];
     let mut update = live(vec![queue("mail", 3, true)]);
     (update.stats, update.tenants) = (Ok(stats), Ok(vec![TenantInfo::default()]));
-    screen.take(Update::Live(Box::new(update)));
+    screen.apply(Update::Live(Box::new(update)));
     for (width, height) in [(1, 1), (30, 8), (31, 9), (80, 24), (300, 100)] {
         for _ in 0..4 {
-            let text = drawn(&mut screen, width, height);
+            let text = render(&mut screen, width, height);
             assert!(width < 30 || text.contains("tenant shop"), "{text}");
             press(&mut screen, KeyCode::Tab);
         }
     }
-    let text = drawn(&mut screen, 80, 24);
+    let text = render(&mut screen, 80, 24);
     for part in [
         "paused",
         "queue mail, 3 job(s) waiting",
@@ -183,19 +183,19 @@ fn draws_at_all_terminal_sizes() {
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
-    assert!(!drawn(&mut screen, 40, 10).contains("NO WORKER"));
+    assert!(!render(&mut screen, 40, 10).contains("NO WORKER"));
 }
 
 #[test]
 fn failed_poll_keeps_previous_data() {
-    let mut screen = shown();
+    let mut screen = screen_with_queues();
     let mut update = live(Vec::new());
     (update.tenant, update.queues) = ("another".to_owned(), missing());
-    screen.take(Update::Live(Box::new(update)));
+    screen.apply(Update::Live(Box::new(update)));
     assert_eq!(screen.items().len(), 3, "it was about another tenant");
     let mut update = live(Vec::new());
     update.queues = missing();
-    screen.take(Update::Live(Box::new(update)));
-    let text = drawn(&mut screen, 90, 24);
+    screen.apply(Update::Live(Box::new(update)));
+    let text = render(&mut screen, 90, 24);
     assert!(text.contains("video") && text.contains("not asked for"), "{text}");
 }

@@ -60,7 +60,7 @@ pub(crate) fn unroutable_row((group, problem): &(UnroutableJobs, Option<RoutingP
         human::duration(group.oldest_wait),
         match (
             problem.as_ref().map(RoutingProblem::cause),
-            explain::lacking(&group.workers),
+            explain::unmet_requirement(&group.workers),
         ) {
             (Some(Cause::OtherQueues), _) => "queue",
             (Some(_), _) => "build",

@@ -97,13 +97,13 @@ pub(crate) fn line(limit: &Limit) -> String {
 /// Returns one line for each other rule that matches some of the same names as `limit`, stating which of the two
 /// applies to those names. Of the rules that match a name, only the rule with the most specific tenant pattern applies,
 /// and the most specific name pattern breaks ties.
-pub(crate) fn beside<'a>(limit: &Limit, rules: impl Iterator<Item = &'a Limit>) -> Vec<String> {
+pub(crate) fn overlaps<'a>(limit: &Limit, rules: impl Iterator<Item = &'a Limit>) -> Vec<String> {
     let own = &limit.selector;
-    let rank = |selector: &LimitSelector| [&selector.tenants, &selector.names].map(|pattern| specific(pattern));
-    let (mut before, mut behind) = (Vec::new(), Vec::new());
+    let rank = |selector: &LimitSelector| [&selector.tenants, &selector.names].map(|pattern| specificity(pattern));
+    let (mut more_specific, mut less_specific) = (Vec::new(), Vec::new());
     for rule in rules.filter(|rule| rule.selector.level == own.level && rule.selector != *own) {
-        let tenants = common(&own.tenants, &rule.selector.tenants);
-        let Some((tenants, names)) = tenants.zip(common(&own.names, &rule.selector.names)) else {
+        let tenants = intersection(&own.tenants, &rule.selector.tenants);
+        let Some((tenants, names)) = tenants.zip(intersection(&own.names, &rule.selector.names)) else {
             continue;
         };
         let both = selector(&LimitSelector {
@@ -112,19 +112,19 @@ pub(crate) fn beside<'a>(limit: &Limit, rules: impl Iterator<Item = &'a Limit>) 
             names: names.to_owned(),
         });
         if rank(&rule.selector) > rank(own) {
-            before.push(format!(
+            more_specific.push(format!(
                 "does not apply to {both}: rule {} is more specific",
                 line(rule)
             ));
         } else {
-            behind.push(format!(
+            less_specific.push(format!(
                 "applies to {both} in place of the less specific rule {}",
                 line(rule)
             ));
         }
     }
-    let mut lines = before;
-    lines.append(&mut behind);
+    let mut lines = more_specific;
+    lines.append(&mut less_specific);
     let more = lines.len().saturating_sub(RULES_SHOWN);
     if more > 0 {
         lines.truncate(RULES_SHOWN);
@@ -138,13 +138,13 @@ pub(crate) fn beside<'a>(limit: &Limit, rules: impl Iterator<Item = &'a Limit>) 
 
 /// Returns a key that orders patterns by specificity: an exact name is more specific than a prefix, and a longer prefix
 /// is more specific than a shorter one.
-fn specific(pattern: &str) -> (bool, usize) {
+fn specificity(pattern: &str) -> (bool, usize) {
     (!pattern.ends_with('*'), pattern.len())
 }
 
 /// Returns the intersection of two patterns, which is always the narrower of the two, or `None` if they do not overlap.
-fn common<'p>(one: &'p str, other: &'p str) -> Option<&'p str> {
-    let (narrow, wide) = if specific(one) > specific(other) {
+fn intersection<'p>(one: &'p str, other: &'p str) -> Option<&'p str> {
+    let (narrow, wide) = if specificity(one) > specificity(other) {
         (one, other)
     } else {
         (other, one)
@@ -322,7 +322,7 @@ mod tests {
         let rule = |tenants: &str, names: &str, jobs| {
             Limit::new(LimitSelector::new(LimitLevel::Key, names).of_tenants(tenants)).concurrency(jobs)
         };
-        let book = [
+        let existing = [
             rule("default", "*", 1),
             rule("*", "*", 2),
             rule("*", "stripe:acct_7", 3),
@@ -330,7 +330,7 @@ mod tests {
             rule("*", "stripe:*", 5),
         ];
         assert_eq!(
-            beside(&rule("*", "stripe:*", 9), book.iter()),
+            overlaps(&rule("*", "stripe:*", 9), existing.iter()),
             [
                 "does not apply to key stripe:* of default: rule key * of default: 1 at once is more specific",
                 "does not apply to key stripe:acct_7 of *: rule key stripe:acct_7 of *: 3 at once is more specific",
@@ -338,7 +338,7 @@ mod tests {
             ]
         );
         assert_eq!(
-            beside(&rule("acme", "s3:eu", 9), book.iter()),
+            overlaps(&rule("acme", "s3:eu", 9), existing.iter()),
             [
                 "applies to key s3:eu of acme in place of the less specific rule key * of *: 2 at once",
                 "applies to key s3:eu of acme in place of the less specific rule key s3:* of acme*: 4 at once",
@@ -346,9 +346,9 @@ mod tests {
         );
         let mut other = rule("*", "*", 1);
         other.selector.level = LimitLevel::Kind;
-        assert!(beside(&other, book.iter()).is_empty());
+        assert!(overlaps(&other, existing.iter()).is_empty());
         let many: Vec<_> = (0..7).map(|number| rule("*", &format!("a{number}"), 1)).collect();
-        let lines = beside(&rule("*", "a*", 9), many.iter());
+        let lines = overlaps(&rule("*", "a*", 9), many.iter());
         assert_eq!((lines.len(), &lines[5][..6]), (6, "2 more"));
     }
 

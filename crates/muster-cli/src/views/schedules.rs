@@ -86,13 +86,13 @@ pub(crate) fn page(schedule: &ScheduleInfo, now: SystemTime) -> String {
         (schedule.waiting > 0).then(|| human::count(schedule.waiting.into())),
     );
     for tick in &schedule.ticks {
-        line("tick", Some(told(tick)));
+        line("tick", Some(describe_tick(tick)));
     }
     page.trim_end().to_owned()
 }
 
 /// Describes the outcome of a tick, including the reason if it did not run.
-fn told(tick: &TickInfo) -> String {
+fn describe_tick(tick: &TickInfo) -> String {
     let text = |at: Option<SystemTime>| at.and_then(json::rfc3339).unwrap_or_default();
     let when = if tick.instant == tick.last {
         text(tick.instant)
@@ -111,7 +111,7 @@ fn told(tick: &TickInfo) -> String {
         "refused" => format!("rejected: {}", tick.reason),
         other => other.to_owned(),
     };
-    let asked = if tick.cause == "tick" {
+    let cause = if tick.cause == "tick" {
         String::new()
     } else {
         format!(" ({})", tick.cause)
@@ -121,5 +121,5 @@ fn told(tick: &TickInfo) -> String {
     } else {
         String::new()
     };
-    format!("{when}{asked}  {outcome}{times}")
+    format!("{when}{cause}  {outcome}{times}")
 }

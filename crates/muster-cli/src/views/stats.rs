@@ -46,15 +46,15 @@ pub(crate) fn bars(values: &[u64]) -> String {
 struct Line {
     name: &'static str,
     values: Vec<u64>,
-    joined: fn(&[u64]) -> u64,
+    merge: fn(&[u64]) -> u64,
     show: fn(u64) -> String,
 }
 
-pub(crate) fn page(stats: &Stats, whose: &str) -> String {
+pub(crate) fn page(stats: &Stats, scope: &str) -> String {
     let sum = |name, of: fn(&StatsPoint) -> u64| Line {
         name,
         values: stats.points.iter().map(of).collect(),
-        joined: |values| values.iter().sum(),
+        merge: |values| values.iter().sum(),
         show: human::count,
     };
     let longest = Line {
@@ -64,7 +64,7 @@ pub(crate) fn page(stats: &Stats, whose: &str) -> String {
             .iter()
             .map(|point| point.longest_wait.map_or(0, json::millis))
             .collect(),
-        joined: |values| values.iter().copied().max().unwrap_or_default(),
+        merge: |values| values.iter().copied().max().unwrap_or_default(),
         show: |ms| human::duration(Duration::from_millis(ms)),
     };
     let lines = [
@@ -77,17 +77,17 @@ pub(crate) fn page(stats: &Stats, whose: &str) -> String {
         sum("expired", |point| point.expired),
         longest,
     ];
-    let together = stats.points.len().div_ceil(WIDTH).max(1);
-    let bar = stats.step * together as u32;
-    let mut page = format!("{whose}: {} per bar", human::duration(bar));
-    let begun = stats.points.first().and_then(|point| point.from);
-    if let Some(length) = begun.and_then(|from| SystemTime::now().duration_since(from).ok()) {
+    let steps_per_bar = stats.points.len().div_ceil(WIDTH).max(1);
+    let bar = stats.step * steps_per_bar as u32;
+    let mut page = format!("{scope}: {} per bar", human::duration(bar));
+    let start = stats.points.first().and_then(|point| point.from);
+    if let Some(length) = start.and_then(|from| SystemTime::now().duration_since(from).ok()) {
         let _ = write!(page, ", starting {} ago", human::duration(length));
     }
     page.push('\n');
     for line in lines {
-        let bars_of: Vec<u64> = line.values.chunks(together).map(line.joined).collect();
-        let total = (line.show)((line.joined)(&line.values));
+        let bars_of: Vec<u64> = line.values.chunks(steps_per_bar).map(line.merge).collect();
+        let total = (line.show)((line.merge)(&line.values));
         let _ = write!(page, "\n{:<12} {total:>10}  {}", line.name, bars(&bars_of));
         page.truncate(page.trim_end_matches(' ').len());
     }

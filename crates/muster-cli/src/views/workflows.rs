@@ -22,13 +22,13 @@ pub(crate) fn row(workflow: &WorkflowInfo, now: SystemTime) -> Vec<String> {
         human::shorten(&workflow.name, 40),
         workflow.state.as_str().to_owned(),
         human::count(workflow.jobs.into()),
-        human::count(ended(workflow).into()),
+        human::count(finished_jobs(workflow).into()),
         human::count((workflow.dead + workflow.expired).into()),
         human::relative(workflow.created_at, now),
     ]
 }
 
-fn ended(workflow: &WorkflowInfo) -> u32 {
+fn finished_jobs(workflow: &WorkflowInfo) -> u32 {
     workflow.succeeded + workflow.dead + workflow.cancelled + workflow.expired + workflow.skipped
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn page(workflow: &WorkflowInfo, now: SystemTime) -> String {
         ("expired", workflow.expired),
         ("cancelled", workflow.cancelled),
         ("skipped", workflow.skipped),
-        ("unfinished", workflow.jobs - ended(workflow)),
+        ("unfinished", workflow.jobs - finished_jobs(workflow)),
     ];
     let counts = counts.iter().filter(|(_, count)| *count > 0);
     let counts: Vec<String> = counts
@@ -70,7 +70,7 @@ pub(crate) fn page(workflow: &WorkflowInfo, now: SystemTime) -> String {
 /// Draws the jobs as a tree, with each job under the last of its parents. Its other parents are listed on the job's
 /// line.
 fn graph(members: &[MemberJob]) -> String {
-    let place: HashMap<&str, usize> = members
+    let index_of: HashMap<&str, usize> = members
         .iter()
         .zip(0..)
         .map(|(job, at)| (job.name.as_str(), at))
@@ -79,7 +79,7 @@ fn graph(members: &[MemberJob]) -> String {
     let mut stack = Vec::new();
     let mut above = vec![None; members.len()];
     for (at, job) in members.iter().enumerate() {
-        let parents = job.after.iter().filter_map(|parent| place.get(parent.name.as_str()));
+        let parents = job.after.iter().filter_map(|parent| index_of.get(parent.name.as_str()));
         above[at] = parents.copied().filter(|parent| *parent < at).max();
         match above[at] {
             Some(parent) => below[parent].push(at),

@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::jobs::views::{rfc3339, time};
 
 /// Delay before retrying an unreachable node.
-const AGAIN: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The status of the cluster, as seen by the responding node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -302,7 +302,7 @@ impl Client {
     /// the leader is reachable.
     pub async fn cluster_status(&self) -> Result<ClusterStatus> {
         let response = self
-            .ask(rpc!(ClusterServiceClient::get_status), v1::GetStatusRequest {})
+            .query(rpc!(ClusterServiceClient::get_status), v1::GetStatusRequest {})
             .await?;
         Ok(response.into())
     }
@@ -339,7 +339,7 @@ impl Client {
     /// Lists the join tokens that can still be used.
     pub async fn join_tokens(&self) -> Result<Vec<JoinTokenInfo>> {
         let response = self
-            .ask(
+            .query(
                 rpc!(ClusterServiceClient::list_join_tokens),
                 v1::ListJoinTokensRequest {},
             )
@@ -458,8 +458,10 @@ impl Client {
             // Query the node directly, because a normal call would go to the leader once the leader is known.
             match client.members().refresh(&address).await {
                 Ok(status) => return Ok(status.into()),
-                Err(reason) if Instant::now() + AGAIN >= deadline => return Err(Error::NotDone(Box::new(reason))),
-                Err(_) => tokio::time::sleep(AGAIN).await,
+                Err(reason) if Instant::now() + RETRY_DELAY >= deadline => {
+                    return Err(Error::NotDone(Box::new(reason)));
+                }
+                Err(_) => tokio::time::sleep(RETRY_DELAY).await,
             }
         }
     }

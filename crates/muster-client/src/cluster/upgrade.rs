@@ -48,7 +48,7 @@ impl Client {
     /// Returns the active feature level and the highest level that each member supports.
     pub async fn upgrade_info(&self) -> Result<UpgradeInfo> {
         let response = self
-            .ask(rpc!(ClusterServiceClient::get_upgrade), v1::GetUpgradeRequest {})
+            .query(rpc!(ClusterServiceClient::get_upgrade), v1::GetUpgradeRequest {})
             .await?;
         Ok(response.into())
     }

@@ -30,7 +30,7 @@ pub(crate) fn parse(address: &str) -> Result<String, &'static str> {
 }
 
 /// Normalises a member address that the node at `from` reported, using the same scheme as `from`.
-pub(crate) fn named_by(from: &str, address: &str) -> Result<String, &'static str> {
+pub(crate) fn parse_reported(from: &str, address: &str) -> Result<String, &'static str> {
     let bare = address.split_once("://").map_or(address, |(_, bare)| bare);
     let scheme = if is_encrypted(from) { "https" } else { "http" };
     parse(&format!("{scheme}://{}", bare.trim()))
@@ -42,7 +42,7 @@ pub(crate) fn is_encrypted(address: &str) -> bool {
 }
 
 /// Returns true if traffic to the address leaves this machine unencrypted.
-pub(crate) fn is_exposed(address: &str) -> bool {
+pub(crate) fn is_remote_plaintext(address: &str) -> bool {
     let uri: Option<Uri> = address.parse().ok();
     let host = uri.as_ref().and_then(Uri::host).unwrap_or_default();
     let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
@@ -56,11 +56,11 @@ mod tests {
 
     #[test]
     fn reported_address_uses_scheme_of_reporting_node() {
-        let check = |from, address, expected: &str| assert_eq!(named_by(from, address).as_deref(), Ok(expected));
+        let check = |from, address, expected: &str| assert_eq!(parse_reported(from, address).as_deref(), Ok(expected));
         check("https://a:1", "b:1", "https://b:1");
         check("https://a:1", "http://b:1/", "https://b:1");
         check("http://a:1", "b:1", "http://b:1");
-        assert!(named_by("https://a:1", "0.0.0.0:1").is_err());
+        assert!(parse_reported("https://a:1", "0.0.0.0:1").is_err());
     }
 
     #[test]
@@ -71,8 +71,8 @@ mod tests {
             "http://localhost:1",
             "https://a:1",
         ];
-        assert!(!local.into_iter().any(is_exposed));
-        assert!(["http://10.0.0.1:1", "http://a:1"].into_iter().all(is_exposed));
+        assert!(!local.into_iter().any(is_remote_plaintext));
+        assert!(["http://10.0.0.1:1", "http://a:1"].into_iter().all(is_remote_plaintext));
     }
 
     #[test]

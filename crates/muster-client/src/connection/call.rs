@@ -7,17 +7,17 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-use crate::connection::members::{DOUBT, Members, jittered};
+use crate::connection::members::{LEADER_CHECK_INTERVAL, Members, jittered};
 use crate::connection::metadata::Caller;
 use crate::duration::after;
-use crate::error::{Attempt, Error, Reason, local, settle, silent};
+use crate::error::{Attempt, Error, Reason, final_error, local, no_response};
 
 /// Metadata key for the ID of a mutating request, which lets the cluster deduplicate retries.
 const REQUEST_ID: &str = "muster-request-id";
 /// Initial and maximum backoff after the cluster rejects an attempt with a retryable error. The backoff doubles with
 /// each rejection.
-const RETRY: Duration = Duration::from_millis(20);
-const RETRY_MAX: Duration = Duration::from_millis(500);
+const BACKOFF_BASE: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
 /// Identifies a mutating call. All attempts of the call use the same ID.
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +54,7 @@ impl Envelope {
     }
 
     /// Builds a mutating request, which also carries the request ID.
-    pub(crate) fn wrap_as<T>(&self, id: RequestId, message: T) -> Request<T> {
+    pub(crate) fn wrap_with_id<T>(&self, id: RequestId, message: T) -> Request<T> {
         let mut request = self.wrap(message);
         // A UUID is always a valid metadata value.
         if let Ok(id) = id.0.to_string().parse() {
@@ -81,7 +81,7 @@ where
     Fut: Future<Output = Result<Response<T>, Status>>,
 {
     let mut maybe_done = false;
-    let mut turned_away = 0;
+    let mut rejections = 0;
     let mut last: Option<Reason> = None;
     loop {
         let pick = members.pick_as(prefer);
@@ -89,30 +89,30 @@ where
         if now + pick.wait >= deadline {
             let reason =
                 last.unwrap_or_else(|| local(Code::Unavailable, "NO_NODE_REACHABLE", "timed out before trying a node"));
-            return Err(settle(reason, maybe_done));
+            return Err(final_error(reason, maybe_done));
         }
         tokio::time::sleep(pick.wait).await;
         // A call with a longer timeout than usual may be a long poll, so a slow response does not suggest a failed
         // leader.
-        let may_doubt = prefer == Prefer::Leader && attempt_time <= members.timing().attempt;
-        let led_elsewhere = || async {
-            tokio::time::sleep(DOUBT).await;
-            members.until_led_elsewhere(&pick.address).await;
+        let watch_leader = prefer == Prefer::Leader && attempt_time <= members.timing().attempt;
+        let leader_changed = || async {
+            tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
+            members.wait_for_other_leader(&pick.address).await;
         };
-        let begun = Instant::now();
+        let started = Instant::now();
         let channel = tokio::select! {
             biased;
             channel = tokio::time::timeout_at(deadline, members.channel(&pick.address)) => {
-                channel.unwrap_or_else(|_| Err(silent(begun.elapsed(), &pick.address)))
+                channel.unwrap_or_else(|_| Err(no_response(started.elapsed(), &pick.address)))
             }
-            () = led_elsewhere(), if may_doubt => Err(silent(begun.elapsed(), &pick.address)),
+            () = leader_changed(), if watch_leader => Err(no_response(started.elapsed(), &pick.address)),
         };
         let channel = match channel {
             Ok(channel) => channel,
             Err(reason) => {
                 members.failed(&pick.address, true, Duration::ZERO, &reason);
-                if members.knows_strangers_only() {
-                    return Err(settle(reason, maybe_done));
+                if members.are_all_foreign() {
+                    return Err(final_error(reason, maybe_done));
                 }
                 last = Some(reason);
                 continue;
@@ -126,36 +126,36 @@ where
         // The server aborts the call at `timeout`. The grace period lets its response arrive, and limits the wait for
         // an unresponsive node.
         let grace = Duration::from_millis(200).min(timeout);
-        let answer = tokio::time::timeout(timeout + grace, send(channel, envelope));
-        let begun = Instant::now();
+        let result = tokio::time::timeout(timeout + grace, send(channel, envelope));
+        let started = Instant::now();
         let attempt = tokio::select! {
             biased;
-            answer = answer => match answer {
+            result = result => match result {
                 Ok(Ok(response)) => {
-                    members.answered(&pick.address);
+                    members.mark_responsive(&pick.address);
                     return Ok((response.into_inner(), maybe_done));
                 }
                 Ok(Err(status)) => Attempt::from_status(&status),
-                Err(_) => Attempt::Unanswered(silent(timeout, &pick.address)),
+                Err(_) => Attempt::Unanswered(no_response(timeout, &pick.address)),
             },
-            () = led_elsewhere(), if may_doubt => Attempt::Unanswered(silent(begun.elapsed(), &pick.address)),
+            () = leader_changed(), if watch_leader => Attempt::Unanswered(no_response(started.elapsed(), &pick.address)),
         };
         match attempt {
-            Attempt::Refused(reason) => {
-                members.answered(&pick.address);
-                return Err(settle(reason, maybe_done));
+            Attempt::Rejected(reason) => {
+                members.mark_responsive(&pick.address);
+                return Err(final_error(reason, maybe_done));
             }
-            Attempt::Strange(reason) => return Err(Error::Unknown(Box::new(reason))),
+            Attempt::Foreign(reason) => return Err(Error::Unknown(Box::new(reason))),
             Attempt::Retry(reason) => {
                 let pause = if let Some(after) = reason.retry_after {
                     after
                 } else {
                     members.failed(&pick.address, false, Duration::ZERO, &reason);
-                    turned_away += 1;
-                    jittered(RETRY.saturating_mul(1 << turned_away.min(10)).min(RETRY_MAX))
+                    rejections += 1;
+                    jittered(BACKOFF_BASE.saturating_mul(1 << rejections.min(10)).min(BACKOFF_MAX))
                 };
                 if after(Instant::now(), pause) >= deadline {
-                    return Err(settle(reason, maybe_done));
+                    return Err(final_error(reason, maybe_done));
                 }
                 last = Some(reason);
                 tokio::time::sleep(pause).await;
@@ -164,13 +164,13 @@ where
                 maybe_done = true;
                 // A node that times out may be a leader that has lost its quorum, so avoid it for another attempt
                 // timeout.
-                let is_silent = reason.code == Code::DeadlineExceeded;
-                let leave_for = if is_silent {
+                let timed_out = reason.code == Code::DeadlineExceeded;
+                let avoid_for = if timed_out {
                     members.timing().attempt
                 } else {
                     Duration::ZERO
                 };
-                members.failed(&pick.address, !is_silent, leave_for, &reason);
+                members.failed(&pick.address, !timed_out, avoid_for, &reason);
                 last = Some(reason);
             }
         }

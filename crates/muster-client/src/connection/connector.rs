@@ -14,14 +14,14 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::Service;
 
-use crate::connection::rejection::{Listening, Refusal};
+use crate::connection::rejection::{InspectedStream, Rejection};
 use crate::connection::tls::Tls;
 
 /// How long a connection can be stalled before it is closed, unless its link is known to be slow.
-pub(crate) const SILENCE: Duration = Duration::from_secs(10);
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The keep-alive timeout for connections from a custom connector. Their traffic cannot be observed, so liveness
 /// depends on the response to an HTTP/2 ping, which queues behind all data in flight.
-const ANSWER: Duration = Duration::from_secs(20);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Establishes connections to nodes.
 #[derive(Clone)]
@@ -29,16 +29,16 @@ pub(crate) enum Connector {
     /// Connects over TCP, with TLS for `https://` addresses.
     Network(Tls),
     /// Uses the application's connector, which may support transports that this library does not.
-    Own(Arc<Connect>),
+    Custom(Arc<Connect>),
 }
 
 type Connect = dyn Fn(Endpoint) -> Connecting + Send + Sync;
 type Connecting = BoxFuture<'static, Result<Channel, tonic::transport::Error>>;
 
 /// The byte stream that carries HTTP/2: plain TCP or TLS.
-trait Carrier: AsyncRead + AsyncWrite + Send + Unpin {}
+trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Carrier for S {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
 
 /// The HTTP/2 flow-control window of a stream. Streams carry frames of up to 16 MiB.
 const WINDOW: u32 = 8 << 20;
@@ -52,26 +52,30 @@ pub(crate) struct NodeTransport {
     /// Timeout for establishing a connection.
     pub time: Duration,
     /// Receives the reason if the node rejects the connection.
-    pub refusal: Refusal,
+    pub refusal: Rejection,
 }
 
 impl Connector {
-    pub(crate) fn own<F, Fut>(connect: F) -> Self
+    pub(crate) fn custom<F, Fut>(connect: F) -> Self
     where
         F: Fn(Endpoint) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Channel, tonic::transport::Error>> + Send + 'static,
     {
-        Self::Own(Arc::new(move |endpoint| Box::pin(connect(endpoint))))
+        Self::Custom(Arc::new(move |endpoint| Box::pin(connect(endpoint))))
     }
 
     /// Opens a channel, which reconnects automatically if its connection breaks.
-    pub(crate) async fn connect(&self, address: &str, way: NodeTransport) -> Result<Channel, tonic::transport::Error> {
+    pub(crate) async fn connect(
+        &self,
+        address: &str,
+        transport: NodeTransport,
+    ) -> Result<Channel, tonic::transport::Error> {
         match self {
-            Self::Own(connect) => {
-                let endpoint = endpoint(address, way.ask)?.connect_timeout(way.time);
-                connect(endpoint.keep_alive_timeout(ANSWER)).await
+            Self::Custom(connect) => {
+                let endpoint = endpoint(address, transport.ask)?.connect_timeout(transport.time);
+                connect(endpoint.keep_alive_timeout(KEEP_ALIVE_TIMEOUT)).await
             }
-            Self::Network(tls) => network(address, way, tls.clone()).await,
+            Self::Network(tls) => network(address, transport, tls.clone()).await,
         }
     }
 }
@@ -88,40 +92,45 @@ impl fmt::Debug for Connector {
     }
 }
 
-fn endpoint(address: &str, ask: Duration) -> Result<Endpoint, tonic::transport::Error> {
+fn endpoint(address: &str, ping_interval: Duration) -> Result<Endpoint, tonic::transport::Error> {
     Ok(Endpoint::from_shared(address.to_owned())?
         .tcp_nodelay(true)
         .initial_stream_window_size(WINDOW)
         .initial_connection_window_size(2 * WINDOW)
-        .http2_keep_alive_interval(ask)
+        .http2_keep_alive_interval(ping_interval)
         .keep_alive_while_idle(true))
 }
 
 /// Opens a channel over TCP or TLS. Its connection is closed if it stalls.
-async fn network(address: &str, way: NodeTransport, tls: Tls) -> Result<Channel, tonic::transport::Error> {
+async fn network(address: &str, transport: NodeTransport, tls: Tls) -> Result<Channel, tonic::transport::Error> {
     let to = Endpoint::from_shared(address.to_owned())?.uri().clone();
     // This connector handles TLS itself. Hide the `https` scheme from tonic, which would also try to use TLS if any
     // crate in the application enables its TLS feature.
-    let endpoint = endpoint(&address.replacen("https://", "http://", 1), way.ask)?.origin(to.clone());
+    let endpoint = endpoint(&address.replacen("https://", "http://", 1), transport.ask)?.origin(to.clone());
     let mut http = HttpConnector::new();
     http.enforce_http(false);
     http.set_nodelay(true);
     // If the host name resolves to several addresses, the timeout is divided among them.
-    http.set_connect_timeout(Some(way.time));
+    http.set_connect_timeout(Some(transport.time));
     let connect = tower::service_fn(move |_: Uri| {
         let dialled = http.call(to.clone());
-        let (link, refusal, tls, to) = (Arc::clone(&way.link), way.refusal.clone(), tls.clone(), to.clone());
+        let (link, rejection, tls, to) = (
+            Arc::clone(&transport.link),
+            transport.refusal.clone(),
+            tls.clone(),
+            to.clone(),
+        );
         let connecting = async move {
             let tcp = async { Ok(dialled.await.map_err(io::Error::other)?.into_inner()) };
             let tcp = link.connect(tcp).await?;
-            let stream: Box<dyn Carrier> = if to.scheme_str() == Some("https") {
+            let stream: Box<dyn ByteStream> = if to.scheme_str() == Some("https") {
                 Box::new(tls.connect(&to, tcp).await?)
             } else {
                 Box::new(tcp)
             };
-            io::Result::Ok(TokioIo::new(Listening::new(stream, refusal)))
+            io::Result::Ok(TokioIo::new(InspectedStream::new(stream, rejection)))
         };
-        let time = way.time;
+        let time = transport.time;
         async move {
             let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no response within {time:?}"));
             tokio::time::timeout(time, connecting).await.map_err(late)?
@@ -176,14 +185,14 @@ mod tests {
             .handshake::<_, bytes::Bytes>(stream)
             .await?;
         while let Some(call) = connection.accept().await {
-            let (request, mut answer) = call?;
+            let (request, mut responder) = call?;
             tokio::spawn(async move {
                 let mut body = request.into_body();
                 while let Some(part) = body.data().await {
                     body.flow_control().release_capacity(part?.len())?;
                 }
                 let done = tonic::Status::data_loss("all read").into_http();
-                answer.send_response(done, true).map(drop)
+                responder.send_response(done, true).map(drop)
             });
         }
         Ok(())
@@ -204,21 +213,21 @@ mod tests {
 
     #[tokio::test]
     async fn slow_link_is_not_treated_as_dead() {
-        let patience = Duration::from_secs(1);
+        let stall_timeout = Duration::from_secs(1);
         let address = slow_server().await;
         // A keep-alive timeout alone closes this connection, because the ping is delayed behind the upload.
-        let judged_by_answer = endpoint(&address, patience / 4)
+        let ping_only = endpoint(&address, stall_timeout / 4)
             .unwrap()
-            .keep_alive_timeout(patience / 4);
-        let channel = judged_by_answer.connect().await.unwrap();
+            .keep_alive_timeout(stall_timeout / 4);
+        let channel = ping_only.connect().await.unwrap();
         assert_ne!(upload(channel).await.code(), Code::DataLoss);
-        let way = NodeTransport {
-            ask: patience / 4,
-            link: Arc::new(Link::new(patience)),
-            time: patience,
-            refusal: Refusal::default(),
+        let transport = NodeTransport {
+            ask: stall_timeout / 4,
+            link: Arc::new(Link::new(stall_timeout)),
+            time: stall_timeout,
+            refusal: Rejection::default(),
         };
-        let channel = Connector::default().connect(&address, way).await.unwrap();
+        let channel = Connector::default().connect(&address, transport).await.unwrap();
         let status = upload(channel).await;
         assert_eq!(status.code(), Code::DataLoss, "{status:?}");
     }

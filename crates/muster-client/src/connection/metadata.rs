@@ -20,7 +20,7 @@ const AUTHORIZATION: &str = "authorization";
 const KEY_VARIABLE: &str = "MUSTER_KEY";
 
 /// Minimum interval between reloads of a key file.
-const LOOK: Duration = Duration::from_secs(5);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An API key or token that authenticates the caller. The secret never appears in errors or in debug output.
 #[derive(Clone)]
@@ -64,7 +64,7 @@ impl Key {
     }
 
     /// Returns the key from `MUSTER_KEY`, or `None` if that variable is unset or empty.
-    pub(crate) fn of_environment() -> Option<std::result::Result<Self, String>> {
+    pub(crate) fn from_environment() -> Option<std::result::Result<Self, String>> {
         let text = std::env::var(KEY_VARIABLE).ok().filter(|text| !text.is_empty())?;
         Some(Self::new(&text).map_err(|why| format!("{KEY_VARIABLE}: {why}")))
     }
@@ -74,7 +74,7 @@ impl Key {
             Source::Given(value) => value.clone(),
             Source::File(path, known) => {
                 let mut known = known.lock();
-                if known.0.elapsed() >= LOOK {
+                if known.0.elapsed() >= RELOAD_INTERVAL {
                     known.0 = Instant::now();
                     match Self::read(path) {
                         Ok(value) => known.1 = value,
@@ -102,16 +102,16 @@ pub(crate) struct Caller {
     tenant: MetadataValue<Ascii>,
     /// Whether the application set the tenant explicitly. If it did not, the key may be valid only for a tenant other
     /// than `default`.
-    is_named: bool,
+    has_explicit_tenant: bool,
     key: Option<Key>,
     /// Whether the client presents a TLS certificate, which may identify the caller.
-    is_certified: bool,
+    has_certificate: bool,
 }
 
 impl Caller {
     /// Creates a caller. `tenant` is `None` if the application did not set a tenant.
     pub(crate) fn new(tenant: Option<&str>, key: Option<Key>) -> Result<Self> {
-        let is_named = tenant.is_some();
+        let has_explicit_tenant = tenant.is_some();
         let tenant = tenant.unwrap_or("default");
         let value = if is_name(tenant) { tenant.parse().ok() } else { None };
         let tenant = value.ok_or_else(|| Error::Invalid {
@@ -120,15 +120,15 @@ impl Caller {
         })?;
         Ok(Self {
             tenant,
-            is_named,
+            has_explicit_tenant,
             key,
-            is_certified: false,
+            has_certificate: false,
         })
     }
 
     /// Sets whether the caller presents a TLS client certificate.
-    pub(crate) fn certified(mut self, is_certified: bool) -> Self {
-        self.is_certified = is_certified;
+    pub(crate) fn with_certificate(mut self, has_certificate: bool) -> Self {
+        self.has_certificate = has_certificate;
         self
     }
 
@@ -143,7 +143,7 @@ impl Caller {
 
     /// Returns true if the cluster selects the tenant based on the key or the certificate.
     pub(crate) fn leaves_tenant_open(&self) -> bool {
-        (self.key.is_some() || self.is_certified) && !self.is_named
+        (self.key.is_some() || self.has_certificate) && !self.has_explicit_tenant
     }
 
     /// Builds a request with the tenant and credentials, but without a timeout.
@@ -182,8 +182,8 @@ mod tests {
         assert_eq!([sent(AUTHORIZATION), sent(TENANT)], ["Bearer mst_7_secret", "shop"]);
         assert!(!format!("{caller:?} {request:?}").contains("secret"));
         for text in ["", "mst_secret secret", "mst_sécret"] {
-            let refused = Key::new(text).unwrap_err();
-            assert!(!refused.contains("cret"), "{refused}");
+            let message = Key::new(text).unwrap_err();
+            assert!(!message.contains("cret"), "{message}");
         }
     }
 
@@ -201,10 +201,10 @@ mod tests {
         let sent = || caller.request(()).metadata().get(AUTHORIZATION).unwrap().clone();
         write("d.e.f");
         assert_eq!(sent(), "Bearer a.b.c");
-        tokio::time::advance(LOOK).await;
+        tokio::time::advance(RELOAD_INTERVAL).await;
         assert_eq!(sent(), "Bearer d.e.f");
         write("");
-        tokio::time::advance(LOOK).await;
+        tokio::time::advance(RELOAD_INTERVAL).await;
         assert_eq!(sent(), "Bearer d.e.f", "a file that is being written");
     }
 
@@ -219,10 +219,10 @@ mod tests {
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
             Key::from_file(&path)
         };
-        let refused = with_mode(0o644).unwrap_err();
+        let message = with_mode(0o644).unwrap_err();
         assert!(
-            refused.ends_with(&format!("chmod o-rwx {}", path.display())),
-            "{refused}"
+            message.ends_with(&format!("chmod o-rwx {}", path.display())),
+            "{message}"
         );
         assert!(with_mode(0o640).is_ok());
     }

@@ -15,7 +15,7 @@ impl Tls {
         self
     }
 
-    pub(crate) fn is_certified(self) -> bool {
+    pub(crate) fn has_certificate(self) -> bool {
         false
     }
 

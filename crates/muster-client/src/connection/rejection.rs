@@ -14,20 +14,20 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::connection::tls;
 
 /// Number of bytes at the start of a connection that are searched for a reason.
-const BEGIN_MAX: usize = 1 << 10;
+const PREFIX_MAX: usize = 1 << 10;
 /// HTTP/2 constants: the length of a frame header, the type of a GOAWAY frame, and the offset of the debug data in its
 /// payload.
-const HEAD: usize = 9;
+const FRAME_HEADER_LEN: usize = 9;
 const GOAWAY: u8 = 7;
-const BEFORE_TEXT: usize = 8;
+const DEBUG_DATA_OFFSET: usize = 8;
 /// The first two bytes of a TLS alert record.
 const TLS_ALERT: [u8; 2] = [21, 3];
 
 /// The reason why a node rejected a connection, which is set when the reason is received.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Refusal(Arc<OnceLock<String>>);
+pub(crate) struct Rejection(Arc<OnceLock<String>>);
 
-impl Refusal {
+impl Rejection {
     pub(crate) fn text(&self) -> Option<&str> {
         self.0.get().map(String::as_str)
     }
@@ -35,59 +35,59 @@ impl Refusal {
     fn set(&self, text: Option<String>) {
         if let Some(text) = text {
             // Only the first reason is retained.
-            let _told = self.0.set(text);
+            let _already_set = self.0.set(text);
         }
     }
 }
 
 /// A stream wrapper that inspects the first bytes received for a rejection.
-pub(crate) struct Listening<S> {
+pub(crate) struct InspectedStream<S> {
     stream: S,
-    begin: Vec<u8>,
+    prefix: Vec<u8>,
     /// Receives the reason. `None` once a reason was found or `PREFIX_MAX` bytes were inspected.
-    refusal: Option<Refusal>,
+    refusal: Option<Rejection>,
 }
 
-impl<S> Listening<S> {
-    pub(crate) fn new(stream: S, refusal: Refusal) -> Self {
+impl<S> InspectedStream<S> {
+    pub(crate) fn new(stream: S, refusal: Rejection) -> Self {
         Self {
             stream,
-            begin: Vec::new(),
+            prefix: Vec::new(),
             refusal: Some(refusal),
         }
     }
 
     /// Replaces a write error with `Ok(fallback)` while the stream is being inspected. A server that closes a
     /// connection immediately may have sent a reason, which is seen only if the client keeps reading until EOF.
-    fn past_errors<T>(&self, written: Poll<io::Result<T>>, as_if: T) -> Poll<io::Result<T>> {
+    fn suppress_write_error<T>(&self, written: Poll<io::Result<T>>, fallback: T) -> Poll<io::Result<T>> {
         match written {
-            Poll::Ready(Err(_)) if self.refusal.is_some() => Poll::Ready(Ok(as_if)),
+            Poll::Ready(Err(_)) if self.refusal.is_some() => Poll::Ready(Ok(fallback)),
             other => other,
         }
     }
 
-    fn hear(&mut self, bytes: &[u8]) {
+    fn inspect_received(&mut self, bytes: &[u8]) {
         let Some(refusal) = &self.refusal else { return };
-        let room = BEGIN_MAX - self.begin.len();
-        self.begin.extend(bytes.iter().take(room));
-        let text = farewell(&self.begin);
-        if text.is_some() || self.begin.len() == BEGIN_MAX {
+        let remaining = PREFIX_MAX - self.prefix.len();
+        self.prefix.extend(bytes.iter().take(remaining));
+        let text = rejection_text(&self.prefix);
+        if text.is_some() || self.prefix.len() == PREFIX_MAX {
             refusal.set(text);
             self.refusal = None;
-            self.begin = Vec::new();
+            self.prefix = Vec::new();
         }
     }
 }
 
 /// Returns the reason for the rejection if the bytes are a TLS alert or an HTTP/1 response, or contain a GOAWAY frame.
-fn farewell(begin: &[u8]) -> Option<String> {
-    let text = if begin.starts_with(&TLS_ALERT) {
+fn rejection_text(prefix: &[u8]) -> Option<String> {
+    let text = if prefix.starts_with(&TLS_ALERT) {
         return Some("this port requires TLS: use https://".to_owned());
-    } else if begin.starts_with(b"HTTP/1") {
-        let (_, body) = std::str::from_utf8(begin).ok()?.split_once("\r\n\r\n")?;
+    } else if prefix.starts_with(b"HTTP/1") {
+        let (_, body) = std::str::from_utf8(prefix).ok()?.split_once("\r\n\r\n")?;
         body.to_owned()
     } else {
-        goaway(begin)?
+        goaway(prefix)?
     };
     let text: String = text.chars().filter(|letter| !letter.is_control()).collect();
     Some(text).filter(|text| !text.is_empty())
@@ -95,33 +95,33 @@ fn farewell(begin: &[u8]) -> Option<String> {
 
 /// Returns the debug data of the first GOAWAY frame in `frames`, if any.
 fn goaway(mut frames: &[u8]) -> Option<String> {
-    while let Some((&[a, b, c, kind, ..], rest)) = frames.split_first_chunk::<HEAD>() {
+    while let Some((&[a, b, c, kind, ..], rest)) = frames.split_first_chunk::<FRAME_HEADER_LEN>() {
         let length = u32::from_be_bytes([0, a, b, c]) as usize;
         let (body, next) = rest.split_at_checked(length)?;
         if kind == GOAWAY {
-            return Some(String::from_utf8_lossy(body.get(BEFORE_TEXT..)?).into_owned());
+            return Some(String::from_utf8_lossy(body.get(DEBUG_DATA_OFFSET..)?).into_owned());
         }
         frames = next;
     }
     None
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Listening<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for InspectedStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let read = ready!(Pin::new(&mut self.stream).poll_read(cx, buf));
         if let (Err(error), Some(refusal)) = (&read, &self.refusal) {
             refusal.set(tls::reason(error, ""));
         }
-        self.hear(&buf.filled()[before..]);
+        self.inspect_received(&buf.filled()[before..]);
         Poll::Ready(read)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Listening<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for InspectedStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(cx, buf);
-        self.past_errors(written, buf.len())
+        self.suppress_write_error(written, buf.len())
     }
 
     fn poll_write_vectored(
@@ -130,7 +130,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Listening<S> {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
-        self.past_errors(written, bufs.iter().map(|buf| buf.len()).sum())
+        self.suppress_write_error(written, bufs.iter().map(|buf| buf.len()).sum())
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -139,7 +139,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Listening<S> {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let flushed = Pin::new(&mut self.stream).poll_flush(cx);
-        self.past_errors(flushed, ())
+        self.suppress_write_error(flushed, ())
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

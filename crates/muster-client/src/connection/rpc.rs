@@ -27,13 +27,13 @@ macro_rules! rpc {
 pub(crate) use rpc;
 
 /// The future of an in-flight RPC attempt.
-pub(crate) trait Sent<A>: Future<Output = std::result::Result<Response<A>, Status>> {}
+pub(crate) trait RpcFuture<A>: Future<Output = std::result::Result<Response<A>, Status>> {}
 
-impl<A, F: Future<Output = std::result::Result<Response<A>, Status>>> Sent<A> for F {}
+impl<A, F: Future<Output = std::result::Result<Response<A>, Status>>> RpcFuture<A> for F {}
 
 impl Client {
     /// Performs a linearizable read.
-    pub(crate) async fn ask<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
+    pub(crate) async fn query<Q: Clone + Send + 'static, A: 'static, F: RpcFuture<A>>(
         &self,
         rpc: impl Fn(Channel, Request<Q>) -> F,
         message: Q,
@@ -42,7 +42,7 @@ impl Client {
     }
 
     /// Performs a read. A linearizable read prefers the leader, and a stale read uses any node.
-    pub(crate) async fn read<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
+    pub(crate) async fn read<Q: Clone + Send + 'static, A: 'static, F: RpcFuture<A>>(
         &self,
         consistency: Consistency,
         rpc: impl Fn(Channel, Request<Q>) -> F,
@@ -64,7 +64,7 @@ impl Client {
     }
 
     /// Performs a mutation whose retries the cluster deduplicates by request ID.
-    pub(crate) async fn change<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
+    pub(crate) async fn change<Q: Clone + Send + 'static, A: 'static, F: RpcFuture<A>>(
         &self,
         rpc: impl Fn(Channel, Request<Q>) -> F,
         message: Q,
@@ -73,12 +73,12 @@ impl Client {
             return interceptor.call(self.tenant(), message).await;
         }
         let id = RequestId::new();
-        let send = move |channel, envelope: Envelope| rpc(channel, envelope.wrap_as(id, message.clone()));
+        let send = move |channel, envelope: Envelope| rpc(channel, envelope.wrap_with_id(id, message.clone()));
         self.send(Prefer::Leader, send).await
     }
 
     /// Performs a mutation that is safe to retry because of its contents, such as a job ID.
-    pub(crate) async fn call<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
+    pub(crate) async fn call<Q: Clone + Send + 'static, A: 'static, F: RpcFuture<A>>(
         &self,
         rpc: impl Fn(Channel, Request<Q>) -> F,
         message: Q,
@@ -92,7 +92,7 @@ impl Client {
 
     /// Like `call`, but with an explicit deadline and attempt timeout. Also returns whether an earlier attempt received
     /// no response and may have taken effect.
-    pub(crate) async fn call_until<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
+    pub(crate) async fn call_until<Q: Clone + Send + 'static, A: 'static, F: RpcFuture<A>>(
         &self,
         deadline: Instant,
         attempt_time: Duration,
@@ -110,7 +110,7 @@ impl Client {
     }
 
     /// Opens a response stream, which has no timeout once it is open.
-    pub(crate) async fn open<Q: Clone + Send + 'static, A: 'static, F: Sent<A>>(
+    pub(crate) async fn open<Q: Clone + Send + 'static, A: 'static, F: RpcFuture<A>>(
         &self,
         rpc: impl Fn(Channel, Request<Q>) -> F,
         message: Q,
@@ -122,13 +122,13 @@ impl Client {
         self.send(Prefer::Leader, send).await
     }
 
-    async fn send<A, F: Sent<A>>(&self, prefer: Prefer, send: impl Fn(Channel, Envelope) -> F) -> Result<A> {
+    async fn send<A, F: RpcFuture<A>>(&self, prefer: Prefer, send: impl Fn(Channel, Envelope) -> F) -> Result<A> {
         let attempt_time = self.members().timing().attempt;
-        let answer = self.send_until(prefer, self.deadline_of(None), attempt_time, send);
-        Ok(answer.await?.0)
+        let response = self.send_until(prefer, self.deadline_for_call(None), attempt_time, send);
+        Ok(response.await?.0)
     }
 
-    async fn send_until<A, F: Sent<A>>(
+    async fn send_until<A, F: RpcFuture<A>>(
         &self,
         prefer: Prefer,
         deadline: Instant,
@@ -136,7 +136,7 @@ impl Client {
         send: impl Fn(Channel, Envelope) -> F,
     ) -> Result<(A, bool)> {
         // Boxed, because the future of every call would otherwise reserve space for several copies of its message.
-        let answer = Box::pin(call::call(
+        let response = Box::pin(call::call(
             self.members(),
             self.caller(),
             prefer,
@@ -146,6 +146,6 @@ impl Client {
         ))
         .await?;
         self.members().refresh_if_due();
-        Ok(answer)
+        Ok(response)
     }
 }

@@ -37,7 +37,7 @@ impl Tls {
     }
 
     /// Returns true if the client presents a certificate.
-    pub(crate) fn is_certified(&self) -> bool {
+    pub(crate) fn has_certificate(&self) -> bool {
         self.certificate.is_some()
     }
 
@@ -108,7 +108,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
 pub(crate) fn reason(error: &io::Error, host: &str) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     Some(match error {
-        rustls::Error::InvalidCertificate(wrong) => format!("its certificate {}", of_certificate(wrong, host)),
+        rustls::Error::InvalidCertificate(problem) => format!("its certificate {}", describe_certificate_error(problem, host)),
         rustls::Error::InvalidMessage(_) => "this port does not use TLS: use http://".to_owned(),
         rustls::Error::AlertReceived(AlertDescription::CertificateRequired) => {
             "it requires a client certificate: use ClientBuilder::client_certificate or `muster context set --certificate`".to_owned()
@@ -118,12 +118,12 @@ pub(crate) fn reason(error: &io::Error, host: &str) -> Option<String> {
     })
 }
 
-fn of_certificate(wrong: &CertificateError, host: &str) -> String {
+fn describe_certificate_error(problem: &CertificateError, host: &str) -> String {
     let at = |time: &UnixTime| {
         let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
         prost_types::Timestamp { seconds, nanos: 0 }.to_string()
     };
-    match wrong {
+    match problem {
         CertificateError::NotValidForName => format!("is not valid for {host}"),
         CertificateError::NotValidForNameContext { presented, .. } => {
             // rustls formats names as `DnsName("localhost")`.

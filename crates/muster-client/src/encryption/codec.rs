@@ -20,15 +20,15 @@ const DETAILS_BYTES_MAX: usize = 12_000;
 
 /// The context to which a ciphertext is bound: its data type, tenant and kind. Decryption fails in any other context.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Owner<'a> {
-    pub what: What,
+pub(crate) struct Binding<'a> {
+    pub what: DataType,
     pub tenant: &'a str,
     pub kind: &'a str,
 }
 
 /// The types of data that are encrypted.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum What {
+pub(crate) enum DataType {
     Payload,
     Result,
     Error,
@@ -69,8 +69,8 @@ impl Codec {
         let (Some(keyring), Some(payload)) = (&self.0, &mut job.payload) else {
             return Ok(());
         };
-        let owner = Owner {
-            what: What::Payload,
+        let binding = Binding {
+            what: DataType::Payload,
             tenant: if job.tenant.is_empty() { tenant } else { &job.tenant },
             kind: &job.kind,
         };
@@ -86,7 +86,7 @@ impl Codec {
             message: format!("must be at most 128 bytes, got {}", payload.content_type.len()),
         })?;
         let plain = [&[length][..], payload.content_type.as_bytes(), &payload.data].concat();
-        let sealed = keyring.seal(owner, call, plain).ok_or_else(|| Error::Invalid {
+        let sealed = keyring.seal(binding, call, plain).ok_or_else(|| Error::Invalid {
             field: "payload",
             message: "encryption failed".to_owned(),
         })?;
@@ -115,13 +115,13 @@ impl Codec {
         let Some(key) = marker::payload_key(&content_type) else {
             return Ok((data, content_type));
         };
-        let what = What::Payload;
-        let plain = Bytes::from(self.open(Owner { what, tenant, kind }, key, &data)?);
+        let what = DataType::Payload;
+        let plain = Bytes::from(self.open(Binding { what, tenant, kind }, key, &data)?);
         let altered = || Encrypted::Altered { key: key.to_owned() };
         let length = usize::from(*plain.first().ok_or_else(altered)?);
-        let own = plain.get(1..=length).ok_or_else(altered)?;
-        let own = String::from_utf8_lossy(own).into_owned();
-        Ok((plain.slice(1 + length..), own))
+        let plain_content_type = plain.get(1..=length).ok_or_else(altered)?;
+        let plain_content_type = String::from_utf8_lossy(plain_content_type).into_owned();
+        Ok((plain.slice(1 + length..), plain_content_type))
     }
 
     /// Decrypts a job's payload, which may be bound to the event that is named in the job's metadata.
@@ -158,8 +158,8 @@ impl Codec {
         let Some(keyring) = self.0.as_ref().filter(|_| !result.is_empty()) else {
             return result;
         };
-        let what = What::Result;
-        let sealed = keyring.seal(Owner { what, tenant, kind }, job, result.into());
+        let what = DataType::Result;
+        let sealed = keyring.seal(Binding { what, tenant, kind }, job, result.into());
         let content = sealed.map(|sealed| sealed.bytes).unwrap_or_default();
         [marker::RESULT, keyring.current().as_bytes(), &[0], &content]
             .concat()
@@ -184,8 +184,8 @@ impl Codec {
         let Some(keyring) = self.0.as_ref().filter(|_| !text.is_empty()) else {
             return text;
         };
-        let what = What::Error;
-        let sealed = keyring.seal(Owner { what, tenant, kind }, "", text.into_bytes());
+        let what = DataType::Error;
+        let sealed = keyring.seal(Binding { what, tenant, kind }, "", text.into_bytes());
         let content = BASE64_STANDARD.encode(sealed.map(|sealed| sealed.bytes).unwrap_or_default());
         format!("{}{};{content}", marker::TEXT, keyring.current())
     }
@@ -214,7 +214,7 @@ impl Codec {
             (payload.data, payload.content_type) = plain;
         }
         job.event = job.event.take().map(|event| Box::new(self.open_event(tenant, *event)));
-        let owner = |what| Owner { what, tenant, kind };
+        let binding = |what| Binding { what, tenant, kind };
         if let Ok(plain) = self.open_result(tenant, kind, job.result.clone()) {
             job.result = plain;
         }
@@ -226,7 +226,7 @@ impl Codec {
         }
         for step in &mut job.steps {
             if let Some((key, content)) = marker::result(&step.result)
-                && let Ok(plain) = self.open(owner(What::Result), key, content)
+                && let Ok(plain) = self.open(binding(DataType::Result), key, content)
             {
                 step.result = plain.into();
             }
@@ -240,7 +240,7 @@ impl Codec {
         {
             if let Some((key, content)) = marker::text(text)
                 && let Ok(content) = BASE64_STANDARD.decode(content)
-                && let Ok(plain) = self.open(owner(What::Error), key, &content)
+                && let Ok(plain) = self.open(binding(DataType::Error), key, &content)
             {
                 *text = String::from_utf8_lossy(&plain).into_owned();
             }
@@ -252,15 +252,15 @@ impl Codec {
         let Some((key, content)) = marker::result(&result) else {
             return Ok(result);
         };
-        let what = What::Result;
-        Ok(self.open(Owner { what, tenant, kind }, key, content)?.into())
+        let what = DataType::Result;
+        Ok(self.open(Binding { what, tenant, kind }, key, content)?.into())
     }
 
-    fn open(&self, owner: Owner<'_>, key: &str, sealed: &[u8]) -> Result<Vec<u8>, Encrypted> {
+    fn open(&self, binding: Binding<'_>, key: &str, sealed: &[u8]) -> Result<Vec<u8>, Encrypted> {
         let Some(keyring) = &self.0 else {
             return Err(Encrypted::NoKeyring { key: key.to_owned() });
         };
-        keyring.open(owner, key, sealed)
+        keyring.open(binding, key, sealed)
     }
 }
 
@@ -320,9 +320,9 @@ mod tests {
             open(&without, "shop", "pay"),
             Err(Encrypted::NoKeyring { key: "1".into() })
         );
-        let of_new = sealed(&new, job("a"));
-        let lacks = old.open_payload("shop", "pay", of_new.data, of_new.content_type);
-        assert_eq!(lacks, Err(Encrypted::NoKey { key: "2".into() }));
+        let with_new_key = sealed(&new, job("a"));
+        let missing_key = old.open_payload("shop", "pay", with_new_key.data, with_new_key.content_type);
+        assert_eq!(missing_key, Err(Encrypted::NoKey { key: "2".into() }));
         // An unencrypted payload passes through unchanged.
         assert_eq!(
             new.open_payload("shop", "pay", plain.0.clone(), plain.1.clone()),
@@ -355,7 +355,7 @@ mod tests {
         assert_eq!(message, codec.seal_error("shop", "pay", text.into()));
         let long = codec.seal_error("shop", "pay", "x".repeat(4_096));
         assert!(!message.contains("4711") && long.len() <= 4_096, "{}", long.len());
-        let told = v1::Job {
+        let encrypted = v1::Job {
             tenant: "shop".into(),
             kind: "pay".into(),
             result: codec.seal_result("shop", "pay", "a", "7".into()),
@@ -376,14 +376,14 @@ mod tests {
             }),
             ..v1::Job::default()
         };
-        let (mut plain, mut dark) = (told.clone(), told.clone());
+        let (mut plain, mut undecrypted) = (encrypted.clone(), encrypted.clone());
         codec.open_job(&mut plain);
         assert_eq!((&plain.result[..], &*plain.error.unwrap().message), (&b"7"[..], text));
         let log = crate::AttemptInfo::from(plain.attempt_history.remove(0)).log;
         assert_eq!((&*log[0].text, log[0].key()), (text, None));
-        other.open_job(&mut dark);
-        assert_eq!(dark, told);
-        let info = crate::JobInfo::from(dark);
+        other.open_job(&mut undecrypted);
+        assert_eq!(undecrypted, encrypted);
+        let info = crate::JobInfo::from(undecrypted);
         assert_eq!(info.attempt_history[0].log[0].key(), Some("1"));
         assert_eq!(info.result_key(), Some("1"));
         assert_eq!(info.failure.unwrap().to_string(), "Refused: encrypted with key 1");

@@ -13,7 +13,7 @@ use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::{Deserialize, Serialize};
 
-use crate::encryption::codec::{Encrypted, Owner, What};
+use crate::encryption::codec::{Binding, DataType, Encrypted};
 use crate::error::{Error, Result};
 use crate::secret_file;
 
@@ -62,14 +62,14 @@ impl Keyring {
     /// Reads a keyring from a file. Fails if the file is world-readable.
     pub fn read(path: impl AsRef<Path>) -> Result<Self> {
         let path = path.as_ref();
-        stored(path)?.open().map_err(|why| invalid(path, &why))
+        read_stored(path)?.open().map_err(|why| invalid(path, &why))
     }
 
     /// Parses the contents of a keyring file. Use this for keyrings from another source, such as a secret manager.
     pub fn parse(text: &str) -> Result<Self> {
-        let stored: Stored =
-            serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| refused(malformed(&error)))?;
-        stored.open().map_err(refused)
+        let stored: Stored = serde_json::from_str(text.trim_start_matches('\u{feff}'))
+            .map_err(|error| keyring_error(malformed(&error)))?;
+        stored.open().map_err(keyring_error)
     }
 
     /// Creates a keyring file with one key, accessible only to its owner, and returns the key's ID. Fails if the file
@@ -100,7 +100,7 @@ impl Keyring {
     }
 
     fn add_key(path: &Path, replace_digest: bool) -> Result<String> {
-        let mut stored = stored(path)?;
+        let mut stored = read_stored(path)?;
         stored.open().map_err(|why| invalid(path, &why))?;
         if replace_digest {
             stored.digest = new_key()?;
@@ -125,13 +125,13 @@ impl Keyring {
 
     /// Encrypts `plain` with the current key. The output is deterministic for the same binding, `discriminator` and
     /// plaintext. Returns `None` if the plaintext is too long.
-    pub(crate) fn seal(&self, owner: Owner<'_>, distinction: &str, mut plain: Vec<u8>) -> Option<Sealed> {
+    pub(crate) fn seal(&self, binding: Binding<'_>, discriminator: &str, mut plain: Vec<u8>) -> Option<Sealed> {
         let key = self.0.by_id.get(&self.0.current)?;
-        let owner = name(owner);
+        let binding = associated_data(binding);
         let mut digest = hmac::Context::with_key(&self.0.digest);
-        digest.update(&owner);
-        digest.update(&(distinction.len() as u64).to_le_bytes());
-        digest.update(distinction.as_bytes());
+        digest.update(&binding);
+        digest.update(&(discriminator.len() as u64).to_le_bytes());
+        digest.update(discriminator.as_bytes());
         digest.update(&plain);
         let digest = digest.sign();
         // The nonce depends on everything that is encrypted, so it is never used for two different messages.
@@ -139,20 +139,20 @@ impl Keyring {
         let nonce = nonce.as_ref().first_chunk::<NONCE_LEN>()?;
         let digest = u64::from_le_bytes(*digest.as_ref().get(NONCE_LEN..)?.first_chunk()?).max(1);
         let tag = key
-            .seal_in_place_separate_tag(Nonce::assume_unique_for_key(*nonce), Aad::from(&owner), &mut plain)
+            .seal_in_place_separate_tag(Nonce::assume_unique_for_key(*nonce), Aad::from(&binding), &mut plain)
             .ok()?;
         let bytes = [&nonce[..], &plain, tag.as_ref()].concat();
         Some(Sealed { digest, bytes })
     }
 
-    pub(crate) fn open(&self, owner: Owner<'_>, key: &str, sealed: &[u8]) -> Result<Vec<u8>, Encrypted> {
+    pub(crate) fn open(&self, binding: Binding<'_>, key: &str, sealed: &[u8]) -> Result<Vec<u8>, Encrypted> {
         let id = || key.to_owned();
         let key = self.0.by_id.get(key).ok_or_else(|| Encrypted::NoKey { key: id() })?;
         let altered = || Encrypted::Altered { key: id() };
         let (nonce, content) = sealed.split_first_chunk::<NONCE_LEN>().ok_or_else(altered)?;
         let mut content = content.to_vec();
         let nonce = Nonce::assume_unique_for_key(*nonce);
-        let opened = key.open_in_place(nonce, Aad::from(name(owner)), &mut content);
+        let opened = key.open_in_place(nonce, Aad::from(associated_data(binding)), &mut content);
         let length = opened.map_err(|_| altered())?.len();
         content.truncate(length);
         Ok(content)
@@ -179,17 +179,17 @@ impl Stored {
                     "the key id {id:?} is invalid; use 1 to {ID_BYTES_MAX} characters from A-Z a-z 0-9 . _ -"
                 ));
             }
-            let key = UnboundKey::new(&AES_256_GCM, &bytes_of(id, key)?).map_err(|error| error.to_string())?;
+            let key = UnboundKey::new(&AES_256_GCM, &decode_key(id, key)?).map_err(|error| error.to_string())?;
             keys.insert(id.clone(), LessSafeKey::new(key));
         }
         let Some(current) = self.keys.get(&self.current) else {
             return Err(format!("the current key {:?} is missing", self.current));
         };
-        let current = hmac::Key::new(hmac::HMAC_SHA256, &bytes_of(&self.current, current)?);
+        let current = hmac::Key::new(hmac::HMAC_SHA256, &decode_key(&self.current, current)?);
         Ok(Keyring(Arc::new(Keys {
             current: self.current.clone(),
             by_id: keys,
-            digest: hmac::Key::new(hmac::HMAC_SHA256, &bytes_of("digest", &self.digest)?),
+            digest: hmac::Key::new(hmac::HMAC_SHA256, &decode_key("digest", &self.digest)?),
             nonce: hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&current, NONCE_KEY_LABEL).as_ref()),
         })))
     }
@@ -197,21 +197,21 @@ impl Stored {
 
 /// Encodes the associated data that is authenticated with a ciphertext. Each part has a length prefix, so that the
 /// encoding is unambiguous.
-fn name(owner: Owner<'_>) -> Vec<u8> {
-    let what: &[u8] = match owner.what {
-        What::Payload => b"payload",
-        What::Result => b"result",
-        What::Error => b"error",
+fn associated_data(binding: Binding<'_>) -> Vec<u8> {
+    let what: &[u8] = match binding.what {
+        DataType::Payload => b"payload",
+        DataType::Result => b"result",
+        DataType::Error => b"error",
     };
     let mut name = Vec::new();
-    for part in [what, owner.tenant.as_bytes(), owner.kind.as_bytes()] {
+    for part in [what, binding.tenant.as_bytes(), binding.kind.as_bytes()] {
         name.extend((part.len() as u64).to_le_bytes());
         name.extend(part);
     }
     name
 }
 
-fn bytes_of(id: &str, text: &str) -> std::result::Result<[u8; KEY_BYTES], String> {
+fn decode_key(id: &str, text: &str) -> std::result::Result<[u8; KEY_BYTES], String> {
     let bytes = BASE64_STANDARD
         .decode(text)
         .ok()
@@ -222,12 +222,12 @@ fn bytes_of(id: &str, text: &str) -> std::result::Result<[u8; KEY_BYTES], String
 fn new_key() -> Result<String> {
     let mut key = [0; KEY_BYTES];
     let made = SystemRandom::new().fill(&mut key);
-    made.map_err(|_| refused("the system random number generator failed".to_owned()))?;
+    made.map_err(|_| keyring_error("the system random number generator failed".to_owned()))?;
     Ok(BASE64_STANDARD.encode(key))
 }
 
-fn stored(path: &Path) -> Result<Stored> {
-    let bytes = secret_file::read(path).map_err(refused)?;
+fn read_stored(path: &Path) -> Result<Stored> {
+    let bytes = secret_file::read(path).map_err(keyring_error)?;
     serde_json::from_slice(&bytes).map_err(|error| invalid(path, &malformed(&error)))
 }
 
@@ -255,7 +255,7 @@ fn write(path: &Path, stored: &Stored) -> std::io::Result<()> {
     file.sync_all()
 }
 
-fn refused(message: String) -> Error {
+fn keyring_error(message: String) -> Error {
     Error::Invalid {
         field: "keyring",
         message,
@@ -263,7 +263,7 @@ fn refused(message: String) -> Error {
 }
 
 fn invalid(path: &Path, why: &str) -> Error {
-    refused(format!("{}: {why}", path.display()))
+    keyring_error(format!("{}: {why}", path.display()))
 }
 
 #[cfg(test)]
@@ -286,8 +286,8 @@ mod tests {
             Keyring::rotate(&file).unwrap();
             assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
             std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o604)).unwrap();
-            let refused = Keyring::read(&file).unwrap_err().to_string();
-            assert!(refused.contains("chmod o-rwx"), "{refused}");
+            let message = Keyring::read(&file).unwrap_err().to_string();
+            assert!(message.contains("chmod o-rwx"), "{message}");
         }
     }
 
@@ -308,8 +308,8 @@ mod tests {
                 "keyring: not valid JSON: trailing comma at line 3",
             ),
         ] {
-            let refused = Keyring::parse(&wrong).unwrap_err().to_string();
-            assert!(refused.starts_with(expected) && !refused.contains("c2Vj"), "{refused}");
+            let message = Keyring::parse(&wrong).unwrap_err().to_string();
+            assert!(message.starts_with(expected) && !message.contains("c2Vj"), "{message}");
         }
     }
 
@@ -318,14 +318,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("keys");
         let seal = || {
-            let owner = Owner {
-                what: What::Payload,
+            let binding = Binding {
+                what: DataType::Payload,
                 tenant: "shop",
                 kind: "pay",
             };
             Keyring::read(&file)
                 .unwrap()
-                .seal(owner, "order-17", b"yes".to_vec())
+                .seal(binding, "order-17", b"yes".to_vec())
                 .unwrap()
         };
         Keyring::create(&file).unwrap();

@@ -1,6 +1,6 @@
 //! An uninhabited placeholder for the keyring in builds without the `secrets` feature.
 
-use crate::encryption::codec::{Encrypted, Owner};
+use crate::encryption::codec::{Binding, Encrypted};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Keyring {}
@@ -16,11 +16,11 @@ impl Keyring {
         match self {}
     }
 
-    pub(crate) fn seal(self, _: Owner<'_>, _: &str, _: Vec<u8>) -> Option<Sealed> {
+    pub(crate) fn seal(self, _: Binding<'_>, _: &str, _: Vec<u8>) -> Option<Sealed> {
         match self {}
     }
 
-    pub(crate) fn open(self, _: Owner<'_>, _: &str, _: &[u8]) -> Result<Vec<u8>, Encrypted> {
+    pub(crate) fn open(self, _: Binding<'_>, _: &str, _: &[u8]) -> Result<Vec<u8>, Encrypted> {
         match self {}
     }
 }

@@ -27,7 +27,7 @@ impl EventRule {
             schema_version: J::VERSION,
             ..RawJob::new(J::KIND, "")
         };
-        Self::raw(name, event, job, options.of_type::<J>())
+        Self::raw(name, event, job, options.with_defaults_of::<J>())
     }
 
     /// Like [`Self::typed`], but for a job without a Rust type. The job's payload must be empty.
@@ -105,7 +105,7 @@ impl Client {
         loop {
             let after = rules.last().map(|last| last.name.clone()).unwrap_or_default();
             let message = v1::ListEventRulesRequest { page_size: 0, after };
-            let response = self.ask(rpc!(EventServiceClient::list_event_rules), message).await?;
+            let response = self.query(rpc!(EventServiceClient::list_event_rules), message).await?;
             rules.extend(response.rules.into_iter().map(EventRuleInfo::from));
             if !response.more {
                 return Ok(rules);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use muster_proto::v1;
 use serde::Serialize;
 
-use crate::duration::length;
+use crate::duration::duration_to_proto;
 use crate::error::Result;
 
 /// The policy that determines the delay between a failed attempt and the next attempt.
@@ -56,19 +56,19 @@ impl Backoff {
         use v1::backoff::Policy;
         let policy = match self {
             Self::Fixed(delay) => Policy::Fixed(v1::FixedBackoff {
-                delay: Some(length("backoff.delay", delay)?),
+                delay: Some(duration_to_proto("backoff.delay", delay)?),
             }),
             Self::Linear { base, cap } => Policy::Linear(v1::LinearBackoff {
-                base: Some(length("backoff.base", base)?),
-                cap: Some(length("backoff.cap", cap)?),
+                base: Some(duration_to_proto("backoff.base", base)?),
+                cap: Some(duration_to_proto("backoff.cap", cap)?),
             }),
             Self::Exponential {
                 base,
                 cap,
                 jitter_percent,
             } => Policy::Exponential(v1::ExponentialBackoff {
-                base: Some(length("backoff.base", base)?),
-                cap: Some(length("backoff.cap", cap)?),
+                base: Some(duration_to_proto("backoff.base", base)?),
+                cap: Some(duration_to_proto("backoff.cap", cap)?),
                 jitter_percent: Some(jitter_percent),
             }),
         };
@@ -90,7 +90,7 @@ impl RetryDelays {
             Self::List(delays) => {
                 let delays = delays
                     .into_iter()
-                    .map(|delay| length("backoff_list", delay))
+                    .map(|delay| duration_to_proto("backoff_list", delay))
                     .collect::<Result<_>>()?;
                 Ok(v1::Backoff {
                     policy: Some(v1::backoff::Policy::List(v1::ListBackoff { delays })),

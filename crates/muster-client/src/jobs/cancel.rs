@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::Client;
 use crate::connection::rpc::rpc;
-use crate::duration::{length, optional};
+use crate::duration::{duration_to_proto, optional};
 use crate::error::{Error, Result};
 use crate::history::JobSearch;
 use crate::jobs::id::JobId;
@@ -186,7 +186,7 @@ impl Client {
         let message = v1::SetCancelGraceRequest {
             level: level.to_proto(),
             name: name.to_owned(),
-            grace: grace.map(|grace| length("grace", grace)).transpose()?,
+            grace: grace.map(|grace| duration_to_proto("grace", grace)).transpose()?,
         };
         self.change(rpc!(JobServiceClient::set_cancel_grace), message)
             .await
@@ -196,7 +196,7 @@ impl Client {
     /// Lists the tenant's queues and kinds that have a default grace period.
     pub async fn cancel_graces(&self) -> Result<Vec<CancelGrace>> {
         let response = self
-            .ask(
+            .query(
                 rpc!(JobServiceClient::list_cancel_graces),
                 v1::ListCancelGracesRequest {},
             )

@@ -12,7 +12,7 @@ use crate::connection::rpc::rpc;
 use crate::encryption::marker;
 use crate::error::Result;
 use crate::jobs::id::JobId;
-use crate::jobs::stale_reads::{Answer, Consistency, Stale, StaleReads};
+use crate::jobs::stale_reads::{Consistency, Stale, StaleReads, WithFreshness};
 use crate::jobs::views::JobInfo;
 
 /// The metadata key whose value is `true` for a job in debug mode.
@@ -56,7 +56,7 @@ impl Client {
         Ok(self.read_details(id, Consistency::Linearizable).await?.0)
     }
 
-    async fn read_details(&self, id: JobId, consistency: Consistency) -> Result<Answer<JobDetails>> {
+    async fn read_details(&self, id: JobId, consistency: Consistency) -> Result<WithFreshness<JobDetails>> {
         let request = v1::GetJobRequest {
             id: id.to_string(),
             consistency: consistency.to_proto(),
@@ -75,7 +75,7 @@ impl Client {
                 .collect(),
             _ => Vec::new(),
         };
-        let mut job = self.found(response.job)?;
+        let mut job = self.require_job(response.job)?;
         let mut compressed_bytes = None;
         if job.encoding.is_some()
             && job.payload_key().is_none()

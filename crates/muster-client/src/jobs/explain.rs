@@ -11,7 +11,7 @@ use crate::connection::rpc::rpc;
 use crate::error::Result;
 use crate::events::WaitFor;
 use crate::jobs::id::JobId;
-use crate::jobs::stale_reads::{Answer, Consistency};
+use crate::jobs::stale_reads::{Consistency, WithFreshness};
 use crate::jobs::states::JobState;
 use crate::jobs::views::{JobInfo, time};
 use crate::limits::{Limit, LimitLevel};
@@ -273,8 +273,8 @@ impl WaitReason {
             Some(Why::Ordering(wait)) => Self::Ordering(OrderingWait {
                 first_state: JobState::from_proto(wait.first_state),
                 ordering_key: wait.ordering_key,
-                held_by: some(wait.held_by),
-                first: some(wait.first),
+                held_by: non_empty(wait.held_by),
+                first: non_empty(wait.first),
                 before: wait.before,
             }),
             Some(Why::NoWorker(_)) => Self::NoWorker,
@@ -351,29 +351,29 @@ impl WorkerMatch {
     }
 }
 
-fn some(text: String) -> Option<String> {
+fn non_empty(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }
 
-fn explanation(job: JobInfo, answer: v1::ExplainJobResponse) -> JobExplanation {
-    let excluded = answer.workers.map_or(0, |workers| workers.other_build);
+fn explanation(job: JobInfo, response: v1::ExplainJobResponse) -> JobExplanation {
+    let excluded = response.workers.map_or(0, |workers| workers.other_build);
     let reason = |reason| match WaitReason::from_proto(reason) {
         WaitReason::NoWorker if excluded > 0 => WaitReason::OtherBuild { workers: excluded },
         other => other,
     };
     JobExplanation {
         job,
-        reasons: answer.reasons.into_iter().map(reason).collect(),
-        holder: answer.holder.map(session),
-        position: answer.position.map(|position| LanePosition {
+        reasons: response.reasons.into_iter().map(reason).collect(),
+        holder: response.holder.map(session),
+        position: response.position.map(|position| LanePosition {
             before: position.before,
             available: position.available,
         }),
-        backlog: answer.backlog.map(|backlog| Backlog {
+        backlog: response.backlog.map(|backlog| Backlog {
             before: backlog.before,
             wait: backlog.wait.and_then(|wait| wait.try_into().ok()),
         }),
-        share: answer.share.map(|share| TenantShare {
+        share: response.share.map(|share| TenantShare {
             weight: share.weight,
             tenants: share.tenants,
             weights: (share.weights > 0).then_some(share.weights),
@@ -382,9 +382,9 @@ fn explanation(job: JobInfo, answer: v1::ExplainJobResponse) -> JobExplanation {
             before_by_guarantee: share.before_by_guarantee,
             guarantee: (share.guaranteed_slots > 0).then_some((share.guaranteed_slots, share.running_slots)),
         }),
-        workers: answer.workers.map(WorkerMatch::from_proto),
-        expected_start: time(answer.expected_start),
-        gatherer: answer.gatherer.map(session),
+        workers: response.workers.map(WorkerMatch::from_proto),
+        expected_start: time(response.expected_start),
+        gatherer: response.gatherer.map(session),
     }
 }
 
@@ -412,7 +412,7 @@ impl Client {
         &self,
         id: JobId,
         consistency: Consistency,
-    ) -> Result<Answer<(JobExplanation, Option<v1::RoutingProblem>)>> {
+    ) -> Result<WithFreshness<(JobExplanation, Option<v1::RoutingProblem>)>> {
         let message = v1::ExplainJobRequest {
             id: id.to_string(),
             consistency: consistency.to_proto(),
@@ -421,7 +421,7 @@ impl Client {
             .read(consistency, rpc!(JobServiceClient::explain_job), message)
             .await?;
         let (freshness, routing) = (response.freshness.take(), response.routing.take());
-        let job = self.found(response.job.take())?;
+        let job = self.require_job(response.job.take())?;
         Ok(((explanation(job, response), routing), freshness))
     }
 }

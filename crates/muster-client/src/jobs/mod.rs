@@ -30,12 +30,12 @@ use tonic::Code;
 use crate::client::Client;
 use crate::connection::rpc::rpc;
 use crate::duration::after;
-use crate::error::{Attempt, Error, Result, local, settle};
+use crate::error::{Attempt, Error, Result, final_error, local};
 use crate::history::JobSearch;
 use crate::jobs::definition::{Job, RawJob, decode_output};
 use crate::jobs::id::JobId;
 use crate::jobs::options::Enqueue;
-use crate::jobs::stale_reads::{Answer, Consistency};
+use crate::jobs::stale_reads::{Consistency, WithFreshness};
 use crate::jobs::states::JobState;
 use crate::jobs::views::{JobInfo, JobPage};
 use crate::producer::Entry;
@@ -61,11 +61,11 @@ pub struct Enqueued {
 impl Enqueued {
     /// Converts an enqueue response. `sent_id` is the ID from the request, which avoids parsing the returned ID in the
     /// usual case that the job is new.
-    pub(crate) fn from_proto(enqueued: &v1::Enqueued, minted: JobId) -> Self {
+    pub(crate) fn from_proto(enqueued: &v1::Enqueued, sent_id: JobId) -> Self {
         let id = if enqueued.existed {
-            enqueued.id.parse().unwrap_or(minted)
+            enqueued.id.parse().unwrap_or(sent_id)
         } else {
-            minted
+            sent_id
         };
         Self {
             id,
@@ -174,10 +174,10 @@ impl Client {
 
     /// Enqueues a job with the given options. See [`Self::enqueue`].
     pub async fn enqueue_with<J: Job>(&self, job: J, options: Enqueue) -> Result<JobHandle<J>> {
-        let deadline = self.deadline_of(options.call_deadline());
+        let deadline = self.deadline_for_call(options.call_deadline());
         let (id, spec) = options.typed(&job)?;
         drop(job);
-        let owner = self.owner(&spec)?;
+        let owner = self.tenant_client(&spec)?;
         let enqueued = self.submit(id, spec, deadline).await?;
         Ok(JobHandle::new(owner, enqueued))
     }
@@ -215,7 +215,10 @@ impl Client {
 
     async fn submit_many(&self, entries: Vec<Entry>) -> Vec<Result<Enqueued>> {
         let Some(interceptor) = self.interceptor() else {
-            return self.producer().enqueue_many(entries, self.deadline_of(None)).await;
+            return self
+                .producer()
+                .enqueue_many(entries, self.deadline_for_call(None))
+                .await;
         };
         let mut results = Vec::with_capacity(entries.len());
         for entry in entries {
@@ -225,7 +228,7 @@ impl Client {
     }
 
     /// Returns a client for the tenant that owns the job.
-    fn owner(&self, spec: &v1::JobSpec) -> Result<Client> {
+    fn tenant_client(&self, spec: &v1::JobSpec) -> Result<Client> {
         if spec.tenant.is_empty() {
             Ok(self.clone())
         } else {
@@ -235,7 +238,7 @@ impl Client {
 
     /// Enqueues a job without a Rust type.
     pub async fn enqueue_raw(&self, job: RawJob, options: Enqueue) -> Result<Enqueued> {
-        let deadline = self.deadline_of(options.call_deadline());
+        let deadline = self.deadline_for_call(options.call_deadline());
         let (id, spec) = options.raw(job)?;
         self.submit(id, spec, deadline).await
     }
@@ -246,7 +249,7 @@ impl Client {
         let (mut specs, mut owners) = (Vec::new(), Vec::new());
         for job in jobs {
             let (id, spec) = Enqueue::new().typed(&job)?;
-            owners.push(self.owner(&spec)?);
+            owners.push(self.tenant_client(&spec)?);
             specs.push((id, spec));
         }
         let sending = spans::send(specs.iter_mut().map(|(_, spec)| spec));
@@ -313,7 +316,7 @@ impl Client {
         let attempt = self.members().timing().attempt_with(bytes);
         let result = self
             .call_until(
-                self.deadline_of(None),
+                self.deadline_for_call(None),
                 attempt,
                 rpc!(JobServiceClient::enqueue_many),
                 request,
@@ -322,24 +325,24 @@ impl Client {
         sending.record(&result);
         let (response, maybe_done) = result?;
         let mut accepted = Vec::with_capacity(ids.len());
-        let mut refused = None;
+        let mut rejection = None;
         for (result, id) in response.results.into_iter().zip(&ids) {
             match result.result {
                 Some(v1::enqueue_result::Result::Job(enqueued)) => accepted.push(Enqueued::from_proto(&enqueued, *id)),
                 // If the call was rejected, one item reports the cause and the others report `OTHER_ITEM_REFUSED`.
                 Some(v1::enqueue_result::Result::Error(error))
-                    if refused.is_none() || error.reason != "OTHER_ITEM_REFUSED" =>
+                    if rejection.is_none() || error.reason != "OTHER_ITEM_REFUSED" =>
                 {
-                    refused = Some(Attempt::from_item(error));
+                    rejection = Some(Attempt::from_item(error));
                 }
                 _ => {}
             }
         }
-        let result = match refused {
-            Some(Attempt::Refused(reason) | Attempt::Retry(reason)) => Err(settle(reason, maybe_done)),
-            Some(Attempt::Unanswered(reason) | Attempt::Strange(reason)) => Err(settle(reason, true)),
+        let result = match rejection {
+            Some(Attempt::Rejected(reason) | Attempt::Retry(reason)) => Err(final_error(reason, maybe_done)),
+            Some(Attempt::Unanswered(reason) | Attempt::Foreign(reason)) => Err(final_error(reason, true)),
             None if accepted.len() == ids.len() => Ok(accepted),
-            None => Err(settle(
+            None => Err(final_error(
                 local(Code::Internal, "BAD_ANSWER", "the response has fewer results than jobs"),
                 true,
             )),
@@ -368,13 +371,13 @@ impl Client {
             .filter(|details| !details.is_empty()))
     }
 
-    pub(crate) async fn read_job(&self, id: JobId, consistency: Consistency) -> Result<Answer<JobInfo>> {
+    pub(crate) async fn read_job(&self, id: JobId, consistency: Consistency) -> Result<WithFreshness<JobInfo>> {
         let message = v1::GetJobRequest {
             id: id.to_string(),
             consistency: consistency.to_proto(),
         };
         let response = self.read(consistency, rpc!(JobServiceClient::get_job), message).await?;
-        Ok((self.found(response.job)?, response.freshness))
+        Ok((self.require_job(response.job)?, response.freshness))
     }
 
     /// Returns a page of the tenant's jobs, without payloads. Live jobs come before finished jobs, and each group is
@@ -383,7 +386,11 @@ impl Client {
         self.search(&filter.into()).await
     }
 
-    pub(crate) async fn read_jobs(&self, search: &JobSearch, consistency: Consistency) -> Result<Answer<JobPage>> {
+    pub(crate) async fn read_jobs(
+        &self,
+        search: &JobSearch,
+        consistency: Consistency,
+    ) -> Result<WithFreshness<JobPage>> {
         let request = search.to_proto(consistency)?;
         let response = self
             .read(consistency, rpc!(JobServiceClient::list_jobs), request)
@@ -401,9 +408,9 @@ impl Client {
         JobInfo::from(job)
     }
 
-    pub(crate) fn found(&self, job: Option<v1::Job>) -> Result<JobInfo> {
+    pub(crate) fn require_job(&self, job: Option<v1::Job>) -> Result<JobInfo> {
         job.map(|job| self.job_info(job)).ok_or_else(|| {
-            settle(
+            final_error(
                 local(Code::Internal, "BAD_ANSWER", "the response contains no job"),
                 false,
             )
@@ -419,7 +426,7 @@ impl Client {
                 .max(Duration::from_millis(50));
             let response = self
                 .call_until(
-                    self.deadline_of(None)
+                    self.deadline_for_call(None)
                         .max(Instant::now() + slice + Duration::from_secs(1)),
                     slice,
                     rpc!(JobServiceClient::wait_job),
@@ -427,7 +434,7 @@ impl Client {
                 )
                 .await;
             let job = match response {
-                Ok((response, _)) => self.found(response.job)?,
+                Ok((response, _)) => self.require_job(response.job)?,
                 Err(error) if error.is_unknown() && Instant::now() < until => continue,
                 Err(error) => return Err(error),
             };
@@ -453,8 +460,8 @@ impl Client {
             client,
             id,
             stream: None,
-            seen: 0,
-            ended: false,
+            last_index: 0,
+            finished: false,
         };
         futures_util::stream::unfold(state, |mut watch| async move {
             watch.next().await.map(|item| (item, watch))
@@ -466,16 +473,16 @@ impl Client {
     ///
     /// The call is idempotent: calling it again returns the same new job, with `existed` set.
     pub async fn redrive(&self, id: JobId) -> Result<Enqueued> {
-        self.revive(id, String::new()).await
+        self.send_redrive(id, String::new()).await
     }
 
     /// Like [`Self::redrive`], but with an explicit ID for the new job. Each distinct ID creates another job.
     pub async fn redrive_as(&self, id: JobId, new_id: JobId) -> Result<Enqueued> {
-        self.revive(id, new_id.to_string()).await
+        self.send_redrive(id, new_id.to_string()).await
     }
 
     /// Redrives a job. If `new_id` is empty, the server derives the new ID deterministically.
-    async fn revive(&self, id: JobId, new_id: String) -> Result<Enqueued> {
+    async fn send_redrive(&self, id: JobId, new_id: String) -> Result<Enqueued> {
         let message = v1::RedriveJobRequest {
             id: id.to_string(),
             new_id,
@@ -483,7 +490,7 @@ impl Client {
         let response = self.change(rpc!(JobServiceClient::redrive_job), message).await?;
         let job = response.job.unwrap_or_default();
         let new_id = job.id.parse().map_err(|_| {
-            settle(
+            final_error(
                 local(Code::Internal, "BAD_ANSWER", "the response contains no job"),
                 true,
             )
@@ -496,13 +503,13 @@ struct Watch {
     client: Client,
     id: JobId,
     stream: Option<tonic::Streaming<v1::WatchJobResponse>>,
-    seen: u64,
-    ended: bool,
+    last_index: u64,
+    finished: bool,
 }
 
 impl Watch {
     async fn next(&mut self) -> Option<Result<JobInfo>> {
-        if self.ended {
+        if self.finished {
             return None;
         }
         loop {
@@ -514,7 +521,7 @@ impl Watch {
                 match opened.await {
                     Ok(stream) => self.stream = Some(stream),
                     Err(error) => {
-                        self.ended = true;
+                        self.finished = true;
                         return Some(Err(error));
                     }
                 }
@@ -522,21 +529,21 @@ impl Watch {
             };
             match stream.message().await {
                 Ok(Some(response)) => {
-                    let Ok(job) = self.client.found(response.job) else {
+                    let Ok(job) = self.client.require_job(response.job) else {
                         continue;
                     };
-                    self.ended = job.state.is_terminal();
+                    self.finished = job.state.is_terminal();
                     // After a reconnect, the stream repeats the state that was already delivered.
-                    if job.changed_index > self.seen || self.ended {
-                        self.seen = job.changed_index;
+                    if job.changed_index > self.last_index || self.finished {
+                        self.last_index = job.changed_index;
                         return Some(Ok(job));
                     }
                 }
                 Ok(None) => self.reopen().await,
                 Err(status) => match Attempt::from_status(&status) {
-                    Attempt::Refused(reason) | Attempt::Strange(reason) => {
-                        self.ended = true;
-                        return Some(Err(settle(reason, false)));
+                    Attempt::Rejected(reason) | Attempt::Foreign(reason) => {
+                        self.finished = true;
+                        return Some(Err(final_error(reason, false)));
                     }
                     Attempt::Retry(_) | Attempt::Unanswered(_) => self.reopen().await,
                 },

@@ -45,7 +45,7 @@ impl NewJob {
     /// removed, but an ID that the caller set is sent, so that the cluster rejects it.
     ///
     /// `call` is an identifier for the encryption and must be stable across retries.
-    pub(crate) fn sealed_in(self, codec: &Codec, tenant: &str, call: &str) -> Result<v1::JobSpec> {
+    pub(crate) fn into_sealed_spec(self, codec: &Codec, tenant: &str, call: &str) -> Result<v1::JobSpec> {
         let mut spec = self.spec;
         let _sending = crate::spans::send([&mut spec]);
         let id = std::mem::replace(&mut spec.id, call.to_owned());

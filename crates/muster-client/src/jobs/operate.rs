@@ -9,7 +9,7 @@ use muster_proto::v1::worker_service_client::WorkerServiceClient;
 
 use crate::client::Client;
 use crate::connection::rpc::rpc;
-use crate::error::{Attempt, Reason, Result, settle};
+use crate::error::{Attempt, Reason, Result, final_error};
 use crate::history::JobSearch;
 use crate::jobs::id::JobId;
 use crate::jobs::views::JobInfo;
@@ -53,7 +53,7 @@ impl ChangedJobs {
         self.changed += u64::from(changed);
         self.refused.extend(refused.into_iter().map(|job| {
             let why = match Attempt::from_item(job.error.unwrap_or_default()) {
-                Attempt::Refused(why) | Attempt::Retry(why) | Attempt::Unanswered(why) | Attempt::Strange(why) => why,
+                Attempt::Rejected(why) | Attempt::Retry(why) | Attempt::Unanswered(why) | Attempt::Foreign(why) => why,
             };
             RefusedJob {
                 id: job.id,
@@ -153,38 +153,38 @@ impl Client {
         &self,
         filter: &JobSearch,
     ) -> Result<impl Stream<Item = Result<JobEvent>> + Send + 'static + use<>> {
-        let mut state = Follow {
+        let mut state = WatchJobs {
             client: self.clone(),
             filter: filter.to_filter()?,
             stream: None,
             next: None,
-            over: false,
+            finished: false,
         };
         state.open().await?;
-        let events = futures_util::stream::unfold(state, |mut follow| async move {
-            follow.next().await.map(|event| (event, follow))
+        let events = futures_util::stream::unfold(state, |mut watch| async move {
+            watch.next().await.map(|event| (event, watch))
         });
         Ok(events.fuse())
     }
 }
 
-struct Follow {
+struct WatchJobs {
     client: Client,
     filter: v1::JobFilter,
     stream: Option<tonic::Streaming<v1::WatchJobsResponse>>,
     /// A received update that has not been yielded yet. It is yielded after any `Missed` event from the same message.
     next: Option<v1::Job>,
-    over: bool,
+    finished: bool,
 }
 
-impl Follow {
+impl WatchJobs {
     async fn next(&mut self) -> Option<Result<JobEvent>> {
-        if self.over {
+        if self.finished {
             return None;
         }
         loop {
             if let Some(job) = self.next.take() {
-                let Ok(job) = self.client.found(Some(job)) else {
+                let Ok(job) = self.client.require_job(Some(job)) else {
                     continue;
                 };
                 return Some(Ok(JobEvent::Changed(Box::new(job))));
@@ -192,21 +192,21 @@ impl Follow {
             let Some(stream) = &mut self.stream else {
                 // Changes that occurred between the old stream and the new one were not delivered.
                 let opened = self.open().await.map(|()| JobEvent::Missed);
-                self.over = opened.is_err();
+                self.finished = opened.is_err();
                 return Some(opened);
             };
             match stream.message().await {
-                Ok(Some(told)) => {
-                    self.next = told.job;
-                    if told.missed {
+                Ok(Some(response)) => {
+                    self.next = response.job;
+                    if response.missed {
                         return Some(Ok(JobEvent::Missed));
                     }
                 }
                 Ok(None) => self.reopen().await,
                 Err(status) => match Attempt::from_status(&status) {
-                    Attempt::Refused(reason) | Attempt::Strange(reason) => {
-                        self.over = true;
-                        return Some(Err(settle(reason, false)));
+                    Attempt::Rejected(reason) | Attempt::Foreign(reason) => {
+                        self.finished = true;
+                        return Some(Err(final_error(reason, false)));
                     }
                     Attempt::Retry(_) | Attempt::Unanswered(_) => self.reopen().await,
                 },

@@ -7,7 +7,7 @@ use muster_proto::v1;
 use serde::Serialize;
 
 use crate::compression;
-use crate::duration::{length, optional};
+use crate::duration::{duration_to_proto, optional};
 use crate::error::{Error, Result};
 use crate::events::WaitFor;
 use crate::jobs::details::DEBUG;
@@ -302,7 +302,7 @@ impl Enqueue {
     /// an ID, an idempotency key, a `run_at` time or a cleanup job of its own.
     pub fn on_cancel<J: Job>(self, job: &J, options: Enqueue) -> Result<Self> {
         let (payload, kind) = (json_of(job)?, J::KIND.to_owned());
-        let options = options.of_type::<J>();
+        let options = options.with_defaults_of::<J>();
         let job = RawJob {
             kind,
             schema_version: J::VERSION,
@@ -382,7 +382,7 @@ impl Enqueue {
     }
 
     /// Fills in unset options from the default options and the queue of the job type `J`.
-    pub(crate) fn of_type<J: Job>(self) -> Self {
+    pub(crate) fn with_defaults_of<J: Job>(self) -> Self {
         let mut options = self.or(J::options());
         options.queue.get_or_insert_with(|| J::QUEUE.to_owned());
         options
@@ -445,7 +445,7 @@ impl Enqueue {
         let id = self.id.unwrap_or_default();
         let (run_at, delay) = match self.start {
             Some(Start::At(at)) => (Some(at.into()), None),
-            Some(Start::After(delay)) => (None, Some(length("delay", delay)?)),
+            Some(Start::After(delay)) => (None, Some(duration_to_proto("delay", delay)?)),
             None => (None, None),
         };
         let keys = self.limit_keys.into_iter().map(|(key, cost)| {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::Client;
 use crate::connection::rpc::rpc;
-use crate::duration::length;
+use crate::duration::duration_to_proto;
 use crate::error::Result;
 use crate::jobs::ListJobs;
 use crate::jobs::fields::text;
@@ -60,7 +60,7 @@ impl PriorityOrder {
 
     pub(crate) fn aging(self) -> Result<Option<prost_types::Duration>> {
         match self {
-            Self::Aging(aging) => length("priority_order.aging", aging).map(Some),
+            Self::Aging(aging) => duration_to_proto("priority_order.aging", aging).map(Some),
             Self::Strict | Self::Fifo => Ok(None),
         }
     }
@@ -103,9 +103,9 @@ impl Client {
                 priority: priority.to_proto(),
                 ..v1::SetPriorityRequest::default()
             };
-            let answer = self.send_priority(request).await?;
-            all.changed += u64::from(answer.changed);
-            all.not_live.extend(answer.not_live);
+            let response = self.send_priority(request).await?;
+            all.changed += u64::from(response.changed);
+            all.not_live.extend(response.not_live);
         }
         Ok(all)
     }
@@ -127,12 +127,12 @@ impl Client {
                 priority: priority.to_proto(),
                 page_token,
             };
-            let answer = self.send_priority(request).await?;
-            all.changed += u64::from(answer.changed);
-            if answer.next_page_token.is_empty() {
+            let response = self.send_priority(request).await?;
+            all.changed += u64::from(response.changed);
+            if response.next_page_token.is_empty() {
                 return Ok(all);
             }
-            page_token = answer.next_page_token;
+            page_token = response.next_page_token;
         }
     }
 

@@ -33,7 +33,7 @@ impl Consistency {
 }
 
 /// The result of a read and, for a stale read, its freshness.
-pub(crate) type Answer<T> = (T, Option<v1::Freshness>);
+pub(crate) type WithFreshness<T> = (T, Option<v1::Freshness>);
 
 /// The result of a stale read, with information about how out of date it may be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl<T> Stale<T> {
         }
     }
 
-    pub(crate) fn new((value, freshness): Answer<T>) -> Self {
+    pub(crate) fn new((value, freshness): WithFreshness<T>) -> Self {
         let freshness = freshness.unwrap_or_default();
         Self {
             value,
@@ -137,8 +137,8 @@ impl StaleReads<'_> {
 
     /// Returns one tenant.
     pub async fn get_tenant(&self, name: &str) -> Result<Stale<TenantInfo>> {
-        let answer = self.client.read_tenant(name, Consistency::Stale).await;
-        answer.map(Stale::new)
+        let result = self.client.read_tenant(name, Consistency::Stale).await;
+        result.map(Stale::new)
     }
 
     /// Lists all tenants.

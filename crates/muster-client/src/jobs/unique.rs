@@ -5,7 +5,7 @@ use std::time::Duration;
 use muster_proto::v1;
 use serde::{Deserialize, Serialize};
 
-use crate::duration::{length, optional};
+use crate::duration::{duration_to_proto, optional};
 use crate::error::Result;
 use crate::jobs::fields::text;
 
@@ -28,7 +28,10 @@ impl UniqueUntil {
         Ok(match self {
             Self::Finished => (v1::UniqueUntil::Finished, None),
             Self::Started => (v1::UniqueUntil::Started, None),
-            Self::For(time) => (v1::UniqueUntil::Unspecified, Some(length("unique.hold_for", time)?)),
+            Self::For(time) => (
+                v1::UniqueUntil::Unspecified,
+                Some(duration_to_proto("unique.hold_for", time)?),
+            ),
         })
     }
 

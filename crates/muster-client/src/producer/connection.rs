@@ -15,10 +15,10 @@ use super::ticket::Ticket;
 use super::{FRAME_BYTES_MAX, FRAME_JOBS_MAX};
 use crate::connection::members::{Members, Timing};
 use crate::connection::metadata::Caller;
-use crate::error::{Attempt, local, silent};
+use crate::error::{Attempt, local, no_response};
 
 /// Maximum number of frames in flight, which is the server's limit.
-const UNANSWERED_MAX: usize = 64;
+const IN_FLIGHT_MAX: usize = 64;
 /// The minimum number of jobs in a medium frame, and the in-flight limit for sending one.
 ///
 /// Each frame costs the cluster a log entry, and thus a sync on every node, however few jobs it contains. A small frame
@@ -26,7 +26,7 @@ const UNANSWERED_MAX: usize = 64;
 /// meantime join the next frame. This adds no latency, because the cluster would make them wait for the previous entry
 /// anyway.
 const MEDIUM_JOBS: usize = 128;
-const UNANSWERED_MEDIUM_MAX: usize = 2;
+const IN_FLIGHT_MEDIUM_MAX: usize = 2;
 
 /// Minimum timeout of a frame, so that one job with an imminent deadline does not make all the others time out.
 const TIMEOUT_MIN: Duration = Duration::from_millis(250);
@@ -43,15 +43,15 @@ pub(super) struct Connection {
     pub(super) address: String,
     frames: mpsc::Sender<v1::EnqueueStreamRequest>,
     responses: Streaming<v1::EnqueueStreamResponse>,
-    unanswered: BTreeMap<u64, Frame>,
+    in_flight: BTreeMap<u64, Frame>,
     /// When the last response arrived. Frames are transmitted in order, so the next frame's wait is measured from this
     /// time.
-    answered_at: Option<Instant>,
+    last_response_at: Option<Instant>,
     sequence: u64,
     /// Determines the timeout for a response.
     timing: Timing,
     /// If true, no new frames are sent, and the driver switches to another node once all responses have arrived.
-    pub(super) leaving: bool,
+    pub(super) draining: bool,
 }
 
 /// The reason why a stream could not be opened. No job was sent.
@@ -72,7 +72,7 @@ pub(super) async fn open(
     if let Err(reason) = members.refresh(&first).await {
         return Err(OpenFailure {
             address: first,
-            attempt: Attempt::unheard(reason),
+            attempt: Attempt::not_sent(reason),
         });
     }
     let address = members.pick().address;
@@ -83,39 +83,39 @@ pub(super) async fn open(
     let channel = members
         .channel(&address)
         .await
-        .map_err(|reason| failure(Attempt::unheard(reason)))?;
-    let (frames, outgoing) = mpsc::channel(UNANSWERED_MAX);
+        .map_err(|reason| failure(Attempt::not_sent(reason)))?;
+    let (frames, outgoing) = mpsc::channel(IN_FLIGHT_MAX);
     let request = caller.request(ReceiverStream::new(outgoing));
     let mut client = JobServiceClient::new(channel).max_decoding_message_size(64 << 20);
     let limit = members.timing().attempt;
     let responses = match tokio::time::timeout(limit, client.enqueue_stream(request)).await {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => return Err(failure(Attempt::from_status(&status))),
-        Err(_) => return Err(failure(Attempt::Unanswered(silent(limit, &address)))),
+        Err(_) => return Err(failure(Attempt::Unanswered(no_response(limit, &address)))),
     };
     Ok(Box::new(Connection {
         address,
         frames,
         responses,
-        unanswered: BTreeMap::new(),
-        answered_at: None,
+        in_flight: BTreeMap::new(),
+        last_response_at: None,
         sequence: 0,
         timing: members.timing(),
-        leaving: false,
+        draining: false,
     }))
 }
 
 impl Connection {
     /// Returns true if a frame with `jobs` jobs and `bytes` bytes may be sent now.
-    pub(super) fn has_room_for(&self, jobs: usize, bytes: usize) -> bool {
-        let unanswered_max = if jobs >= FRAME_JOBS_MAX || bytes >= FRAME_BYTES_MAX {
-            UNANSWERED_MAX
+    pub(super) fn can_send(&self, jobs: usize, bytes: usize) -> bool {
+        let in_flight_max = if jobs >= FRAME_JOBS_MAX || bytes >= FRAME_BYTES_MAX {
+            IN_FLIGHT_MAX
         } else if jobs >= MEDIUM_JOBS {
-            UNANSWERED_MEDIUM_MAX
+            IN_FLIGHT_MEDIUM_MAX
         } else {
             1
         };
-        !self.leaving && self.unanswered.len() < unanswered_max
+        !self.draining && self.in_flight.len() < in_flight_max
     }
 
     /// Sends a frame. Returns the tickets if the stream has closed.
@@ -141,7 +141,7 @@ impl Connection {
             .into_iter()
             .map(|ticket| (ticket.jobs(), Some(ticket)))
             .collect();
-        self.unanswered.insert(self.sequence, Frame { sent_at: now, tickets });
+        self.in_flight.insert(self.sequence, Frame { sent_at: now, tickets });
         Ok(())
     }
 
@@ -152,30 +152,30 @@ impl Connection {
 
     /// Removes the frame with this sequence number, and returns its tickets, each with its number of jobs.
     pub(super) fn take(&mut self, sequence: u64, now: Instant) -> Vec<(usize, Option<Ticket>)> {
-        self.answered_at = Some(now);
-        self.unanswered
+        self.last_response_at = Some(now);
+        self.in_flight
             .remove(&sequence)
             .map(|frame| frame.tickets)
             .unwrap_or_default()
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.unanswered.is_empty()
+        self.in_flight.is_empty()
     }
 
-    pub(super) fn unanswered_frames(&self) -> usize {
-        self.unanswered.len()
+    pub(super) fn frames_in_flight(&self) -> usize {
+        self.in_flight.len()
     }
 
     /// Returns true if the oldest frame in flight was sent before `since`, and no response has arrived since then.
-    pub(super) fn is_silent_since(&self, since: Instant) -> bool {
-        let waits = |frame: &Frame| Some(frame.sent_at).max(self.answered_at) < Some(since);
-        self.unanswered.values().next().is_some_and(waits)
+    pub(super) fn is_stalled_since(&self, since: Instant) -> bool {
+        let waits = |frame: &Frame| Some(frame.sent_at).max(self.last_response_at) < Some(since);
+        self.in_flight.values().next().is_some_and(waits)
     }
 
     /// Returns the size in bytes of the oldest frame in flight.
     pub(super) fn awaited_bytes(&self) -> usize {
-        let awaited = self.unanswered.values().next();
+        let awaited = self.in_flight.values().next();
         let tickets = awaited.into_iter().flat_map(|frame| &frame.tickets);
         tickets
             .filter_map(|(_, ticket)| ticket.as_ref())
@@ -185,9 +185,9 @@ impl Connection {
 
     /// Fails the tickets whose deadline has passed.
     pub(super) fn expire(&mut self, now: Instant) {
-        for frame in self.unanswered.values_mut() {
-            for (_, place) in &mut frame.tickets {
-                if let Some(ticket) = place.take_if(|ticket| ticket.is_expired(now)) {
+        for frame in self.in_flight.values_mut() {
+            for (_, slot) in &mut frame.tickets {
+                if let Some(ticket) = slot.take_if(|ticket| ticket.is_expired(now)) {
                     ticket.give_up(None, true);
                 }
             }
@@ -195,8 +195,8 @@ impl Connection {
     }
 
     /// Returns all tickets in flight, oldest first.
-    pub(super) fn into_unanswered(self) -> impl DoubleEndedIterator<Item = Ticket> {
-        self.unanswered
+    pub(super) fn into_in_flight(self) -> impl DoubleEndedIterator<Item = Ticket> {
+        self.in_flight
             .into_values()
             .flat_map(|frame| frame.tickets)
             .filter_map(|(_, ticket)| ticket)

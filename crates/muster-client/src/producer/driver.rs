@@ -12,14 +12,14 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::connection::{Connection, OpenFailure, open, stream_ended};
 use super::ticket::{Next, Ticket};
 use super::{FRAME_BYTES_MAX, FRAME_JOBS_MAX};
-use crate::connection::members::{DOUBT, Members};
+use crate::connection::members::{LEADER_CHECK_INTERVAL, Members};
 use crate::connection::metadata::Caller;
-use crate::error::{Attempt, Reason, local, silent};
+use crate::error::{Attempt, Reason, local, no_response};
 
 /// Interval at which deadlines are checked while any jobs are pending.
-const SWEEP: Duration = Duration::from_millis(20);
+const SWEEP_INTERVAL: Duration = Duration::from_millis(20);
 /// Number of consecutive rejected frames after which another node is tried.
-const TURNED_AWAY_MAX: u32 = 2;
+const REJECTED_FRAMES_MAX: u32 = 2;
 /// Minimum interval between switches that a leader hint causes, because two nodes may briefly report each other as the
 /// leader.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(500);
@@ -63,18 +63,18 @@ pub(super) struct Driver {
     delayed: Vec<(Instant, Ticket)>,
     link: ConnectionState,
     /// Number of consecutive frames in which every job was rejected with an error that another node might not return.
-    turned_away: u32,
+    rejected_frames: u32,
     followed_at: Option<Instant>,
     /// The error from the last attempt to open a stream, if that attempt failed.
-    obstacle: Option<Reason>,
+    open_error: Option<Reason>,
     /// Set while the stream's node is not responding. Completes when another node is known to be the leader.
-    doubt: Option<BoxFuture<'static, ()>>,
+    leader_check: Option<BoxFuture<'static, ()>>,
 }
 
 /// Waits for the leader check to complete, or forever if there is none. Cancel-safe.
-async fn confirmed(doubt: &mut Option<BoxFuture<'static, ()>>) {
-    match doubt {
-        Some(doubt) => doubt.await,
+async fn leader_changed(leader_check: &mut Option<BoxFuture<'static, ()>>) {
+    match leader_check {
+        Some(leader_check) => leader_check.await,
         None => std::future::pending().await,
     }
 }
@@ -90,16 +90,16 @@ impl Driver {
             bytes: 0,
             delayed: Vec::new(),
             link: ConnectionState::Down,
-            turned_away: 0,
+            rejected_frames: 0,
             followed_at: None,
-            obstacle: None,
-            doubt: None,
+            open_error: None,
+            leader_check: None,
         }
     }
 
     /// Runs until all senders have been dropped and every ticket has completed or failed.
     pub(super) async fn run(mut self) {
-        let mut sweep = tokio::time::interval(SWEEP);
+        let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
         sweep.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut arrived = Vec::new();
         let mut open = true;
@@ -123,7 +123,7 @@ impl Driver {
                         self.queue.push_back(ticket);
                     }
                 }
-                () = confirmed(&mut self.doubt) => self.leave_silent(DOUBT),
+                () = leader_changed(&mut self.leader_check) => self.abandon_unresponsive(LEADER_CHECK_INTERVAL),
                 _ = sweep.tick(), if has_work => self.sweep(Instant::now()),
             }
         }
@@ -137,7 +137,7 @@ impl Driver {
     /// Sends queued tickets while the stream's in-flight limit allows, and opens a stream if there is none.
     fn send(&mut self) {
         while !self.queue.is_empty() {
-            if matches!(&self.link, ConnectionState::Up(connection) if connection.leaving && connection.is_idle()) {
+            if matches!(&self.link, ConnectionState::Up(connection) if connection.draining && connection.is_idle()) {
                 self.link = ConnectionState::Down;
             }
             match &mut self.link {
@@ -149,7 +149,7 @@ impl Driver {
                     return;
                 }
                 ConnectionState::Up(connection) => {
-                    if !connection.has_room_for(self.jobs, self.bytes) {
+                    if !connection.can_send(self.jobs, self.bytes) {
                         return;
                     }
                     let tickets = next_frame(&mut self.queue, &mut self.jobs, &mut self.bytes);
@@ -177,26 +177,26 @@ impl Driver {
     fn on_event(&mut self, event: Event) {
         match event {
             Event::Opened(Ok(connection)) => {
-                self.turned_away = 0;
-                self.obstacle = None;
+                self.rejected_frames = 0;
+                self.open_error = None;
                 self.link = ConnectionState::Up(connection);
             }
             Event::Opened(Err(failure)) => {
                 self.link = ConnectionState::Down;
                 match failure.attempt {
-                    Attempt::Refused(reason) | Attempt::Strange(reason) => self.refuse_queue(&reason),
+                    Attempt::Rejected(reason) | Attempt::Foreign(reason) => self.fail_queued(&reason),
                     Attempt::Retry(reason) | Attempt::Unanswered(reason) => {
-                        let silent = reason.code == tonic::Code::DeadlineExceeded;
-                        let pause = if silent {
+                        let timed_out = reason.code == tonic::Code::DeadlineExceeded;
+                        let pause = if timed_out {
                             self.members.timing().attempt
                         } else {
                             Duration::ZERO
                         };
                         self.members.failed(&failure.address, true, pause, &reason);
-                        if self.members.knows_strangers_only() {
-                            self.refuse_queue(&reason);
+                        if self.members.are_all_foreign() {
+                            self.fail_queued(&reason);
                         }
-                        self.obstacle = Some(reason);
+                        self.open_error = Some(reason);
                     }
                 }
             }
@@ -206,78 +206,78 @@ impl Driver {
     }
 
     fn on_response(&mut self, response: v1::EnqueueStreamResponse) {
-        self.doubt = None;
+        self.leader_check = None;
         let ConnectionState::Up(connection) = &mut self.link else {
             return;
         };
         let now = Instant::now();
         let mut results = response.results.into_iter();
-        let mut some_answered = false;
+        let mut made_progress = false;
         for (jobs, ticket) in connection.take(response.sequence, now) {
-            let mut own = results.by_ref().take(jobs);
+            let mut ticket_results = results.by_ref().take(jobs);
             let Some(ticket) = ticket else {
-                own.by_ref().for_each(drop);
-                some_answered = true;
+                ticket_results.by_ref().for_each(drop);
+                made_progress = true;
                 continue;
             };
-            match ticket.answer(own.by_ref(), now) {
-                Next::Finished => some_answered = true,
-                Next::Again { ticket, at, elsewhere } => {
-                    some_answered |= !elsewhere;
+            match ticket.apply_results(ticket_results.by_ref(), now) {
+                Next::Finished => made_progress = true,
+                Next::Retry { ticket, at, elsewhere } => {
+                    made_progress |= !elsewhere;
                     self.delayed.push((at, *ticket));
                 }
             }
         }
-        if some_answered {
-            if self.turned_away > 0 {
-                self.members.answered(&connection.address);
+        if made_progress {
+            if self.rejected_frames > 0 {
+                self.members.mark_responsive(&connection.address);
             }
-            self.turned_away = 0;
+            self.rejected_frames = 0;
         } else {
-            self.turned_away += 1;
+            self.rejected_frames += 1;
         }
         let may_follow = self.followed_at.is_none_or(|at| now - at > FOLLOW_PAUSE);
         if !response.leader.is_empty() && may_follow && self.members.hint(&connection.address, &response.leader) {
             tracing::debug!(from = connection.address, to = response.leader, "following the leader");
             self.followed_at = Some(now);
-            connection.leaving = true;
-        } else if self.turned_away >= TURNED_AWAY_MAX {
+            connection.draining = true;
+        } else if self.rejected_frames >= REJECTED_FRAMES_MAX {
             let reason = self.delayed.last().and_then(|(_, ticket)| ticket.last().cloned());
             let reason =
                 reason.unwrap_or_else(|| local(tonic::Code::Internal, "BAD_ANSWER", "response to an unknown frame"));
             self.members.failed(&connection.address, false, Duration::ZERO, &reason);
-            self.turned_away = 0;
-            connection.leaving = true;
+            self.rejected_frames = 0;
+            connection.draining = true;
         }
     }
 
     /// Handles a broken stream. If the error is retryable, the tickets in flight are requeued and later resent with the
     /// same job IDs. Otherwise, all tickets fail.
-    fn on_broken(&mut self, attempt: Attempt, leave_for: Duration) {
-        self.doubt = None;
+    fn on_broken(&mut self, attempt: Attempt, avoid_for: Duration) {
+        self.leader_check = None;
         let ConnectionState::Up(connection) = std::mem::replace(&mut self.link, ConnectionState::Down) else {
             return;
         };
         let address = connection.address.clone();
         // A stream error does not identify the rejected frame. If several frames were in flight, the cluster may have
         // accepted the others.
-        let certain = matches!(attempt, Attempt::Refused(_)) && connection.unanswered_frames() == 1;
+        let certain = matches!(attempt, Attempt::Rejected(_)) && connection.frames_in_flight() == 1;
         match attempt {
-            Attempt::Refused(reason) | Attempt::Strange(reason) => {
-                for ticket in connection.into_unanswered() {
+            Attempt::Rejected(reason) | Attempt::Foreign(reason) => {
+                for ticket in connection.into_in_flight() {
                     if certain {
                         ticket.give_up(Some(&reason), false);
                     } else {
-                        ticket.doubt(&reason);
+                        ticket.fail_as_unknown(&reason);
                     }
                 }
-                self.refuse_queue(&reason);
+                self.fail_queued(&reason);
             }
             Attempt::Retry(reason) | Attempt::Unanswered(reason) => {
                 tracing::debug!(address, %reason, "enqueue stream broken");
-                self.members.failed(&address, true, leave_for, &reason);
-                for mut ticket in connection.into_unanswered().rev() {
-                    ticket.unanswered(&reason);
+                self.members.failed(&address, true, avoid_for, &reason);
+                for mut ticket in connection.into_in_flight().rev() {
+                    ticket.mark_response_lost(&reason);
                     self.put_back(ticket);
                 }
             }
@@ -286,15 +286,15 @@ impl Driver {
 
     /// Abandons a node that has not responded for `time`. Its frames are resent to another node, and it is avoided for
     /// one attempt timeout.
-    fn leave_silent(&mut self, time: Duration) {
+    fn abandon_unresponsive(&mut self, time: Duration) {
         if let ConnectionState::Up(connection) = &self.link {
-            let attempt = Attempt::Unanswered(silent(time, &connection.address));
+            let attempt = Attempt::Unanswered(no_response(time, &connection.address));
             self.on_broken(attempt, self.members.timing().attempt);
         }
     }
 
     /// Fails all queued and delayed tickets with `reason`, after an error that retrying cannot fix.
-    fn refuse_queue(&mut self, reason: &Reason) {
+    fn fail_queued(&mut self, reason: &Reason) {
         let delayed = self.delayed.drain(..).map(|(_, ticket)| ticket);
         for ticket in self.queue.drain(..).chain(delayed) {
             ticket.give_up(Some(reason), false);
@@ -307,15 +307,15 @@ impl Driver {
         if let ConnectionState::Up(connection) = &mut self.link {
             connection.expire(now);
             let limit = self.members.timing().attempt_with(connection.awaited_bytes());
-            let silent_for = |time| {
+            let stalled_for = |time| {
                 now.checked_sub(time)
-                    .is_some_and(|since| connection.is_silent_since(since))
+                    .is_some_and(|since| connection.is_stalled_since(since))
             };
-            if silent_for(limit) {
-                self.leave_silent(limit);
-            } else if self.doubt.is_none() && silent_for(DOUBT) {
+            if stalled_for(limit) {
+                self.abandon_unresponsive(limit);
+            } else if self.leader_check.is_none() && stalled_for(LEADER_CHECK_INTERVAL) {
                 let (members, address) = (Arc::clone(&self.members), connection.address.clone());
-                self.doubt = Some(Box::pin(async move { members.until_led_elsewhere(&address).await }));
+                self.leader_check = Some(Box::pin(async move { members.wait_for_other_leader(&address).await }));
             }
         }
         if self.queue.iter().any(|ticket| ticket.is_expired(now)) {
@@ -323,7 +323,7 @@ impl Driver {
                 if ticket.is_expired(now) {
                     self.jobs -= ticket.jobs();
                     self.bytes -= ticket.bytes();
-                    ticket.give_up(self.obstacle.as_ref(), false);
+                    ticket.give_up(self.open_error.as_ref(), false);
                 } else {
                     self.queue.push_back(ticket);
                 }
@@ -331,7 +331,7 @@ impl Driver {
         }
         for (at, ticket) in std::mem::take(&mut self.delayed) {
             if ticket.is_expired(now) {
-                ticket.give_up(self.obstacle.as_ref(), false);
+                ticket.give_up(self.open_error.as_ref(), false);
             } else if at <= now {
                 self.jobs += ticket.jobs();
                 self.bytes += ticket.bytes();

@@ -37,15 +37,15 @@ pub(crate) struct Producers(Vec<(Option<RuntimeId>, Producer)>);
 
 impl Producers {
     /// Returns the producer for the current runtime, calling `start` to create it if necessary.
-    pub(crate) fn of_this_runtime(&mut self, start: impl FnOnce() -> Producer) -> Producer {
-        let here = runtime();
-        let own = self.0.iter().find(|(runtime, _)| *runtime == here);
-        if let Some((_, producer)) = own.filter(|(_, producer)| !producer.tickets.is_closed()) {
+    pub(crate) fn for_current_runtime(&mut self, start: impl FnOnce() -> Producer) -> Producer {
+        let current_runtime = runtime();
+        let existing = self.0.iter().find(|(runtime, _)| *runtime == current_runtime);
+        if let Some((_, producer)) = existing.filter(|(_, producer)| !producer.tickets.is_closed()) {
             return producer.clone();
         }
         self.0.retain(|(_, producer)| !producer.tickets.is_closed());
         let producer = start();
-        self.0.push((here, producer.clone()));
+        self.0.push((current_runtime, producer.clone()));
         producer
     }
 
@@ -59,7 +59,7 @@ impl Producers {
 pub(crate) struct Producer {
     tickets: mpsc::UnboundedSender<Ticket>,
     // Limits the total size of the pending tickets, because the channel is unbounded.
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
 }
 
 impl Producer {
@@ -69,18 +69,18 @@ impl Producer {
         tokio::spawn(driver::Driver::new(members, caller, incoming).run());
         Self {
             tickets,
-            room: Arc::new(Semaphore::new(PENDING_BYTES_MAX)),
+            capacity: Arc::new(Semaphore::new(PENDING_BYTES_MAX)),
         }
     }
 
     /// Waits until all submitted jobs have their results. Jobs that arrive in the meantime are submitted afterwards.
     pub(crate) async fn flush(&self) {
         // Each ticket holds permits until its caller has received the results.
-        let _all = self.room.acquire_many(PENDING_BYTES_MAX as u32).await;
+        let _all = self.capacity.acquire_many(PENDING_BYTES_MAX as u32).await;
     }
 
     pub(crate) async fn enqueue(&self, entry: Entry, deadline: Instant) -> Result<Enqueued> {
-        let results = self.hand_over(vec![entry], deadline).await?;
+        let results = self.submit(vec![entry], deadline).await?;
         let mut results = results.await.map_err(|_| stopped())?;
         results.pop().unwrap_or_else(|| Err(stopped()))
     }
@@ -89,7 +89,7 @@ impl Producer {
         let mut chunks = Vec::new();
         for chunk in split(entries) {
             let count = chunk.len();
-            chunks.push((count, self.hand_over(chunk, deadline).await));
+            chunks.push((count, self.submit(chunk, deadline).await));
         }
         let mut results = Vec::new();
         for (count, chunk) in chunks {
@@ -110,18 +110,14 @@ impl Producer {
         results
     }
 
-    async fn hand_over(
-        &self,
-        entries: Vec<Entry>,
-        deadline: Instant,
-    ) -> Result<oneshot::Receiver<Vec<Result<Enqueued>>>> {
+    async fn submit(&self, entries: Vec<Entry>, deadline: Instant) -> Result<oneshot::Receiver<Vec<Result<Enqueued>>>> {
         let bytes = entries
             .iter()
             .map(Entry::bytes)
             .sum::<usize>()
             .clamp(1, PENDING_BYTES_MAX);
-        let room = Arc::clone(&self.room);
-        let permit = tokio::time::timeout_at(deadline, room.acquire_many_owned(bytes as u32)).await;
+        let capacity = Arc::clone(&self.capacity);
+        let permit = tokio::time::timeout_at(deadline, capacity.acquire_many_owned(bytes as u32)).await;
         let Ok(Ok(permit)) = permit else {
             let message = format!("the send buffer is full ({PENDING_BYTES_MAX} bytes of jobs are awaiting responses)");
             return Err(Error::NotDone(Box::new(local(

@@ -9,7 +9,7 @@ use tonic::Code;
 
 use crate::connection::members::jittered;
 use crate::duration::after;
-use crate::error::{Attempt, Error, Reason, Result, local, settle};
+use crate::error::{Attempt, Error, Reason, Result, final_error, local};
 use crate::jobs::Enqueued;
 use crate::jobs::id::JobId;
 
@@ -17,10 +17,10 @@ use crate::jobs::id::JobId;
 const OVERHEAD: usize = 256;
 /// Initial and maximum backoff for jobs that were rejected with a retryable error. The backoff doubles with each
 /// rejection.
-const RETRY: Duration = Duration::from_millis(10);
-const RETRY_MAX: Duration = Duration::from_millis(500);
+const BACKOFF_BASE: Duration = Duration::from_millis(10);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// Error reasons that every node would return, so switching nodes does not help.
-const SAME_EVERYWHERE: [&str; 2] = ["QUOTA_EXCEEDED", "MEMORY_FULL"];
+const CLUSTER_WIDE_REASONS: [&str; 2] = ["QUOTA_EXCEEDED", "MEMORY_FULL"];
 
 /// A job that is being enqueued.
 #[derive(Debug)]
@@ -56,9 +56,9 @@ pub(super) struct Ticket {
     done: oneshot::Sender<Vec<Result<Enqueued>>>,
     deadline: Instant,
     bytes: usize,
-    turned_away: u32,
+    rejections: u32,
     last: Option<Reason>,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// The next step for a ticket after a response.
@@ -66,7 +66,7 @@ pub(super) enum Next {
     /// The results have been sent to the caller.
     Finished,
     /// Some jobs must be resent.
-    Again {
+    Retry {
         /// The ticket with the remaining jobs.
         ticket: Box<Ticket>,
         /// The earliest time of the retry.
@@ -80,7 +80,7 @@ impl Ticket {
     pub(super) fn new(
         entries: Vec<Entry>,
         deadline: Instant,
-        room: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
     ) -> (Self, oneshot::Receiver<Vec<Result<Enqueued>>>) {
         let (done, results) = oneshot::channel();
         let ticket = Self {
@@ -89,9 +89,9 @@ impl Ticket {
             waiting: entries.into_iter().enumerate().collect(),
             done,
             deadline,
-            turned_away: 0,
+            rejections: 0,
             last: None,
-            _room: room,
+            _permit: permit,
         };
         (ticket, results)
     }
@@ -127,7 +127,7 @@ impl Ticket {
     }
 
     /// Records that the ticket's frame will never receive a response, so its jobs may have been accepted.
-    pub(super) fn unanswered(&mut self, reason: &Reason) {
+    pub(super) fn mark_response_lost(&mut self, reason: &Reason) {
         for (_, entry) in &mut self.waiting {
             entry.maybe_done = true;
         }
@@ -135,8 +135,8 @@ impl Ticket {
     }
 
     /// Applies the results from a response, which has one result per waiting job, in order.
-    pub(super) fn answer(mut self, results: impl Iterator<Item = v1::EnqueueResult>, now: Instant) -> Next {
-        let mut again = Vec::new();
+    pub(super) fn apply_results(mut self, results: impl Iterator<Item = v1::EnqueueResult>, now: Instant) -> Next {
+        let mut to_retry = Vec::new();
         let mut elsewhere = false;
         let mut pause = Duration::ZERO;
         let mut results = results;
@@ -154,8 +154,8 @@ impl Ticket {
                 )),
             };
             let reason = match attempt {
-                Attempt::Refused(reason) | Attempt::Strange(reason) => {
-                    self.fill(slot, Err(settle(reason, entry.maybe_done)));
+                Attempt::Rejected(reason) | Attempt::Foreign(reason) => {
+                    self.fill(slot, Err(final_error(reason, entry.maybe_done)));
                     continue;
                 }
                 Attempt::Retry(reason) => reason,
@@ -164,26 +164,30 @@ impl Ticket {
                     reason
                 }
             };
-            let wait = reason
-                .retry_after
-                .unwrap_or_else(|| jittered(RETRY.saturating_mul(1 << self.turned_away.min(10)).min(RETRY_MAX)));
+            let wait = reason.retry_after.unwrap_or_else(|| {
+                jittered(
+                    BACKOFF_BASE
+                        .saturating_mul(1 << self.rejections.min(10))
+                        .min(BACKOFF_MAX),
+                )
+            });
             if after(now, wait) >= self.deadline {
-                self.fill(slot, Err(settle(reason, entry.maybe_done)));
+                self.fill(slot, Err(final_error(reason, entry.maybe_done)));
                 continue;
             }
             pause = pause.max(wait);
-            elsewhere |= !SAME_EVERYWHERE.contains(&reason.reason.as_str());
+            elsewhere |= !CLUSTER_WIDE_REASONS.contains(&reason.reason.as_str());
             self.last = Some(reason);
-            again.push((slot, entry));
+            to_retry.push((slot, entry));
         }
-        if again.is_empty() {
+        if to_retry.is_empty() {
             self.finish();
             return Next::Finished;
         }
-        self.turned_away += 1;
-        self.bytes = again.iter().map(|(_, entry)| entry.bytes()).sum();
-        self.waiting = again;
-        Next::Again {
+        self.rejections += 1;
+        self.bytes = to_retry.iter().map(|(_, entry)| entry.bytes()).sum();
+        self.waiting = to_retry;
+        Next::Retry {
             ticket: Box::new(self),
             at: after(now, pause),
             elsewhere,
@@ -205,13 +209,13 @@ impl Ticket {
                     )
                 }
             });
-            self.fill(slot, Err(settle(reason, entry.maybe_done || in_flight)));
+            self.fill(slot, Err(final_error(reason, entry.maybe_done || in_flight)));
         }
         self.finish();
     }
 
     /// Fails all waiting jobs with an unknown outcome.
-    pub(super) fn doubt(mut self, reason: &Reason) {
+    pub(super) fn fail_as_unknown(mut self, reason: &Reason) {
         for (slot, _) in std::mem::take(&mut self.waiting) {
             self.fill(slot, Err(Error::Unknown(Box::new(reason.clone()))));
         }
@@ -219,8 +223,8 @@ impl Ticket {
     }
 
     fn fill(&mut self, slot: usize, result: Result<Enqueued>) {
-        if let Some(place) = self.results.get_mut(slot) {
-            *place = Some(result);
+        if let Some(cell) = self.results.get_mut(slot) {
+            *cell = Some(result);
         }
     }
 

@@ -152,14 +152,14 @@ impl Client {
         let message = v1::GetQueueRequest {
             queue: queue.to_owned(),
         };
-        let response = self.ask(rpc!(QueueServiceClient::get_queue), message).await?;
+        let response = self.query(rpc!(QueueServiceClient::get_queue), message).await?;
         Ok(response.queue.unwrap_or_default().into())
     }
 
     /// Returns one kind and its settings, even if it has never had a job.
     pub async fn get_kind(&self, name: &str) -> Result<KindInfo> {
         let message = v1::GetKindRequest { kind: name.to_owned() };
-        let response = self.ask(rpc!(KindServiceClient::get_kind), message).await?;
+        let response = self.query(rpc!(KindServiceClient::get_kind), message).await?;
         Ok(kind(response.kind.unwrap_or_default()))
     }
 

@@ -11,7 +11,7 @@ use serde::Serialize;
 use crate::client::Client;
 use crate::connection::rpc::rpc;
 use crate::error::{Error, Result};
-use crate::jobs::stale_reads::{Answer, Consistency};
+use crate::jobs::stale_reads::{Consistency, WithFreshness};
 use crate::queues::defaults::JobDefaults;
 
 /// The status and settings of a queue.
@@ -69,7 +69,7 @@ impl Client {
         Ok(self.read_queues(Consistency::Linearizable).await?.0)
     }
 
-    pub(crate) async fn read_queues(&self, consistency: Consistency) -> Result<Answer<Vec<QueueInfo>>> {
+    pub(crate) async fn read_queues(&self, consistency: Consistency) -> Result<WithFreshness<Vec<QueueInfo>>> {
         let message = v1::ListQueuesRequest {
             consistency: consistency.to_proto(),
         };
@@ -131,7 +131,7 @@ mod tests {
     #[tokio::test]
     async fn zero_weight_is_rejected() {
         let client = Client::builder().addresses(["http://127.0.0.1:1"]).connect_lazy();
-        let refused = client.unwrap().set_queue_weight("mail", Some(0)).await.unwrap_err();
-        assert!(matches!(refused, Error::Invalid { field: "weight", .. }), "{refused}");
+        let error = client.unwrap().set_queue_weight("mail", Some(0)).await.unwrap_err();
+        assert!(matches!(error, Error::Invalid { field: "weight", .. }), "{error}");
     }
 }

@@ -11,7 +11,7 @@ use muster_proto::v1::tenant_service_client::TenantServiceClient;
 
 use crate::client::Client;
 use crate::connection::rpc::rpc;
-use crate::duration::{length, optional};
+use crate::duration::{duration_to_proto, optional};
 use crate::error::Result;
 use crate::jobs::Enqueued;
 use crate::jobs::definition::{Job, RawJob};
@@ -111,7 +111,7 @@ impl Schedule {
     }
 
     fn with_period(mut self, period: Duration) -> Result<Self> {
-        self.spec.every = Some(length("every", period)?);
+        self.spec.every = Some(duration_to_proto("every", period)?);
         Ok(self)
     }
 
@@ -155,7 +155,7 @@ impl Schedule {
 
     /// Delays each tick by less than `jitter`, which can be up to 1 day. The delay for a given tick is deterministic.
     pub fn jitter(mut self, jitter: Duration) -> Result<Self> {
-        self.spec.jitter = Some(length("jitter", jitter)?);
+        self.spec.jitter = Some(duration_to_proto("jitter", jitter)?);
         Ok(self)
     }
 
@@ -200,7 +200,7 @@ impl Client {
         Ok(schedule.spec)
     }
 
-    fn opened(&self, schedule: Option<v1::Schedule>) -> ScheduleInfo {
+    fn schedule_info(&self, schedule: Option<v1::Schedule>) -> ScheduleInfo {
         let mut schedule = schedule.unwrap_or_default();
         if let Some(job) = &mut schedule.job
             && let Some(payload) = &mut job.payload
@@ -221,7 +221,7 @@ impl Client {
         let response = self
             .change(rpc!(ScheduleServiceClient::create_schedule), message)
             .await?;
-        Ok(self.opened(response.schedule))
+        Ok(self.schedule_info(response.schedule))
     }
 
     /// Creates a schedule, or replaces the definition of the schedule with the same name, and reports what changed.
@@ -236,7 +236,7 @@ impl Client {
             .change(rpc!(ScheduleServiceClient::update_schedule), message)
             .await?;
         Ok(ScheduleChange {
-            schedule: self.opened(response.schedule),
+            schedule: self.schedule_info(response.schedule),
             created: response.created,
             changed: response.changed,
         })
@@ -254,8 +254,8 @@ impl Client {
     /// Returns one schedule and the outcomes of its recent ticks.
     pub async fn schedule(&self, name: &str) -> Result<ScheduleInfo> {
         let message = v1::GetScheduleRequest { name: name.to_owned() };
-        let response = self.ask(rpc!(ScheduleServiceClient::get_schedule), message).await?;
-        Ok(self.opened(response.schedule))
+        let response = self.query(rpc!(ScheduleServiceClient::get_schedule), message).await?;
+        Ok(self.schedule_info(response.schedule))
     }
 
     /// Lists all of the tenant's schedules, sorted by name, without their payloads and ticks.
@@ -266,7 +266,7 @@ impl Client {
                 page_size: PAGE,
                 after: schedules.last().map(|last| last.name.clone()).unwrap_or_default(),
             };
-            let response = self.ask(rpc!(ScheduleServiceClient::list_schedules), message).await?;
+            let response = self.query(rpc!(ScheduleServiceClient::list_schedules), message).await?;
             schedules.extend(response.schedules.into_iter().map(ScheduleInfo::from));
             if !response.more {
                 return Ok(schedules);
@@ -370,7 +370,9 @@ impl Client {
     }
 
     async fn preview(&self, message: v1::PreviewScheduleRequest) -> Result<Vec<PreviewedInstant>> {
-        let response = self.ask(rpc!(ScheduleServiceClient::preview_schedule), message).await?;
+        let response = self
+            .query(rpc!(ScheduleServiceClient::preview_schedule), message)
+            .await?;
         Ok(response.instants.into_iter().map(PreviewedInstant::from).collect())
     }
 
@@ -399,7 +401,7 @@ impl Client {
     /// Returns the name and days of each of the tenant's calendars.
     pub async fn calendars(&self) -> Result<Vec<(String, Vec<String>)>> {
         let response = self
-            .ask(rpc!(ScheduleServiceClient::list_calendars), v1::ListCalendarsRequest {})
+            .query(rpc!(ScheduleServiceClient::list_calendars), v1::ListCalendarsRequest {})
             .await?;
         let calendars = response.calendars.into_iter();
         Ok(calendars.map(|calendar| (calendar.name, calendar.days)).collect())

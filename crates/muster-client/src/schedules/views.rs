@@ -150,11 +150,11 @@ impl From<v1::Schedule> for ScheduleInfo {
         Self {
             name: schedule.name,
             cron: (!schedule.cron.is_empty()).then_some(schedule.cron),
-            every: span(schedule.every),
+            every: duration_from_proto(schedule.every),
             zone: schedule.zone,
             starts_at: time(schedule.starts_at),
             ends_at: time(schedule.ends_at),
-            jitter: span(schedule.jitter),
+            jitter: duration_from_proto(schedule.jitter),
             except: schedule.except,
             overlap: overlap.to_owned(),
             catch_up: catch_up(schedule.catch_up.unwrap_or_default()),
@@ -224,7 +224,7 @@ fn catch_up(catch_up: v1::CatchUp) -> String {
         Policy::None => "none".to_owned(),
         Policy::All => format!("all:{}", catch_up.max),
         Policy::Unspecified | Policy::Last => {
-            let seconds = span(catch_up.within).unwrap_or_default().as_secs();
+            let seconds = duration_from_proto(catch_up.within).unwrap_or_default().as_secs();
             match seconds {
                 hours if hours > 0 && hours % 3_600 == 0 => format!("last:{}h", hours / 3_600),
                 minutes if minutes > 0 && minutes % 60 == 0 => format!("last:{}m", minutes / 60),
@@ -234,7 +234,7 @@ fn catch_up(catch_up: v1::CatchUp) -> String {
     }
 }
 
-fn span(length: Option<prost_types::Duration>) -> Option<Duration> {
+fn duration_from_proto(length: Option<prost_types::Duration>) -> Option<Duration> {
     length.and_then(|length| length.try_into().ok())
 }
 

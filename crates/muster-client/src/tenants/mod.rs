@@ -13,7 +13,7 @@ use crate::connection::rpc::rpc;
 use crate::error::Result;
 use crate::history::Retention;
 use crate::jobs::priority::PriorityOrder;
-use crate::jobs::stale_reads::{Answer, Consistency};
+use crate::jobs::stale_reads::{Consistency, WithFreshness};
 use crate::limits::RateLimit;
 
 /// The settings for a new tenant. Unset fields use the cluster's defaults.
@@ -247,7 +247,7 @@ impl Client {
         Ok(self.read_tenant(name, Consistency::Linearizable).await?.0)
     }
 
-    pub(crate) async fn read_tenant(&self, name: &str, consistency: Consistency) -> Result<Answer<TenantInfo>> {
+    pub(crate) async fn read_tenant(&self, name: &str, consistency: Consistency) -> Result<WithFreshness<TenantInfo>> {
         let message = v1::GetTenantRequest {
             name: name.to_owned(),
             consistency: consistency.to_proto(),
@@ -268,7 +268,7 @@ impl Client {
         &self,
         consistency: Consistency,
         busiest: Option<u32>,
-    ) -> Result<Answer<Vec<TenantInfo>>> {
+    ) -> Result<WithFreshness<Vec<TenantInfo>>> {
         let message = v1::ListTenantsRequest {
             page_size: busiest.unwrap_or_default(),
             order: busiest

@@ -76,10 +76,10 @@ impl Recorder {
 
     /// Returns a client whose calls go to this recorder. It never opens a connection.
     pub fn client(&self) -> Client {
-        let refuse =
+        let reject =
             |_| async { Err::<TokioIo<TcpStream>, _>(io::Error::other("a recorder has no cluster; use a TestServer")) };
         let connect =
-            move |endpoint: Endpoint| async move { endpoint.connect_with_connector(tower::service_fn(refuse)).await };
+            move |endpoint: Endpoint| async move { endpoint.connect_with_connector(tower::service_fn(reject)).await };
         let mut builder = Client::builder()
             .addresses(["http://recorder.invalid:1"])
             .connector(connect);
@@ -212,7 +212,7 @@ impl Recorder {
         Ok(accepted)
     }
 
-    async fn answer(&self, tenant: &str, request: Message) -> Result<Option<Message>> {
+    async fn handle_request(&self, tenant: &str, request: Message) -> Result<Option<Message>> {
         let response: Message = if let Some(request) = request.downcast_ref::<v1::EnqueueManyRequest>() {
             let accepted = self.submit_all(tenant, &request.jobs).await?.into_iter();
             let results = accepted.map(|job| v1::EnqueueResult {
@@ -318,7 +318,7 @@ impl Interceptor for Recorder {
     }
 
     fn respond<'a>(&'a self, tenant: &'a str, request: Message) -> BoxFuture<'a, Result<Option<Message>>> {
-        Box::pin(self.answer(tenant, request))
+        Box::pin(self.handle_request(tenant, request))
     }
 }
 

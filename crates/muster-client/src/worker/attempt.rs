@@ -28,7 +28,7 @@ use crate::spans;
 const CONFIRM_RETRY: Duration = Duration::from_secs(1);
 
 /// A finished attempt. It has no result if its task was aborted or its lease was lost before it started.
-pub(super) struct Ended {
+pub(super) struct FinishedAttempt {
     pub(super) fence: u64,
     pub(super) result: Option<Result<Bytes, JobError>>,
 }
@@ -37,26 +37,26 @@ pub(super) struct Ended {
 pub(super) struct Launcher {
     runtime: Handle,
     counters: Arc<Counters>,
-    ended: Mutex<Vec<Ended>>,
+    finished: Mutex<Vec<FinishedAttempt>>,
     wake: Notify,
 }
 
 /// Notifies the pool when an attempt's task finishes or is aborted.
-struct Slot {
+struct CompletionGuard {
     launcher: Arc<Launcher>,
     /// `None` once the result has been recorded.
     fence: Option<u64>,
 }
 
-impl Slot {
+impl CompletionGuard {
     fn record(&mut self, result: Option<Result<Bytes, JobError>>) {
         if let Some(fence) = self.fence.take() {
-            self.launcher.ended.lock().push(Ended { fence, result });
+            self.launcher.finished.lock().push(FinishedAttempt { fence, result });
         }
     }
 }
 
-impl Drop for Slot {
+impl Drop for CompletionGuard {
     fn drop(&mut self) {
         self.record(None);
         self.launcher.wake.notify_one();
@@ -68,7 +68,7 @@ impl Launcher {
         Arc::new(Self {
             runtime,
             counters,
-            ended: Mutex::default(),
+            finished: Mutex::default(),
             wake: Notify::new(),
         })
     }
@@ -80,13 +80,13 @@ impl Launcher {
         context: Context,
     ) -> AbortHandle {
         let span = span(&context);
-        let slot = Slot {
+        let guard = CompletionGuard {
             launcher: Arc::clone(self),
             fence: Some(context.fence()),
         };
         let task = async move {
             // The guard is the first local variable, so it is dropped after the handler.
-            let mut slot = slot;
+            let mut guard = guard;
             // Boxed, so that the tasks of other jobs stay small.
             if context.is_suspect() && !Box::pin(confirm_start(&context)).await {
                 return;
@@ -94,9 +94,9 @@ impl Launcher {
             if !context.claim() {
                 return;
             }
-            add(&slot.launcher.counters.started);
-            let result = run(&handler, payload, &context, &slot.launcher.counters).await;
-            slot.record(Some(result));
+            add(&guard.launcher.counters.started);
+            let result = run(&handler, payload, &context, &guard.launcher.counters).await;
+            guard.record(Some(result));
             // Yield so that other attempts that are about to finish can be reported in the same frame.
             tokio::task::yield_now().await;
         };
@@ -104,14 +104,14 @@ impl Launcher {
     }
 
     /// Waits until an attempt has finished. Cancel-safe.
-    pub(super) async fn some_ended(&self) {
-        while self.ended.lock().is_empty() {
+    pub(super) async fn wait_for_finished(&self) {
+        while self.finished.lock().is_empty() {
             self.wake.notified().await;
         }
     }
 
-    pub(super) fn take_ended(&self) -> Vec<Ended> {
-        std::mem::take(&mut self.ended.lock())
+    pub(super) fn take_finished(&self) -> Vec<FinishedAttempt> {
+        std::mem::take(&mut self.finished.lock())
     }
 }
 
@@ -172,11 +172,11 @@ pub(super) async fn run(
             .map_err(|error| JobError::invalid_payload(format!("cannot decompress the payload: {error}")))?;
         handler.run(RawPayload { data, content_type }, context.clone()).await
     };
-    spans::process(context, caught(context, counters, run)).await
+    spans::process(context, catch_panic(context, counters, run)).await
 }
 
 /// Awaits `run` and converts a panic into a failure of the attempt, so that the worker survives.
-pub(super) async fn caught(
+pub(super) async fn catch_panic(
     context: &Context,
     counters: &Counters,
     run: impl Future<Output = Result<Bytes, JobError>>,

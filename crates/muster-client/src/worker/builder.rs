@@ -20,7 +20,7 @@ use super::stats::{Counters, WorkerStats};
 use crate::client::Client;
 use crate::connection::metadata::{NAME_RULE, is_name};
 use crate::connection::rpc::MESSAGE_MAX;
-use crate::duration::length;
+use crate::duration::duration_to_proto;
 use crate::error::{Error, Result};
 use crate::jobs::definition::Job;
 
@@ -38,16 +38,16 @@ const STOP_GRACE: Duration = Duration::from_millis(500);
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 
 /// The wildcard kind under which the fallback handler is registered.
-pub(super) const EVERY: &str = "*";
+pub(super) const ANY_KIND: &str = "*";
 
 /// Registered handlers by job kind.
 pub(super) type Handlers = HashMap<String, Arc<Registered>>;
 
 /// Returns the handler of the job's kind and schema version, or else the fallback handler.
 pub(super) fn find_handler(handlers: &Handlers, context: &Context) -> Option<Arc<Registered>> {
-    let own = handlers.get(context.kind());
-    let fits = own.filter(|handler| handler.takes(context.schema_version()));
-    fits.or_else(|| handlers.get(EVERY)).or(own).cloned()
+    let exact = handlers.get(context.kind());
+    let fits = exact.filter(|handler| handler.accepts_version(context.schema_version()));
+    fits.or_else(|| handlers.get(ANY_KIND)).or(exact).cloned()
 }
 
 /// A worker that runs the job kinds for which it has handlers. Create one with [`Worker::builder`].
@@ -94,7 +94,7 @@ impl Worker {
             handlers: Vec::new(),
             hooks: Vec::new(),
             state: State::default(),
-            twice: None,
+            duplicate_state: None,
             concurrency: 16,
             prefetch: 0,
             ttl: Duration::from_secs(10),
@@ -139,7 +139,7 @@ pub struct WorkerBuilder {
     hooks: Vec<Hook>,
     state: State,
     /// The name of a state type for which more than one value was provided.
-    twice: Option<&'static str>,
+    duplicate_state: Option<&'static str>,
     concurrency: u32,
     prefetch: u32,
     ttl: Duration,
@@ -356,14 +356,14 @@ impl WorkerBuilder {
         F: Fn(RawPayload, Context) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = std::result::Result<Bytes, JobError>> + Send + 'static,
     {
-        self.raw_handler(EVERY, handler)
+        self.raw_handler(ANY_KIND, handler)
     }
 
     /// Adds a shared value that handlers retrieve by type with [`Context::state`]. Only one value of each type is
     /// allowed.
     pub fn state<T: Any + Send + Sync>(mut self, value: T) -> Self {
         if !self.state.insert(value) {
-            self.twice = Some(std::any::type_name::<T>());
+            self.duplicate_state = Some(std::any::type_name::<T>());
         }
         self
     }
@@ -409,7 +409,7 @@ impl WorkerBuilder {
         for queue in self.queues.iter().filter(|queue| *queue != "*") {
             check_name("queue", queue.strip_suffix('*').unwrap_or(queue))?;
         }
-        for handler in self.handlers.iter().filter(|handler| handler.kind.kind != EVERY) {
+        for handler in self.handlers.iter().filter(|handler| handler.kind.kind != ANY_KIND) {
             check_name("kind", &handler.kind.kind)?;
             if let Some((max_batch, linger)) = handler.group {
                 check_group(max_batch, linger, self.concurrency)?;
@@ -421,7 +421,7 @@ impl WorkerBuilder {
                 format!("at most {LABELS_MAX} labels are allowed, got {}", self.labels.len()),
             );
         }
-        if let Some(name) = self.twice {
+        if let Some(name) = self.duplicate_state {
             return invalid(
                 "state",
                 format!("only one value of each type is allowed, got two of type {name}"),
@@ -451,9 +451,9 @@ impl WorkerBuilder {
         let mut handlers = Handlers::new();
         for handler in self.handlers {
             let kind = handler.kind.kind.clone();
-            let handler = Arc::new(handler.within(&self.hooks, &counters));
+            let handler = Arc::new(handler.with_hooks(&self.hooks, &counters));
             if handlers.insert(kind.clone(), handler).is_some() {
-                let of = if kind == EVERY {
+                let of = if kind == ANY_KIND {
                     "all other kinds".to_owned()
                 } else {
                     format!("kind {kind:?}")
@@ -467,7 +467,7 @@ impl WorkerBuilder {
             queues: self.queues,
             kinds,
             labels: self.labels,
-            session_ttl: Some(length("session_ttl", self.ttl)?),
+            session_ttl: Some(duration_to_proto("session_ttl", self.ttl)?),
             slots: self.concurrency,
             message_bytes_max: MESSAGE_MAX as u32,
             confirms_starts: true,

@@ -26,7 +26,7 @@ pub(super) struct Children {
 impl Children {
     pub(super) fn add(&mut self, codec: &Codec, tenant: &str, job: NewJob) -> Result<()> {
         let call = job.spec.id.clone();
-        let spec = job.sealed_in(codec, tenant, &call)?;
+        let spec = job.into_sealed_spec(codec, tenant, &call)?;
         let (count, bytes) = (self.jobs.len() + 1, self.bytes + spec_bytes(&spec));
         if count > CHILDREN_MAX || bytes > BYTES_MAX {
             let message =
@@ -49,7 +49,7 @@ pub(super) fn spec_bytes(spec: &v1::JobSpec) -> usize {
 }
 
 /// Converts an invalid child into a permanent failure, because the next attempt would create the same child.
-fn refused(error: Error) -> JobError {
+fn child_rejected(error: Error) -> JobError {
     JobError::permanent(error.to_string()).with_class("ChildRefused")
 }
 
@@ -60,7 +60,7 @@ impl Context {
     /// handler runs. The child belongs to this job's tenant and batch. An attempt can have at most 10,000 children,
     /// with a total size of 16 MiB.
     pub fn enqueue_on_success<J: Job>(&self, job: &J) -> Result<(), JobError> {
-        self.enqueue_on_success_with(NewJob::typed(job, Enqueue::new()).map_err(refused)?)
+        self.enqueue_on_success_with(NewJob::typed(job, Enqueue::new()).map_err(child_rejected)?)
     }
 
     /// Like [`Self::enqueue_on_success`], but for a job with options or without a Rust type. The child cannot have its
@@ -69,7 +69,7 @@ impl Context {
         self.children()
             .lock()
             .add(self.steps().codec(), self.tenant(), job)
-            .map_err(refused)
+            .map_err(child_rejected)
     }
 
     /// Atomically adds up to 10,000 jobs to this job's batch, even if the batch is sealed.

@@ -10,11 +10,11 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::session::{Session, SessionEvent, work};
 
 /// How long to wait for the final `bye` frame to reach the node.
-const BYE_TIME: Duration = Duration::from_secs(2);
+const BYE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An event from a closing session.
 #[derive(Debug)]
-pub(super) enum Left {
+pub(super) enum ClosingEvent {
     /// The node sent a frame.
     Frame(v1::NodeFrame),
     /// The session has closed. Its leases remain valid until `until` at the latest.
@@ -31,11 +31,11 @@ pub(super) struct ClosingSession {
 
 impl ClosingSession {
     /// Spawns a task that keeps the session alive until `say_bye` is called.
-    pub(super) fn begin(number: u64, session: Session, heard: mpsc::UnboundedSender<Left>) -> Self {
-        let (bye, asked) = oneshot::channel();
+    pub(super) fn begin(number: u64, session: Session, events: mpsc::UnboundedSender<ClosingEvent>) -> Self {
+        let (bye, close_requested) = oneshot::channel();
         tokio::spawn(async move {
-            let until = keep(session, asked, &heard).await;
-            let _gone = heard.send(Left::Over { session: number, until });
+            let until = keep_alive(session, close_requested, &events).await;
+            let _receiver_dropped = events.send(ClosingEvent::Over { session: number, until });
         });
         Self {
             session: number,
@@ -47,17 +47,21 @@ impl ClosingSession {
     /// started.
     pub(super) fn say_bye(&mut self) {
         if let Some(bye) = self.bye.take() {
-            let _over = bye.send(());
+            let _already_closed = bye.send(());
         }
     }
 }
 
 /// Sends heartbeats and forwards the node's frames until `bye` fires or the session closes. Returns the time until
 /// which the session's leases remain valid.
-async fn keep(mut session: Session, bye: oneshot::Receiver<()>, heard: &mpsc::UnboundedSender<Left>) -> Instant {
+async fn keep_alive(
+    mut session: Session,
+    bye: oneshot::Receiver<()>,
+    events: &mpsc::UnboundedSender<ClosingEvent>,
+) -> Instant {
     let outgoing = session.outgoing();
-    let mut beat = tokio::time::interval(session.ttl / 3);
-    beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut heartbeat = tokio::time::interval(session.ttl / 3);
+    heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let quiet = |bye| {
         work(v1::WorkerFrame {
             quiet: true,
@@ -69,23 +73,23 @@ async fn keep(mut session: Session, bye: oneshot::Receiver<()>, heard: &mpsc::Un
     loop {
         tokio::select! {
             // The session is kept open only because it still holds jobs.
-            news = session.next(true) => match news {
+            event = session.next(true) => match event {
                 SessionEvent::Frame(frame) => {
-                    if heard.send(Left::Frame(frame)).is_err() {
+                    if events.send(ClosingEvent::Frame(frame)).is_err() {
                         return Instant::now();
                     }
                 }
                 SessionEvent::Over { leases_until } => return leases_until,
             },
-            _ = beat.tick() => {
+            _ = heartbeat.tick() => {
                 // If the channel is full, the queued frame serves as the heartbeat.
                 let _full = outgoing.try_send(quiet(false));
             }
-            asked = &mut bye => {
-                if asked.is_ok() && outgoing.send(quiet(true)).await.is_ok() {
+            close_requested = &mut bye => {
+                if close_requested.is_ok() && outgoing.send(quiet(true)).await.is_ok() {
                     drop(outgoing);
                     let ending = async { while let SessionEvent::Frame(_) = session.next(false).await {} };
-                    let _late = tokio::time::timeout(BYE_TIME, ending).await;
+                    let _timed_out = tokio::time::timeout(BYE_TIMEOUT, ending).await;
                 }
                 return Instant::now();
             }

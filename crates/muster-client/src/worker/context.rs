@@ -103,14 +103,14 @@ impl Context {
     pub(super) fn new(id: JobId, job: v1::LeasedJob, state: Arc<State>, notes: Arc<Notes>, client: Client) -> Self {
         let timeout = time_left(&job, SystemTime::now()).map(Timeout::after);
         let parents = job.parents.into_iter();
-        let parents = parents.map(|parent| ParentResult::opened(parent, &job.tenant, client.codec()));
+        let parents = parents.map(|parent| ParentResult::decrypt_from_proto(parent, &job.tenant, client.codec()));
         let parents = parents.collect();
         let event = job
             .event
             .map(|event| Box::new(client.codec().open_event(&job.tenant, *event).into()));
         let heartbeat_timeout = job.heartbeat_timeout.and_then(|time| time.try_into().ok());
         if let Some(timeout) = heartbeat_timeout {
-            notes.keep_up_with(timeout);
+            notes.adapt_to_timeout(timeout);
         }
         Self {
             inner: Arc::new(Inner {
@@ -320,7 +320,7 @@ impl Context {
     /// reassigned. Progress reports and checkpoints also count as heartbeats. This call is cheap, because updates are
     /// coalesced and sent about once per second.
     pub fn heartbeat(&self) {
-        self.inner.notes.say(self.fence(), |_| {});
+        self.inner.notes.update(self.fence(), |_| {});
     }
 
     /// Returns the maximum time between heartbeats before the attempt loses its lease, or `None` if the job does not
@@ -338,7 +338,7 @@ impl Context {
     pub fn checkpoint(&self, state: impl Into<Bytes>) -> Result<(), JobError> {
         let state = state.into();
         notes::check_checkpoint(state.len())?;
-        self.inner.notes.say(self.fence(), |note| {
+        self.inner.notes.update(self.fence(), |note| {
             *self.inner.saved_checkpoint.lock() = Some(state.clone());
             note.checkpoint = Some(state);
         });
@@ -383,14 +383,14 @@ impl Context {
     pub fn log(&self, text: impl AsRef<str>) {
         let codec = self.inner.steps.codec();
         for line in text.as_ref().lines() {
-            let line = codec.seal_error(self.tenant(), self.kind(), log::cut(line).to_owned());
+            let line = codec.seal_error(self.tenant(), self.kind(), log::truncate_line(line).to_owned());
             self.inner.lines.push(line);
         }
-        self.say_lines();
+        self.queue_log_lines();
     }
 
-    fn say_lines(&self) {
-        self.inner.notes.say(self.fence(), |note| {
+    fn queue_log_lines(&self) {
+        self.inner.notes.update(self.fence(), |note| {
             note.log.get_or_insert_default();
         });
     }
@@ -402,15 +402,15 @@ impl Context {
 
     /// Queues the log lines and the checkpoint again, because a broken stream may have lost them.
     pub(super) fn resend_notes(&self) {
-        if self.inner.lines.again() {
-            self.say_lines();
+        if self.inner.lines.mark_unsent() {
+            self.queue_log_lines();
         }
         let saved = &self.inner.saved_checkpoint;
         if saved.lock().is_some() {
             // Read the checkpoint while the notes are locked, so that it cannot overwrite a newer checkpoint.
             self.inner
                 .notes
-                .say(self.fence(), |note| note.checkpoint.clone_from(&saved.lock()));
+                .update(self.fence(), |note| note.checkpoint.clone_from(&saved.lock()));
         }
     }
 
@@ -450,9 +450,9 @@ impl Context {
 /// Returns the attempt's remaining time as reported by the node. Older nodes report only a deadline, which is compared
 /// with `now`.
 fn time_left(job: &v1::LeasedJob, now: SystemTime) -> Option<Duration> {
-    let told = job.time_left.and_then(|left| left.try_into().ok());
+    let reported = job.time_left.and_then(|left| left.try_into().ok());
     let computed = || Some(time(job.deadline)?.duration_since(now).unwrap_or_default());
-    told.or_else(computed)
+    reported.or_else(computed)
 }
 
 #[cfg(test)]
@@ -463,10 +463,10 @@ mod tests {
     fn reported_time_left_takes_precedence_over_deadline() {
         let now = SystemTime::now();
         let seconds = Duration::from_secs;
-        let check = |told: Option<u64>, deadline: Option<SystemTime>, expected: Option<u64>| {
+        let check = |reported: Option<u64>, deadline: Option<SystemTime>, expected: Option<u64>| {
             let job = v1::LeasedJob {
                 deadline: deadline.map(Into::into),
-                time_left: told.map(|told| seconds(told).try_into().unwrap()),
+                time_left: reported.map(|reported| seconds(reported).try_into().unwrap()),
                 ..v1::LeasedJob::default()
             };
             assert_eq!(time_left(&job, now), expected.map(seconds));

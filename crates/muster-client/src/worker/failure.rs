@@ -22,7 +22,7 @@ const WAIT_MAX: Duration = Duration::from_hours(31 * 24);
 #[derive(Clone, PartialEq, Eq)]
 #[must_use]
 pub struct JobError {
-    fate: Disposition,
+    disposition: Disposition,
     class: String,
     message: String,
     details: String,
@@ -40,9 +40,9 @@ enum Disposition {
 }
 
 impl JobError {
-    fn new(fate: Disposition, class: &str, message: impl Into<String>) -> Self {
+    fn new(disposition: Disposition, class: &str, message: impl Into<String>) -> Self {
         Self {
-            fate,
+            disposition,
             class: class.to_owned(),
             message: message.into(),
             details: String::new(),
@@ -138,7 +138,7 @@ impl JobError {
     #[cfg(feature = "opentelemetry")]
     pub(crate) fn is_postponement(&self) -> bool {
         matches!(
-            self.fate,
+            self.disposition,
             Disposition::Snooze(_) | Disposition::Throttled(..) | Disposition::Preempted
         )
     }
@@ -156,38 +156,38 @@ impl JobError {
     pub(super) fn into_outcome(self, limit_keys: &[String]) -> Outcome {
         let mut message = self.message;
         if message.is_empty() {
-            message = match &self.fate {
+            message = match &self.disposition {
                 Disposition::Snooze(_) => "snoozed by the handler".to_owned(),
                 Disposition::Throttled(key, _) => format!("throttled on limit key {key}"),
                 _ => message,
             };
         }
         let error = Some(v1::JobError {
-            class: cut(self.class, CLASS_MAX),
-            message: cut(message, MESSAGE_MAX),
+            class: truncate_text(self.class, CLASS_MAX),
+            message: truncate_text(message, MESSAGE_MAX),
             details: truncate_middle(self.details, DETAILS_MAX),
         });
-        let crashed = self.fate == Disposition::Crashed;
+        let crashed = self.disposition == Disposition::Crashed;
         let failed = |not_retryable, retry_after| v1::Failed {
             error: error.clone(),
             not_retryable,
             retry_after,
             crashed,
         };
-        match self.fate {
+        match self.disposition {
             Disposition::Permanent => Outcome::Failed(failed(true, None)),
-            Disposition::Retry(after) => Outcome::Failed(failed(false, after.and_then(wait))),
+            Disposition::Retry(after) => Outcome::Failed(failed(false, after.and_then(capped_delay))),
             Disposition::Crashed => Outcome::Failed(failed(false, None)),
             Disposition::Cancelled => Outcome::Cancelled(v1::AttemptCancelled {}),
             Disposition::Preempted => Outcome::Preempted(v1::Preempted {}),
             Disposition::Snooze(delay) => Outcome::Snoozed(v1::Snoozed {
-                delay: wait(delay),
+                delay: capped_delay(delay),
                 error,
             }),
             Disposition::Throttled(key, retry_after) => Outcome::Throttled(v1::Throttled {
                 // The cluster ignores a key that the job does not have, and would reject a malformed key.
                 key: if limit_keys.contains(&key) { key } else { String::new() },
-                retry_after: wait(retry_after.max(Duration::from_millis(1))),
+                retry_after: capped_delay(retry_after.max(Duration::from_millis(1))),
                 error,
             }),
         }
@@ -197,7 +197,7 @@ impl JobError {
 impl fmt::Debug for JobError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("JobError")
-            .field("fate", &self.fate)
+            .field("fate", &self.disposition)
             .field("class", &self.class)
             .field("message", &self.message)
             .finish_non_exhaustive()
@@ -243,11 +243,11 @@ fn class_of(type_name: &str) -> String {
     }
 }
 
-fn wait(time: Duration) -> Option<prost_types::Duration> {
+fn capped_delay(time: Duration) -> Option<prost_types::Duration> {
     time.min(WAIT_MAX).try_into().ok()
 }
 
-fn cut(mut text: String, bytes_max: usize) -> String {
+fn truncate_text(mut text: String, bytes_max: usize) -> String {
     text.truncate(text.floor_char_boundary(bytes_max));
     text
 }

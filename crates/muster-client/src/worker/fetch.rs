@@ -23,7 +23,7 @@ use crate::jobs::states::JobState;
 use crate::workflows::ParentResult;
 
 /// The cluster's default wait time for a fetch.
-const WAIT: Duration = Duration::from_secs(20);
+const DEFAULT_WAIT: Duration = Duration::from_secs(20);
 
 /// Selects the jobs to lease with [`Client::fetch_jobs`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -106,9 +106,9 @@ impl Client {
         // Allow extra time for the cluster to lease the jobs and send the response.
         let time = wanted
             .wait
-            .unwrap_or(WAIT)
+            .unwrap_or(DEFAULT_WAIT)
             .saturating_add(self.members().timing().attempt);
-        let deadline = self.deadline_of(None).max(after(Instant::now(), time));
+        let deadline = self.deadline_for_call(None).max(after(Instant::now(), time));
         let (response, _) = self
             .call_until(deadline, time, rpc!(WorkerServiceClient::fetch_jobs), request)
             .await?;
@@ -136,7 +136,7 @@ impl Client {
             Err(_) => (data, content_type),
         };
         let length = |length: Option<prost_types::Duration>| Duration::try_from(length?).ok();
-        let parent = |parent| ParentResult::opened(parent, &job.tenant, self.codec());
+        let parent = |parent| ParentResult::decrypt_from_proto(parent, &job.tenant, self.codec());
         FetchedJob {
             parents: job.parents.into_iter().map(parent).collect(),
             batch: Some(job.batch).filter(|id| !id.is_empty()),

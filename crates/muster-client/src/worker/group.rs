@@ -36,14 +36,14 @@ impl<J: Job> GroupedJob<J> {
     /// Reports this job's outcome immediately, independently of the other jobs in the group.
     pub fn end(self, result: Result<J::Output, JobError>) {
         let result = result.and_then(|output| encode(&output));
-        self.call.end(&self.context, Verdict::Ended(result));
+        self.call.end(&self.context, Verdict::Finished(result));
     }
 }
 
 /// The outcome of one job in a group.
 #[derive(Clone, Debug)]
 enum Verdict {
-    Ended(Result<Bytes, JobError>),
+    Finished(Result<Bytes, JobError>),
     Panicked(String),
 }
 
@@ -59,15 +59,15 @@ struct Shared {
 impl Shared {
     /// Waits until no invocation is processing the job. An earlier attempt that lost its lease may still be in a
     /// running group, and a job must never run twice at once.
-    async fn let_go(&self, job: JobId) {
+    async fn wait_until_released(&self, job: JobId) {
         self.until(|| !self.busy.lock().contains(&job)).await;
     }
 
-    async fn until(&self, holds: impl Fn() -> bool) {
+    async fn until(&self, condition: impl Fn() -> bool) {
         loop {
             let mut changed = std::pin::pin!(self.changed.notified());
             changed.as_mut().enable();
-            if holds() {
+            if condition() {
                 return;
             }
             changed.await;
@@ -86,46 +86,46 @@ struct Call {
 impl Call {
     fn end(&self, context: &Context, verdict: Verdict) {
         let open = self.open.lock().remove(&context.fence());
-        self.tell(open, &verdict);
+        self.deliver(open, &verdict);
     }
 
     /// Gives `verdict` to every job that has no outcome when the handler returns.
-    fn end_rest(&self, verdict: &Verdict) {
+    fn finish_remaining(&self, verdict: &Verdict) {
         let rest = std::mem::take(&mut *self.open.lock());
-        self.tell(rest.into_values(), verdict);
+        self.deliver(rest.into_values(), verdict);
     }
 
-    fn tell(&self, jobs: impl IntoIterator<Item = (JobId, oneshot::Sender<Verdict>)>, verdict: &Verdict) {
-        for (job, waits) in jobs {
+    fn deliver(&self, jobs: impl IntoIterator<Item = (JobId, oneshot::Sender<Verdict>)>, verdict: &Verdict) {
+        for (job, sender) in jobs {
             self.shared.busy.lock().remove(&job);
             // The receiver has been dropped if the attempt lost its lease.
-            let _gone = waits.send(verdict.clone());
+            let _receiver_dropped = sender.send(verdict.clone());
         }
         self.shared.changed.notify_waiters();
     }
 
     /// Returns true if some jobs have no outcome yet and all of them have lost their leases.
-    fn is_in_vain(&self) -> bool {
+    fn is_abandoned(&self) -> bool {
         let open = self.open.lock();
-        !open.is_empty() && open.values().all(|(_, waits)| waits.is_closed())
+        !open.is_empty() && open.values().all(|(_, sender)| sender.is_closed())
     }
 }
 
 struct Member<J> {
     job: J,
     context: Context,
-    waits: oneshot::Sender<Verdict>,
+    sender: oneshot::Sender<Verdict>,
 }
 
 /// A group that is still collecting jobs.
-struct Gathering<J> {
+struct PendingGroup<J> {
     number: u64,
     members: Vec<Member<J>>,
 }
 
 struct State<J> {
     /// The pending group of each tenant. A group never mixes tenants.
-    gathering: HashMap<String, Gathering<J>>,
+    pending: HashMap<String, PendingGroup<J>>,
     number: u64,
 }
 
@@ -133,8 +133,8 @@ impl<J: Job> State<J> {
     /// Removes the tenant's pending group with this number and returns its members. Returns `None` if that group is no
     /// longer pending.
     fn take(&mut self, tenant: &str, number: u64) -> Option<Vec<Member<J>>> {
-        self.gathering.get(tenant).filter(|group| group.number == number)?;
-        self.gathering.remove(tenant).map(|group| group.members)
+        self.pending.get(tenant).filter(|group| group.number == number)?;
+        self.pending.remove(tenant).map(|group| group.members)
     }
 }
 
@@ -149,7 +149,7 @@ pub(super) struct Groups<J> {
     shared: Arc<Shared>,
 }
 
-fn is<J>(member: &Member<J>, context: &Context) -> bool {
+fn is_same_attempt<J>(member: &Member<J>, context: &Context) -> bool {
     member.context.fence() == context.fence()
 }
 
@@ -177,7 +177,7 @@ impl<J: Job> Groups<J> {
             linger,
             handler: Box::new(move |jobs| handler(jobs).boxed()),
             state: Mutex::new(State {
-                gathering: HashMap::new(),
+                pending: HashMap::new(),
                 number: 0,
             }),
             shared: Arc::default(),
@@ -187,20 +187,20 @@ impl<J: Job> Groups<J> {
     /// Adds a job to a group and waits for its outcome.
     pub(super) async fn run(self: Arc<Self>, job: J, context: Context) -> Result<Bytes, JobError> {
         tokio::select! {
-            () = self.shared.let_go(context.job_id()) => {}
+            () = self.shared.wait_until_released(context.job_id()) => {}
             _ = context.cancelled() => return Err(JobError::cancelled()),
         }
         // Declared before the channel so that it is dropped after the receiver. The invocation that it wakes then sees
         // that the channel is closed.
-        let _place = GroupMembership {
+        let _membership = GroupMembership {
             groups: Arc::clone(&self),
             context: context.clone(),
         };
-        let (waits, mut verdict) = oneshot::channel();
+        let (sender, mut verdict) = oneshot::channel();
         self.join(Member {
             job,
             context: context.clone(),
-            waits,
+            sender,
         });
         let verdict = tokio::select! {
             biased;
@@ -214,7 +214,7 @@ impl<J: Job> Groups<J> {
             }
         };
         match verdict {
-            Ok(Verdict::Ended(result)) => result,
+            Ok(Verdict::Finished(result)) => result,
             // Resume the panic in this task, so that it is caught and reported like any other handler's panic.
             Ok(Verdict::Panicked(text)) => std::panic::resume_unwind(Box::new(text)),
             Err(_) => Err(JobError::retry("the runtime is shutting down")),
@@ -225,12 +225,12 @@ impl<J: Job> Groups<J> {
         let tenant = member.context.tenant().to_owned();
         let mut state = self.state.lock();
         let next = state.number + 1;
-        let gathering = state.gathering.entry(tenant.clone()).or_insert_with(|| Gathering {
+        let pending = state.pending.entry(tenant.clone()).or_insert_with(|| PendingGroup {
             number: next,
             members: Vec::new(),
         });
-        gathering.members.push(member);
-        let (number, members) = (gathering.number, gathering.members.len());
+        pending.members.push(member);
+        let (number, members) = (pending.number, pending.members.len());
         state.number = state.number.max(number);
         // Remove a full group under the same lock, so that another thread cannot add to it.
         let full = (members >= self.max_batch)
@@ -254,13 +254,16 @@ impl<J: Job> Groups<J> {
     /// Removes a job from its pending group. Returns false if the job is not in a pending group.
     fn withdraw(&self, context: &Context) -> bool {
         let mut state = self.state.lock();
-        let Some(gathering) = state.gathering.get_mut(context.tenant()) else {
+        let Some(pending) = state.pending.get_mut(context.tenant()) else {
             return false;
         };
-        let at = gathering.members.iter().position(|member| is(member, context));
-        let found = at.map(|at| gathering.members.remove(at));
-        if gathering.members.is_empty() {
-            state.gathering.remove(context.tenant());
+        let at = pending
+            .members
+            .iter()
+            .position(|member| is_same_attempt(member, context));
+        let found = at.map(|at| pending.members.remove(at));
+        if pending.members.is_empty() {
+            state.pending.remove(context.tenant());
         }
         found.is_some()
     }
@@ -273,7 +276,7 @@ impl<J: Job> Groups<J> {
             let id = member.context.job_id();
             member.context.begin_call();
             self.shared.busy.lock().insert(id);
-            open.insert(member.context.fence(), (id, member.waits));
+            open.insert(member.context.fence(), (id, member.sender));
             jobs.push((member.job, member.context));
         }
         let call = Arc::new(Call {
@@ -289,7 +292,7 @@ impl<J: Job> Groups<J> {
         let (groups, jobs) = (Arc::clone(self), jobs.collect());
         let work = async move {
             let verdict = groups.call(jobs, &call).await;
-            call.end_rest(&verdict);
+            call.finish_remaining(&verdict);
         };
         tokio::spawn(work.instrument(span));
     }
@@ -300,16 +303,16 @@ impl<J: Job> Groups<J> {
         let run = AssertUnwindSafe(async { (self.handler)(jobs).await }).catch_unwind();
         let result = tokio::select! {
             result = run => result,
-            () = self.shared.until(|| call.is_in_vain()) => {
-                return Verdict::Ended(Err(JobError::retry("the lease was lost")));
+            () = self.shared.until(|| call.is_abandoned()) => {
+                return Verdict::Finished(Err(JobError::retry("the lease was lost")));
             }
         };
         match result {
             Ok(Ok(())) => {
                 let error = JobError::retry("the handler returned without an outcome for this job");
-                Verdict::Ended(Err(error.with_class("NoOutcome")))
+                Verdict::Finished(Err(error.with_class("NoOutcome")))
             }
-            Ok(Err(error)) => Verdict::Ended(Err(error)),
+            Ok(Err(error)) => Verdict::Finished(Err(error)),
             Err(panic) => Verdict::Panicked(JobError::panicked(&*panic).message().to_owned()),
         }
     }

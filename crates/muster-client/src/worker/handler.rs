@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use muster_proto::v1;
 
-use super::attempt::caught;
+use super::attempt::catch_panic;
 use super::context::Context;
 use super::failure::JobError;
 use super::group::{GroupedJob, Groups};
@@ -84,12 +84,12 @@ impl Registered {
     }
 
     /// Returns true if the handler accepts this schema version.
-    pub(super) fn takes(&self, version: u32) -> bool {
-        let most = match self.kind.max_version {
+    pub(super) fn accepts_version(&self, version: u32) -> bool {
+        let max = match self.kind.max_version {
             0 => u32::MAX,
-            most => most,
+            max => max,
         };
-        (self.kind.min_version..=most).contains(&version)
+        (self.kind.min_version..=max).contains(&version)
     }
 
     pub(super) fn typed<J, F, Fut>(handler: F) -> Self
@@ -170,7 +170,7 @@ impl Registered {
     }
 
     /// Wraps the handler in `hooks`, with the first hook outermost.
-    pub(super) fn within(mut self, hooks: &[Hook], counters: &Arc<Counters>) -> Self {
+    pub(super) fn with_hooks(mut self, hooks: &[Hook], counters: &Arc<Counters>) -> Self {
         if hooks.is_empty() {
             return self;
         }
@@ -178,8 +178,8 @@ impl Registered {
         let innermost: Function = Arc::new(move |payload, context| {
             let (handler, counters) = (Arc::clone(&handler), Arc::clone(&counters));
             async move {
-                let own = context.clone();
-                caught(&context, &counters, async { handler(payload, own).await }).await
+                let handler_context = context.clone();
+                catch_panic(&context, &counters, async { handler(payload, handler_context).await }).await
             }
             .boxed()
         });

@@ -42,8 +42,8 @@ impl InlineWorker {
         let Some(handler) = find_handler(&self.handlers, &context) else {
             return Err(JobError::retry(format!("no handler for kind {:?}", context.kind())).with_class("NoHandler"));
         };
-        let own = context.clone();
-        let task = async move { attempt::run(&handler, payload, &own, &Counters::default()).await };
+        let task_context = context.clone();
+        let task = async move { attempt::run(&handler, payload, &task_context, &Counters::default()).await };
         let result = tokio::spawn(task.instrument(attempt::span(&context))).await;
         let result = result.unwrap_or_else(|_| Err(JobError::retry("the runtime is shutting down")))?;
         Ok((result, std::mem::take(&mut context.children().lock().jobs)))

@@ -10,10 +10,10 @@ use super::context::Context;
 
 /// An attempt that loses its lease with at most this much time left is logged as timed out. The margin covers the
 /// delivery latency and the error in the node's estimate of cluster time.
-const ABOUT: Duration = Duration::from_secs(1);
+const TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
 
 /// Logs the outcome of an attempt whose handler has returned, unless it succeeded.
-pub(super) fn ended(context: &Context, outcome: &Outcome) {
+pub(super) fn attempt_finished(context: &Context, outcome: &Outcome) {
     let job = context.job_id();
     let (kind, attempt, max_attempts) = (context.kind(), context.attempt(), context.max_attempts());
     match outcome {
@@ -43,7 +43,7 @@ pub(super) fn dead(context: &Context) {
 pub(super) fn lease_lost(context: &Context, blocking: bool) {
     let job = context.job_id();
     let (kind, attempt, max_attempts) = (context.kind(), context.attempt(), context.max_attempts());
-    if context.time_left().is_some_and(|left| left <= ABOUT) {
+    if context.time_left().is_some_and(|left| left <= TIMEOUT_MARGIN) {
         tracing::warn!(%job, kind, attempt, max_attempts, blocking, "attempt timed out");
     } else {
         tracing::warn!(%job, kind, attempt, blocking, "lease lost; stopping the attempt so the job can be retried");
@@ -58,7 +58,7 @@ pub(super) fn too_late(context: &Context) {
 }
 
 /// Logs that the cluster rejected a successful outcome because it rejected a child job.
-pub(super) fn child_refused(context: &Context) {
+pub(super) fn child_job_rejected(context: &Context) {
     let job = context.job_id();
     let (kind, attempt) = (context.kind(), context.attempt());
     tracing::warn!(%job, kind, attempt, "attempt failed because a child job was rejected; see the job's error");

@@ -6,10 +6,10 @@ use std::time::SystemTime;
 use muster_proto::v1;
 use parking_lot::Mutex;
 
-/// Maximum size of the log that the cluster retains per attempt. Each line counts as its text plus [`LINE`].
+/// Maximum size of the log that the cluster retains per attempt. Each line counts as its text plus [`LINE_OVERHEAD`].
 const BYTES_MAX: usize = 16 << 10;
 /// The fixed number of bytes that each line adds to the size of the log.
-const LINE: usize = 16;
+const LINE_OVERHEAD: usize = 16;
 /// Upper bound on the encoded size of the log lines in one note.
 pub(super) const NOTE_BYTES_MAX: usize = 2 * BYTES_MAX;
 /// Maximum length of a line in bytes.
@@ -31,14 +31,14 @@ struct State {
 }
 
 /// Truncates a line to the maximum length.
-pub(super) fn cut(line: &str) -> &str {
+pub(super) fn truncate_line(line: &str) -> &str {
     &line[..line.floor_char_boundary(LINE_BYTES_MAX)]
 }
 
 impl Lines {
     pub(super) fn push(&self, text: String) {
         let mut state = self.0.lock();
-        state.bytes += LINE + text.len();
+        state.bytes += LINE_OVERHEAD + text.len();
         state.kept.push_back(v1::LogLine {
             at: Some(SystemTime::now().into()),
             text,
@@ -46,7 +46,7 @@ impl Lines {
         while state.bytes > BYTES_MAX
             && let Some(oldest) = state.kept.pop_front()
         {
-            state.bytes -= LINE + oldest.text.len();
+            state.bytes -= LINE_OVERHEAD + oldest.text.len();
             state.before += 1;
         }
     }
@@ -65,7 +65,7 @@ impl Lines {
     }
 
     /// Marks all retained lines as unsent. Returns false if there are none.
-    pub(super) fn again(&self) -> bool {
+    pub(super) fn mark_unsent(&self) -> bool {
         let mut state = self.0.lock();
         state.sent = 0;
         !state.kept.is_empty()
@@ -91,7 +91,7 @@ mod tests {
         assert_eq!(taken(&lines), None);
         lines.push("c".into());
         assert_eq!(taken(&lines), Some((2, vec!["c".into()])));
-        assert!(lines.again());
+        assert!(lines.mark_unsent());
         assert_eq!(taken(&lines), Some((0, vec!["a".into(), "b".into(), "c".into()])));
     }
 

@@ -16,18 +16,18 @@ use crate::encryption::codec::Codec;
 
 /// Default interval between flushes. The cluster writes notes to its log at this interval, so sending them more often
 /// has no benefit.
-const EVERY: Duration = Duration::from_secs(1);
+const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum size of the notes in one frame, excluding the final notes of finished attempts.
 const BYTES_MAX: usize = 4 << 20;
 /// Maximum size of a checkpoint before encryption, which makes it slightly larger.
 const CHECKPOINT_BYTES_MAX: usize = 64 << 10;
 /// Upper bound on the encoded size of a note, excluding its checkpoint and log lines.
-const OTHERS: usize = 1 << 10;
+const NOTE_OVERHEAD: usize = 1 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Notes {
-    said: Mutex<PendingNotes>,
-    some: Notify,
+    pending: Mutex<PendingNotes>,
+    added: Notify,
     /// Every progress report, for a test context. A worker sends only the latest one.
     history: Option<Mutex<Vec<v1::Progress>>>,
 }
@@ -38,16 +38,16 @@ struct PendingNotes {
     notes: BTreeMap<u64, v1::JobNote>,
     /// When the last flush completed. `None` if the next frame can be sent immediately.
     sent_at: Option<Instant>,
-    /// The interval between flushes, which a job with a short heartbeat timeout reduces below [`EVERY`].
-    every: Option<Duration>,
+    /// The interval between flushes, which a job with a short heartbeat timeout reduces below [`FLUSH_INTERVAL`].
+    interval: Option<Duration>,
     /// The fence at which to resume a flush that did not fit into one frame. Without it, attempts with large notes
     /// could starve those with higher fences.
-    rest: Option<u64>,
+    resume_from: Option<u64>,
 }
 
 fn bytes(note: &v1::JobNote) -> usize {
     let lines = if note.log.is_some() { log::NOTE_BYTES_MAX } else { 0 };
-    OTHERS + lines + note.checkpoint.as_ref().map_or(0, bytes::Bytes::len)
+    NOTE_OVERHEAD + lines + note.checkpoint.as_ref().map_or(0, bytes::Bytes::len)
 }
 
 /// Fails if a checkpoint of this size exceeds the limit.
@@ -71,7 +71,7 @@ impl Notes {
         if let Some(history) = &self.history {
             history.lock().push(progress.clone());
         }
-        self.say(fence, |note| note.progress = Some(progress));
+        self.update(fence, |note| note.progress = Some(progress));
     }
 
     pub(super) fn progress_history(&self) -> Vec<v1::Progress> {
@@ -82,75 +82,76 @@ impl Notes {
     }
 
     pub(super) fn unsent_checkpoint(&self, fence: u64) -> Option<bytes::Bytes> {
-        self.said.lock().notes.get(&fence)?.checkpoint.clone()
+        self.pending.lock().notes.get(&fence)?.checkpoint.clone()
     }
 
     /// Shortens the flush interval enough to keep a lease with this heartbeat timeout.
-    pub(super) fn keep_up_with(&self, heartbeat_timeout: Duration) {
-        let mut said = self.said.lock();
-        said.every = Some(said.every.unwrap_or(EVERY).min(heartbeat_timeout / 8));
+    pub(super) fn adapt_to_timeout(&self, heartbeat_timeout: Duration) {
+        let mut pending = self.pending.lock();
+        pending.interval = Some(pending.interval.unwrap_or(FLUSH_INTERVAL).min(heartbeat_timeout / 8));
     }
 
-    pub(super) fn say(&self, fence: u64, change: impl FnOnce(&mut v1::JobNote)) {
+    pub(super) fn update(&self, fence: u64, change: impl FnOnce(&mut v1::JobNote)) {
         let first = {
-            let mut said = self.said.lock();
-            let first = said.notes.is_empty();
-            change(said.notes.entry(fence).or_default());
+            let mut pending = self.pending.lock();
+            let first = pending.notes.is_empty();
+            change(pending.notes.entry(fence).or_default());
             first
         };
         if first {
-            self.some.notify_one();
+            self.added.notify_one();
         }
     }
 
     /// Waits until a note is added to the empty buffer. Cancel-safe.
-    pub(super) async fn some(&self) {
-        self.some.notified().await;
+    pub(super) async fn wait_for_note(&self) {
+        self.added.notified().await;
     }
 
     /// Returns the time of the next flush, or `None` if no notes are pending.
     pub(super) fn due_at(&self) -> Option<Instant> {
-        let said = self.said.lock();
+        let pending = self.pending.lock();
         let due = || {
-            said.sent_at
-                .map_or_else(Instant::now, |sent_at| sent_at + said.every.unwrap_or(EVERY))
+            pending.sent_at.map_or_else(Instant::now, |sent_at| {
+                sent_at + pending.interval.unwrap_or(FLUSH_INTERVAL)
+            })
         };
-        (!said.notes.is_empty()).then(due)
+        (!pending.notes.is_empty()).then(due)
     }
 
     /// Returns an upper bound on the encoded size of an attempt's pending note.
     pub(super) fn bytes_of(&self, fence: u64) -> usize {
-        self.said.lock().notes.get(&fence).map_or(0, bytes)
+        self.pending.lock().notes.get(&fence).map_or(0, bytes)
     }
 
     /// Takes the notes for the next frame: the final notes of the `finished` attempts, and as many other notes as fit.
     /// Notes of attempts that no longer hold a lease are discarded.
     pub(super) fn take<'a>(
         &self,
-        ended: impl Iterator<Item = u64>,
+        finished: impl Iterator<Item = u64>,
         lease: impl Fn(u64) -> Option<&'a Context>,
         codec: &Codec,
     ) -> Vec<v1::JobNote> {
         let mut taken: Vec<(u64, v1::JobNote)> = Vec::new();
         {
-            let mut said = self.said.lock();
-            if said.notes.is_empty() {
+            let mut pending = self.pending.lock();
+            if pending.notes.is_empty() {
                 return Vec::new();
             }
-            for fence in ended {
-                taken.extend(said.notes.remove(&fence).map(|note| (fence, note)));
+            for fence in finished {
+                taken.extend(pending.notes.remove(&fence).map(|note| (fence, note)));
             }
-            let (from, mut sent) = (said.rest.unwrap_or(0), 0);
-            let mut round = said.notes.split_off(&from);
+            let (from, mut sent) = (pending.resume_from.unwrap_or(0), 0);
+            let mut round = pending.notes.split_off(&from);
             while sent < BYTES_MAX
                 && let Some((fence, note)) = round.pop_first()
             {
                 sent += bytes(&note);
                 taken.push((fence, note));
             }
-            said.rest = round.keys().next().copied();
-            said.sent_at = said.rest.is_none().then(Instant::now);
-            said.notes.append(&mut round);
+            pending.resume_from = round.keys().next().copied();
+            pending.sent_at = pending.resume_from.is_none().then(Instant::now);
+            pending.notes.append(&mut round);
         }
         let notes = taken.into_iter().filter_map(|(fence, note)| {
             let context = lease(fence)?;
@@ -178,24 +179,24 @@ mod tests {
     #[test]
     fn large_notes_do_not_starve_later_attempts() {
         const ATTEMPTS: u64 = 100;
-        let (notes, heard) = (Notes::default(), RefCell::new(BTreeSet::new()));
+        let (notes, flushed) = (Notes::default(), RefCell::new(BTreeSet::new()));
         let lease = |fence| {
-            heard.borrow_mut().insert(fence);
+            flushed.borrow_mut().insert(fence);
             None
         };
-        for is_through in [false, true] {
+        for is_complete in [false, true] {
             for fence in 0..ATTEMPTS {
-                notes.say(fence, |note| {
+                notes.update(fence, |note| {
                     note.checkpoint = Some(vec![0; CHECKPOINT_BYTES_MAX].into());
                 });
             }
             notes.take(std::iter::empty(), lease, &Codec::default());
             assert_eq!(
-                notes.said.lock().sent_at.is_some(),
-                is_through,
+                notes.pending.lock().sent_at.is_some(),
+                is_complete,
                 "the rest does not wait"
             );
         }
-        assert_eq!(heard.borrow().len() as u64, ATTEMPTS);
+        assert_eq!(flushed.borrow().len() as u64, ATTEMPTS);
     }
 }

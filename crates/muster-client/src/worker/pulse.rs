@@ -21,8 +21,8 @@ pub(super) struct Pulse {
     /// The latest time at which the node was known to be alive and in contact with the cluster.
     alive_at: Instant,
     /// When the last probe was sent.
-    asked_at: Instant,
-    question: Option<BoxFuture<'static, bool>>,
+    probed_at: Instant,
+    probe: Option<BoxFuture<'static, bool>>,
 }
 
 impl Pulse {
@@ -39,13 +39,13 @@ impl Pulse {
             channel,
             ttl,
             alive_at,
-            asked_at: alive_at,
-            question: None,
+            probed_at: alive_at,
+            probe: None,
         }
     }
 
     /// Records that a message from the node has arrived.
-    pub(super) fn heard(&mut self) {
+    pub(super) fn record_message(&mut self) {
         self.alive_at = Instant::now();
     }
 
@@ -58,20 +58,20 @@ impl Pulse {
     pub(super) async fn lost(&mut self) {
         loop {
             let until = self.leases_until();
-            let ask_at = self.alive_at.max(self.asked_at) + self.ttl / 3;
+            let probe_at = self.alive_at.max(self.probed_at) + self.ttl / 3;
             tokio::select! {
                 biased;
-                alive = answer(&mut self.question) => {
-                    self.question = None;
+                alive = probe_result(&mut self.probe) => {
+                    self.probe = None;
                     if alive {
-                        self.alive_at = self.alive_at.max(self.asked_at);
+                        self.alive_at = self.alive_at.max(self.probed_at);
                     }
                 }
                 () = tokio::time::sleep_until(until) => return,
-                () = tokio::time::sleep_until(ask_at), if self.question.is_none() => {
-                    self.asked_at = Instant::now();
-                    let question = ask(Arc::clone(&self.members), self.address.clone(), self.channel.clone());
-                    self.question = Some(Box::pin(question));
+                () = tokio::time::sleep_until(probe_at), if self.probe.is_none() => {
+                    self.probed_at = Instant::now();
+                    let probe = probe_node(Arc::clone(&self.members), self.address.clone(), self.channel.clone());
+                    self.probe = Some(Box::pin(probe));
                 }
             }
         }
@@ -79,19 +79,19 @@ impl Pulse {
 }
 
 /// Waits for the result of the probe, or forever if no probe is in flight. Cancel-safe.
-async fn answer(question: &mut Option<BoxFuture<'static, bool>>) -> bool {
-    match question {
-        Some(question) => question.await,
+async fn probe_result(probe: &mut Option<BoxFuture<'static, bool>>) -> bool {
+    match probe {
+        Some(probe) => probe.await,
         None => std::future::pending().await,
     }
 }
 
 /// Returns true if the node is alive and in contact with the cluster. The probe uses the session's own connection.
-async fn ask(members: Arc<Members>, address: String, channel: Channel) -> bool {
-    match members.ask(&address, channel).await {
+async fn probe_node(members: Arc<Members>, address: String, channel: Channel) -> bool {
+    match members.query(&address, channel).await {
         // Leases cannot be revoked while the cluster has no leader. However, this node may be partitioned from a leader
         // that other nodes know.
-        Ok(status) => status.leader_id != 0 || !members.is_led_without(&address).await,
+        Ok(status) => status.leader_id != 0 || !members.other_member_knows_leader(&address).await,
         Err(_) => false,
     }
 }

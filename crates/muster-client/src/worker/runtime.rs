@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::builder::Worker;
-use super::closing::{ClosingSession, Left};
+use super::closing::{ClosingEvent, ClosingSession};
 use super::health::{self, Health};
 use super::pool::Pool;
 use super::session::{self, Session, SessionEvent, work};
@@ -20,15 +20,15 @@ use super::stats::{WorkerStats, add};
 use super::watchdog::Watchdog;
 use super::{signal, thread};
 use crate::duration::after;
-use crate::error::{Attempt, Result, local, settle};
+use crate::error::{Attempt, Result, final_error, local};
 
 /// The exit status of a stuck worker: `EX_SOFTWARE` in `sysexits.h`.
 const EXIT_STUCK: i32 = 70;
 const NO_SESSION: &str = "the worker has no session with the cluster";
 /// How long to wait for the final reports to be acknowledged, and for the `bye` frame to reach the node.
-const BYE_TIME: Duration = Duration::from_secs(2);
+const BYE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to avoid a node after it has asked the worker to move to another node.
-const LEAVE_ALONE: Duration = Duration::from_secs(5);
+const AVOID_DRAINED_NODE_FOR: Duration = Duration::from_secs(5);
 
 /// The phase of the worker's shutdown.
 enum Phase {
@@ -43,7 +43,7 @@ enum Phase {
 
 impl Phase {
     /// Returns the latest time at which the next phase starts.
-    fn ends(&self) -> Option<Instant> {
+    fn deadline(&self) -> Option<Instant> {
         match self {
             Self::Working => None,
             Self::Draining(until) | Self::Stopping(until) | Self::Leaving(until) => Some(*until),
@@ -51,7 +51,7 @@ impl Phase {
     }
 }
 
-enum End {
+enum SessionEnd {
     /// The stream broke, or the node closed or lost the session. Its leases remain valid until `leases_until` at the
     /// latest.
     Over { leases_until: Instant },
@@ -82,12 +82,12 @@ impl Worker {
     /// the client has a [custom connector](crate::ClientBuilder::connector), which may depend on the caller's runtime.
     pub async fn run_until(self, shutdown: impl Future<Output = ()> + Send + 'static) -> Result<WorkerStats> {
         let stop = CancellationToken::new();
-        let asked = stop.clone();
+        let stop_requested = stop.clone();
         // The `JoinSet` aborts the task when this future completes or is dropped.
         let mut waiting = JoinSet::new();
         waiting.spawn(async move {
             shutdown.await;
-            asked.cancel();
+            stop_requested.cancel();
         });
         let has_custom_connector = self.client.members().has_custom_connector();
         let supervised = self.supervise(Handle::current(), stop);
@@ -96,7 +96,7 @@ impl Worker {
         } else {
             thread::run(supervised).await.map_err(|error| {
                 let message = format!("cannot start the worker's thread: {error}");
-                settle(
+                final_error(
                     local(tonic::Code::ResourceExhausted, "WORKER_NOT_STARTED", message),
                     false,
                 )
@@ -107,15 +107,15 @@ impl Worker {
 
     /// Runs the main loop. Returns the worker, so that the handlers' state is dropped on the handlers' runtime.
     async fn supervise(self, handlers: Handle, stop: CancellationToken) -> (Self, Result<()>) {
-        let (heard, left) = mpsc::unbounded_channel();
-        let mut life = Life {
-            farewells: Vec::new(),
-            heard,
-            left,
+        let (closing_tx, closing_events) = mpsc::unbounded_channel();
+        let mut main_loop = MainLoop {
+            closing_sessions: Vec::new(),
+            closing_tx,
+            closing_rx: closing_events,
             pool: Pool::new(&self, handlers.clone()),
             phase: Phase::Working,
             stop,
-            again: signal::again(),
+            repeat_signals: signal::subscribe_repeats(),
             watchdog: Watchdog::new(handlers),
             health: watch::Sender::new(Health {
                 not_live: None,
@@ -125,27 +125,27 @@ impl Worker {
             stuck: None,
             worker: self,
         };
-        let result = life.run().await;
-        if let Some(reason) = &life.stuck {
+        let result = main_loop.run().await;
+        if let Some(reason) = &main_loop.stuck {
             // Returning would not end the process, because the runtime waits for its blocked threads. The application may
             // have no tracing subscriber, so the reason also goes to standard error.
             let _ = writeln!(std::io::stderr(), "muster: the worker is exiting because {reason}");
             std::process::exit(EXIT_STUCK);
         }
-        (life.worker, result)
+        (main_loop.worker, result)
     }
 }
 
-struct Life {
+struct MainLoop {
     worker: Worker,
     pool: Pool,
     /// Sessions on drained nodes whose jobs are still running.
-    farewells: Vec<ClosingSession>,
-    heard: mpsc::UnboundedSender<Left>,
-    left: mpsc::UnboundedReceiver<Left>,
+    closing_sessions: Vec<ClosingSession>,
+    closing_tx: mpsc::UnboundedSender<ClosingEvent>,
+    closing_rx: mpsc::UnboundedReceiver<ClosingEvent>,
     phase: Phase,
     stop: CancellationToken,
-    again: watch::Receiver<()>,
+    repeat_signals: watch::Receiver<()>,
     watchdog: Watchdog,
     health: watch::Sender<Health>,
     has_session: bool,
@@ -153,7 +153,7 @@ struct Life {
     stuck: Option<String>,
 }
 
-impl Life {
+impl MainLoop {
     async fn run(&mut self) -> Result<()> {
         let mut endpoint = JoinSet::new();
         if let Some(address) = &self.worker.health_address {
@@ -174,20 +174,20 @@ impl Life {
             let end = self.serve(session).await;
             self.has_session = false;
             match end {
-                End::Done => return Ok(()),
-                End::Leaving(session) => {
+                SessionEnd::Done => return Ok(()),
+                SessionEnd::Leaving(session) => {
                     let running = self.pool.running();
                     tracing::info!(address, running, "the node is being drained; moving to another node");
-                    self.worker.client.members().avoid(&address, LEAVE_ALONE);
-                    let farewell = ClosingSession::begin(self.pool.session(), *session, self.heard.clone());
-                    self.farewells.push(farewell);
+                    self.worker.client.members().avoid(&address, AVOID_DRAINED_NODE_FOR);
+                    let closing = ClosingSession::begin(self.pool.session(), *session, self.closing_tx.clone());
+                    self.closing_sessions.push(closing);
                 }
-                End::Over { leases_until } => {
+                SessionEnd::Over { leases_until } => {
                     let running = self.pool.running();
                     let leases_for = leases_until.saturating_duration_since(Instant::now());
                     tracing::warn!(address, running, ?leases_for, "worker session closed; reconnecting");
                     self.worker.client.members().disconnect(&address);
-                    self.pool.session_over(self.pool.session(), leases_until);
+                    self.pool.session_closed(self.pool.session(), leases_until);
                 }
             }
         }
@@ -200,17 +200,17 @@ impl Life {
             tokio::pin!(open);
             let opened = loop {
                 let has_left = matches!(self.phase, Phase::Leaving(_)) && self.pool.is_settled();
-                if self.is_over(Instant::now()) || has_left {
+                if self.advance(Instant::now()) || has_left {
                     return Ok(None);
                 }
                 let wake = self.wakes_at();
                 tokio::select! {
                     biased;
                     opened = &mut open => break opened,
-                    () = self.pool.some_ended() => self.pool.take_ended(),
-                    Some(left) = self.left.recv() => self.hear(left),
+                    () = self.pool.wait_for_finished() => self.pool.take_finished(),
+                    Some(closing_events) = self.closing_rx.recv() => self.on_closing_event(closing_events),
                     () = self.stop.cancelled(), if matches!(self.phase, Phase::Working) => self.begin_drain(),
-                    () = signal::further(&mut self.again), if self.may_hurry() => self.hand_back(),
+                    () = signal::wait_for_repeat(&mut self.repeat_signals), if self.may_hurry() => self.hand_back(),
                     () = tokio::time::sleep_until(wake) => {}
                 }
             };
@@ -220,11 +220,11 @@ impl Life {
             };
             let members = self.worker.client.members();
             match failure.attempt {
-                Attempt::Refused(reason) => return Err(settle(reason, false)),
-                Attempt::Retry(reason) | Attempt::Unanswered(reason) | Attempt::Strange(reason) => {
+                Attempt::Rejected(reason) => return Err(final_error(reason, false)),
+                Attempt::Retry(reason) | Attempt::Unanswered(reason) | Attempt::Foreign(reason) => {
                     members.failed(&failure.address, true, Duration::ZERO, &reason);
-                    if first && members.knows_strangers_only() {
-                        return Err(settle(reason, false));
+                    if first && members.are_all_foreign() {
+                        return Err(final_error(reason, false));
                     }
                 }
             }
@@ -232,33 +232,33 @@ impl Life {
     }
 
     /// Handles an event from a closing session. Reports for that session's jobs are sent through the current session.
-    fn hear(&mut self, left: Left) {
-        match left {
-            Left::Frame(frame) => {
+    fn on_closing_event(&mut self, closing_events: ClosingEvent) {
+        match closing_events {
+            ClosingEvent::Frame(frame) => {
                 self.pool.on_frame(frame);
                 if matches!(self.phase, Phase::Leaving(_)) {
                     self.pool.preempt_all();
                 }
             }
-            Left::Over { session, until } => {
-                self.farewells.retain(|farewell| farewell.session != session);
-                if self.pool.owes(session) {
-                    self.pool.session_over(session, until);
+            ClosingEvent::Over { session, until } => {
+                self.closing_sessions.retain(|closing| closing.session != session);
+                if self.pool.has_leases_up_to(session) {
+                    self.pool.session_closed(session, until);
                 }
             }
         }
     }
 
     /// Closes each closing session that has no outstanding jobs or reports.
-    fn say_byes(&mut self) {
-        for farewell in &mut self.farewells {
-            if !self.pool.owes(farewell.session) {
-                farewell.say_bye();
+    fn close_idle_sessions(&mut self) {
+        for closing in &mut self.closing_sessions {
+            if !self.pool.has_leases_up_to(closing.session) {
+                closing.say_bye();
             }
         }
     }
 
-    async fn serve(&mut self, mut session: Session) -> End {
+    async fn serve(&mut self, mut session: Session) -> SessionEnd {
         self.pool.session_opened();
         let outgoing = session.outgoing();
         let notes = self.pool.notes();
@@ -272,11 +272,11 @@ impl Life {
         loop {
             let quiet_due = !quiet_sent && self.is_quiet();
             let bye_due = matches!(self.phase, Phase::Leaving(_)) && self.pool.is_settled();
-            let send_due = quiet_due || bye_due || beat_due || self.pool.has_news();
+            let send_due = quiet_due || bye_due || beat_due || self.pool.has_data_to_send();
             let wake = self.wakes_at();
             tokio::select! {
                 biased;
-                news = session.next(self.pool.has_leases()) => match news {
+                event = session.next(self.pool.has_leases()) => match event {
                     SessionEvent::Frame(frame) => {
                         let elsewhere = frame.go_elsewhere;
                         if frame.drained && !self.worker.drained.is_cancelled() {
@@ -286,7 +286,7 @@ impl Life {
                         self.pool.on_frame(frame);
                         // A worker that is already shutting down does not need to move to another node.
                         if elsewhere && matches!(self.phase, Phase::Working) {
-                            return End::Leaving(Box::new(session));
+                            return SessionEnd::Leaving(Box::new(session));
                         }
                         // Hand back any job that arrives while the worker is closing the session, because it will not
                         // be run.
@@ -294,14 +294,14 @@ impl Life {
                             self.pool.preempt_all();
                         }
                     }
-                    SessionEvent::Over { leases_until } => return End::Over { leases_until },
+                    SessionEvent::Over { leases_until } => return SessionEnd::Over { leases_until },
                 },
-                () = self.pool.some_ended() => self.pool.take_ended(),
-                Some(left) = self.left.recv() => self.hear(left),
-                () = notes.some() => {}
+                () = self.pool.wait_for_finished() => self.pool.take_finished(),
+                Some(closing_events) = self.closing_rx.recv() => self.on_closing_event(closing_events),
+                () = notes.wait_for_note() => {}
                 permit = outgoing.reserve(), if send_due => {
                     let Ok(permit) = permit else {
-                        return End::Over { leases_until: session.leases_until() };
+                        return SessionEnd::Over { leases_until: session.leases_until() };
                     };
                     let mut frame = self.pool.take_frame();
                     frame.quiet = self.is_quiet();
@@ -317,7 +317,7 @@ impl Life {
                     said_bye = bye_due;
                 }
                 () = self.stop.cancelled(), if matches!(self.phase, Phase::Working) => self.begin_drain(),
-                () = signal::further(&mut self.again), if self.may_hurry() => self.hand_back(),
+                () = signal::wait_for_repeat(&mut self.repeat_signals), if self.may_hurry() => self.hand_back(),
                 () = &mut beat => {
                     beat_due = sent_at + heartbeat <= Instant::now();
                     beat.as_mut().reset(if beat_due { Instant::now() } else { sent_at } + heartbeat);
@@ -326,13 +326,13 @@ impl Life {
                 }
                 () = tokio::time::sleep_until(wake) => {}
             }
-            self.say_byes();
+            self.close_idle_sessions();
             if said_bye {
                 Self::close(session, outgoing).await;
-                return End::Done;
+                return SessionEnd::Done;
             }
-            if self.is_over(Instant::now()) {
-                return End::Done;
+            if self.advance(Instant::now()) {
+                return SessionEnd::Done;
             }
         }
     }
@@ -346,14 +346,14 @@ impl Life {
     async fn close(mut session: Session, outgoing: mpsc::Sender<muster_proto::v1::WorkRequest>) {
         drop(outgoing);
         let ending = async { while let SessionEvent::Frame(_) = session.next(false).await {} };
-        let _ = tokio::time::timeout(BYE_TIME, ending).await;
+        let _ = tokio::time::timeout(BYE_TIMEOUT, ending).await;
     }
 
     /// Starts the drain period. Running jobs continue, and jobs that have not started are handed back.
     fn begin_drain(&mut self) {
         self.phase = Phase::Draining(after(Instant::now(), self.worker.drain));
         // Signals received so far count as part of the first shutdown request.
-        self.again.mark_unchanged();
+        self.repeat_signals.mark_unchanged();
         self.pool.return_waiting();
     }
 
@@ -369,15 +369,15 @@ impl Life {
             "received a second signal; handing back running jobs immediately"
         );
         self.pool.preempt_all();
-        self.phase = Phase::Leaving(Instant::now() + BYE_TIME);
+        self.phase = Phase::Leaving(Instant::now() + BYE_TIMEOUT);
     }
 
     /// Returns the time of the next timer: a lease expiry, a phase deadline, a flush of notes or a watchdog check.
     fn wakes_at(&self) -> Instant {
         // Notes that are already due need no timer, because they are sent as soon as the stream has capacity.
         let notes = self.pool.notes_due_at().filter(|at| *at > Instant::now());
-        let ends = self.pool.leases_end().into_iter().chain(self.phase.ends());
-        ends.chain(notes).fold(self.watchdog.due_at(), Instant::min)
+        let deadlines = self.pool.leases_end().into_iter().chain(self.phase.deadline());
+        deadlines.chain(notes).fold(self.watchdog.due_at(), Instant::min)
     }
 
     /// Checks the handlers' runtime and the abandoned handlers, and publishes the result to the health endpoint.
@@ -419,7 +419,7 @@ impl Life {
 
     /// Expires leases, runs a due health check and advances the shutdown. Returns true once the wait for the final
     /// acknowledgements has elapsed.
-    fn is_over(&mut self, now: Instant) -> bool {
+    fn advance(&mut self, now: Instant) -> bool {
         self.pool.expire_leases(now);
         if self.watchdog.due_at() <= now {
             self.check_health(now);
@@ -427,12 +427,12 @@ impl Life {
         match self.phase {
             Phase::Working => {
                 if self.worker.end_when_drained && self.worker.drained.is_cancelled() && self.pool.is_idle() {
-                    self.phase = Phase::Leaving(now + BYE_TIME);
+                    self.phase = Phase::Leaving(now + BYE_TIMEOUT);
                 }
             }
             Phase::Draining(until) => {
                 if self.pool.is_idle() {
-                    self.phase = Phase::Leaving(now + BYE_TIME);
+                    self.phase = Phase::Leaving(now + BYE_TIMEOUT);
                 } else if until <= now {
                     self.pool.ask_to_stop();
                     self.phase = Phase::Stopping(after(now, self.worker.stop_grace));
@@ -440,10 +440,10 @@ impl Life {
             }
             Phase::Stopping(until) => {
                 if self.pool.is_idle() {
-                    self.phase = Phase::Leaving(now + BYE_TIME);
+                    self.phase = Phase::Leaving(now + BYE_TIMEOUT);
                 } else if until <= now {
                     self.pool.preempt_all();
-                    self.phase = Phase::Leaving(now + BYE_TIME);
+                    self.phase = Phase::Leaving(now + BYE_TIMEOUT);
                 }
             }
             Phase::Leaving(until) => return until <= now,
@@ -465,7 +465,7 @@ mod tests {
             .unwrap();
         let worker = Worker::builder(&client).fallback_handler(|payload, _| async move { Ok(payload.data) });
         let worker = worker.build().unwrap();
-        let longest = worker.drain + worker.stop_grace + BYE_TIME;
+        let longest = worker.drain + worker.stop_grace + BYE_TIMEOUT;
         assert!(longest < Duration::from_secs(30), "{longest:?}");
     }
 }

@@ -13,12 +13,12 @@ use crate::encryption::codec::Codec;
 const PROGRESS_BYTES_MAX: usize = 256;
 
 /// Encrypts the result or error of an outcome. `job` is the job's ID, and `owner` is its tenant and kind.
-pub(super) fn seal(codec: &Codec, of: (&str, &str), limit_keys: &[String], job: &str, outcome: Outcome) -> Outcome {
+pub(super) fn seal(codec: &Codec, owner: (&str, &str), limit_keys: &[String], job: &str, outcome: Outcome) -> Outcome {
     if !codec.encrypts() {
         return outcome;
     }
-    let (tenant, kind) = of;
-    let hide = |error: Option<v1::JobError>| {
+    let (tenant, kind) = owner;
+    let encrypt = |error: Option<v1::JobError>| {
         error.map(|error| v1::JobError {
             message: codec.seal_error(tenant, kind, error.message),
             details: codec.seal_details(tenant, kind, error.details),
@@ -32,15 +32,15 @@ pub(super) fn seal(codec: &Codec, of: (&str, &str), limit_keys: &[String], job: 
             Err(error) => error.into_outcome(limit_keys),
         },
         Outcome::Failed(failed) => Outcome::Failed(v1::Failed {
-            error: hide(failed.error),
+            error: encrypt(failed.error),
             ..failed
         }),
         Outcome::Snoozed(snoozed) => Outcome::Snoozed(v1::Snoozed {
-            error: hide(snoozed.error),
+            error: encrypt(snoozed.error),
             ..snoozed
         }),
         Outcome::Throttled(throttled) => Outcome::Throttled(v1::Throttled {
-            error: hide(throttled.error),
+            error: encrypt(throttled.error),
             ..throttled
         }),
         other @ (Outcome::Cancelled(_) | Outcome::Preempted(_)) => other,

@@ -14,7 +14,7 @@ use tonic::{Status, Streaming};
 use super::pulse::Pulse;
 use crate::client::Client;
 use crate::connection::rpc::MESSAGE_MAX;
-use crate::error::{Attempt, is_of_cluster, local, silent};
+use crate::error::{Attempt, is_from_cluster, local, no_response};
 
 /// An open session.
 pub(super) struct Session {
@@ -49,7 +49,7 @@ pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Sessi
     if let Err(reason) = members.refresh(&first).await {
         return Err(OpenFailure {
             address: first,
-            attempt: Attempt::unheard(reason),
+            attempt: Attempt::not_sent(reason),
         });
     }
     let address = members.pick().address;
@@ -60,7 +60,7 @@ pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Sessi
     let channel = members
         .channel(&address)
         .await
-        .map_err(|reason| failure(Attempt::unheard(reason)))?;
+        .map_err(|reason| failure(Attempt::not_sent(reason)))?;
     // The channel holds one frame, so attempts that finish while it is queued are batched into the next frame.
     let (outgoing, frames) = mpsc::channel(1);
     let ttl = hello
@@ -71,7 +71,7 @@ pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Sessi
         frame: Some(Request::Hello(hello)),
     };
     let limit = members.timing().attempt;
-    let begun = Instant::now();
+    let started = Instant::now();
     let opening = async {
         if outgoing.send(greeting).await.is_err() {
             return Err(Status::unavailable("the stream ended"));
@@ -84,17 +84,17 @@ pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Sessi
     };
     let (incoming, welcome) = match tokio::time::timeout(limit, opening).await {
         Ok(Ok(opened)) => opened,
-        Ok(Err(status)) => return Err(failure(unopened(Attempt::from_status(&status)))),
-        Err(_) => return Err(failure(Attempt::Unanswered(silent(limit, &address)))),
+        Ok(Err(status)) => return Err(failure(retry_if_session_closed(Attempt::from_status(&status)))),
+        Err(_) => return Err(failure(Attempt::Unanswered(no_response(limit, &address)))),
     };
     let Some(Response::Welcome(welcome)) = welcome.and_then(|response| response.frame) else {
         let reason = local(tonic::Code::Internal, "BAD_ANSWER", "expected a welcome frame");
         return Err(failure(Attempt::Unanswered(reason)));
     };
     let ttl = welcome.session_ttl.and_then(|ttl| ttl.try_into().ok()).unwrap_or(ttl);
-    members.answered(&address);
+    members.mark_responsive(&address);
     Ok(Session {
-        pulse: Pulse::new(members.clone(), address.clone(), channel, ttl, begun),
+        pulse: Pulse::new(members.clone(), address.clone(), channel, ttl, started),
         address,
         ttl,
         outgoing,
@@ -105,9 +105,9 @@ pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Sessi
 /// Makes `SESSION_CLOSED` retryable. If the handshake is slow, the cluster may close the session, because it lost the
 /// node or the session expired, before the worker receives the welcome. This is not a rejection of the worker, so it
 /// can open another session.
-fn unopened(attempt: Attempt) -> Attempt {
+fn retry_if_session_closed(attempt: Attempt) -> Attempt {
     match attempt {
-        Attempt::Refused(reason) if reason.reason == "SESSION_CLOSED" => Attempt::Retry(reason),
+        Attempt::Rejected(reason) if reason.reason == "SESSION_CLOSED" => Attempt::Retry(reason),
         attempt => attempt,
     }
 }
@@ -121,14 +121,14 @@ impl Session {
                 biased;
                 message = self.incoming.message() => match message {
                     Ok(Some(response)) => {
-                        self.pulse.heard();
+                        self.pulse.record_message();
                         if let Some(Response::Work(frame)) = response.frame {
                             return SessionEvent::Frame(frame);
                         }
                     }
                     Ok(None) => return self.over(),
                     // The node itself reported that the session is closed, so its leases are no longer valid.
-                    Err(status) if is_of_cluster(&status) => {
+                    Err(status) if is_from_cluster(&status) => {
                         tracing::debug!(address = self.address, %status, "worker session closed by its node");
                         return SessionEvent::Over { leases_until: Instant::now() };
                     }

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use tokio::sync::watch;
 
 /// Notified of each signal that arrives after a [`shutdown_signal`] has completed.
-static AGAIN: LazyLock<watch::Sender<()>> = LazyLock::new(|| watch::Sender::new(()));
+static REPEAT_SIGNALS: LazyLock<watch::Sender<()>> = LazyLock::new(|| watch::Sender::new(()));
 
 /// Waits for SIGTERM or SIGINT or, on platforms other than Unix, for Ctrl-C.
 ///
@@ -16,20 +16,20 @@ pub async fn shutdown_signal() {
     tokio::spawn(async move {
         loop {
             signals.next().await;
-            AGAIN.send_replace(());
+            REPEAT_SIGNALS.send_replace(());
         }
     });
 }
 
 /// Returns a receiver that is notified of each signal after the first.
-pub(super) fn again() -> watch::Receiver<()> {
-    AGAIN.subscribe()
+pub(super) fn subscribe_repeats() -> watch::Receiver<()> {
+    REPEAT_SIGNALS.subscribe()
 }
 
 /// Waits for another signal. Cancel-safe.
-pub(super) async fn further(again: &mut watch::Receiver<()>) {
+pub(super) async fn wait_for_repeat(repeats: &mut watch::Receiver<()>) {
     // The sender is never dropped.
-    if again.changed().await.is_err() {
+    if repeats.changed().await.is_err() {
         std::future::pending::<()>().await;
     }
 }

@@ -151,9 +151,9 @@ impl Context {
             let message = format!("step {name:?} could not be stored: {error}");
             // An invalid name or size would be rejected on every retry, each time after the step has run again, so it
             // fails the job permanently. An insufficient feature level is retryable.
-            let refusal = error.reason().filter(|reason| reason.code == Code::InvalidArgument);
-            let is_wrong = refusal.is_some_and(|reason| reason.field.as_deref() != Some("level"));
-            let failure = if is_wrong {
+            let rejection = error.reason().filter(|reason| reason.code == Code::InvalidArgument);
+            let is_invalid = rejection.is_some_and(|reason| reason.field.as_deref() != Some("level"));
+            let failure = if is_invalid {
                 JobError::permanent(message)
             } else {
                 JobError::retry(message)

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
 use tonic::transport::Endpoint;
 
-use crate::fake::{Act, Cluster, Fake, stranger, within};
+use crate::fake::{Act, Cluster, Fake, foreign_server, within};
 
 fn client(nodes: &[&Fake]) -> Client {
     Client::builder()
@@ -32,20 +32,20 @@ impl Job for Count {
 #[tokio::test]
 async fn unresponsive_node_is_tried_only_once() {
     let cluster = Cluster::default();
-    let silent = Fake::start(&cluster, |_| Act::Silent).await;
+    let unresponsive = Fake::start(&cluster, |_| Act::Silent).await;
     let other = Fake::start(&cluster, |_| Act::Accept).await;
-    let client = client(&[&silent, &other]);
+    let client = client(&[&unresponsive, &other]);
     assert_eq!(within(client.cancel(JobId::new())).await.unwrap(), JobState::Cancelled);
     assert_eq!(within(client.cancel(JobId::new())).await.unwrap(), JobState::Cancelled);
-    assert_eq!(silent.log.lock().unwrap().calls, 1);
+    assert_eq!(unresponsive.log.lock().unwrap().calls, 1);
 }
 
 #[tokio::test]
 async fn leaderless_node_is_skipped_and_rejection_is_final() {
     let cluster = Cluster::default();
-    let lost = Fake::start(&cluster, |_| Act::Refuse(Code::Unavailable, "NO_LEADER", None)).await;
-    let refusing = Fake::start(&cluster, |_| Act::Refuse(Code::NotFound, "UNKNOWN_JOB", None)).await;
-    let error = within(client(&[&lost, &refusing]).cancel(JobId::new()))
+    let lost = Fake::start(&cluster, |_| Act::Reject(Code::Unavailable, "NO_LEADER", None)).await;
+    let rejecting = Fake::start(&cluster, |_| Act::Reject(Code::NotFound, "UNKNOWN_JOB", None)).await;
+    let error = within(client(&[&lost, &rejecting]).cancel(JobId::new()))
         .await
         .unwrap_err();
     assert!(error.is_not_found() && !error.is_unknown(), "{error}");
@@ -76,13 +76,13 @@ async fn read_without_cluster_response_is_not_done() {
 
 #[tokio::test]
 async fn non_muster_grpc_server_is_reported_immediately() {
-    let address = stranger().await;
-    let begun = std::time::Instant::now();
+    let address = foreign_server().await;
+    let started = std::time::Instant::now();
     let connected = within(Client::connect([address.clone()])).await.unwrap_err();
     let client = Client::builder().addresses([address.clone()]).connect_lazy().unwrap();
     let called = within(client.cancel(JobId::new())).await.unwrap_err();
     let enqueued = within(client.enqueue(Count)).await.unwrap_err();
-    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
     let expected = format!("http://{address} is not the API address of a Muster node");
     for error in [connected, called, enqueued] {
         let Error::NotDone(reason) = error else {
@@ -98,8 +98,8 @@ async fn non_grpc_server_is_described_in_error() {
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            let refusal = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n";
-            let _ = stream.write_all(refusal).await;
+            let response = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n";
+            let _ = stream.write_all(response).await;
         }
     });
     let connecting = Client::builder()
@@ -120,11 +120,11 @@ async fn connection_rejection_reason_is_reported() {
         while let Ok((mut stream, _)) = listener.accept().await {
             // An empty SETTINGS frame, then a GOAWAY frame with last stream ID 0, the code `ENHANCE_YOUR_CALM` and a
             // message.
-            let mut said = vec![0, 0, 0, 4, 0, 0, 0, 0, 0];
-            said.extend([0, 0, 8 + WHY.len() as u8, 7, 0, 0, 0, 0, 0]);
-            said.extend([0, 0, 0, 0, 0, 0, 0, 11]);
-            said.extend(WHY);
-            stream.write_all(&said).await.unwrap();
+            let mut frames = vec![0, 0, 0, 4, 0, 0, 0, 0, 0];
+            frames.extend([0, 0, 8 + WHY.len() as u8, 7, 0, 0, 0, 0, 0]);
+            frames.extend([0, 0, 0, 0, 0, 0, 0, 11]);
+            frames.extend(WHY);
+            stream.write_all(&frames).await.unwrap();
             stream.shutdown().await.unwrap();
             tokio::spawn(async move { tokio::io::copy(&mut stream, &mut tokio::io::sink()).await });
         }
@@ -163,9 +163,9 @@ async fn maximum_timeouts_do_not_overflow() {
 #[tokio::test]
 async fn retries_of_admin_call_share_request_id() {
     let cluster = Cluster::default();
-    let silent = Fake::start(&cluster, |_| Act::Silent).await;
+    let unresponsive = Fake::start(&cluster, |_| Act::Silent).await;
     let other = Fake::start(&cluster, |_| Act::Accept).await;
-    let client = client(&[&silent, &other]);
+    let client = client(&[&unresponsive, &other]);
     within(client.drain_node(4, "disk")).await.unwrap();
     within(client.drain_node(4, "disk")).await.unwrap();
     let requests = cluster.requests.lock().unwrap().clone();
@@ -176,9 +176,9 @@ async fn retries_of_admin_call_share_request_id() {
 
 #[tokio::test]
 async fn call_fails_at_its_deadline() {
-    let silent = Fake::start(&Cluster::default(), |_| Act::Silent).await;
+    let unresponsive = Fake::start(&Cluster::default(), |_| Act::Silent).await;
     let client = Client::builder()
-        .addresses([silent.address.clone()])
+        .addresses([unresponsive.address.clone()])
         .attempt_timeout(Duration::from_millis(100))
         .deadline(Duration::from_millis(400))
         .connect_lazy()
@@ -192,7 +192,7 @@ async fn wait_polls_until_finished_and_returns_typed_output() {
     // Frames and calls are counted separately, and the first two of each are rejected.
     let node = Fake::start(&Cluster::default(), |number| {
         if number < 2 {
-            Act::Refuse(Code::Aborted, "LIVE", None)
+            Act::Reject(Code::Aborted, "LIVE", None)
         } else {
             Act::Accept
         }
@@ -206,7 +206,7 @@ async fn wait_polls_until_finished_and_returns_typed_output() {
 
 #[tokio::test]
 async fn wait_timeout_reports_current_job_state() {
-    let node = Fake::start(&Cluster::default(), |_| Act::Refuse(Code::Aborted, "LIVE", None)).await;
+    let node = Fake::start(&Cluster::default(), |_| Act::Reject(Code::Aborted, "LIVE", None)).await;
     let error = within(client(&[&node]).wait(JobId::new(), Duration::from_millis(200)))
         .await
         .unwrap_err();
@@ -301,15 +301,15 @@ async fn empty_filter_value_is_rejected() {
         queue: Some(String::new()),
         ..ListJobs::default()
     };
-    let refused = client.list(&filter).await.unwrap_err();
-    assert!(matches!(refused, Error::Invalid { field: "queue", .. }), "{refused}");
+    let invalid = client.list(&filter).await.unwrap_err();
+    assert!(matches!(invalid, Error::Invalid { field: "queue", .. }), "{invalid}");
 }
 
 #[tokio::test]
 async fn bulk_calls_reject_unsupported_filters_and_empty_patch() {
     let node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let client = client(&[&node]);
-    let refused = |error| match error {
+    let invalid = |error| match error {
         Error::Invalid { field, .. } => field,
         other => panic!("it was sent: {other}"),
     };
@@ -318,15 +318,15 @@ async fn bulk_calls_reject_unsupported_filters_and_empty_patch() {
     group.group = Some("other".to_owned());
     for (filter, field) in [(&stuck, "suspected_stuck"), (&group, "group")] {
         let cancelled = client.cancel_where(filter, None, &mut Cancelled::default()).await;
-        assert_eq!(cancelled.map_err(refused), Err(field));
+        assert_eq!(cancelled.map_err(invalid), Err(field));
     }
     assert_eq!(
-        client.purge_history(&stuck).await.map_err(refused),
+        client.purge_history(&stuck).await.map_err(invalid),
         Err("suspected_stuck")
     );
     let redrive = NewRedrive {
         merge_json: Some(String::new()),
         ..NewRedrive::default()
     };
-    assert_eq!(client.start_redrive(&redrive).await.map_err(refused), Err("merge_json"));
+    assert_eq!(client.start_redrive(&redrive).await.map_err(invalid), Err("merge_json"));
 }

@@ -28,7 +28,7 @@ pub enum Act {
     /// Never responds.
     Silent,
     /// Rejects every item with this code, reason and retry delay.
-    Refuse(Code, &'static str, Option<Duration>),
+    Reject(Code, &'static str, Option<Duration>),
     /// Accepts once the test allows it.
     AcceptAfter(Arc<tokio::sync::Notify>),
     /// Responds with a status that lacks Muster's error details, as a proxy would.
@@ -120,7 +120,7 @@ impl WorkerStream {
 
     /// Closes the session with an error status from the node.
     pub async fn close(self, reason: &str) {
-        let closed = refusal(Code::Unavailable, reason, None);
+        let closed = cluster_error(Code::Unavailable, reason, None);
         self.to_worker.send(Err(closed)).await.unwrap();
     }
 
@@ -217,7 +217,7 @@ impl Fake {
         };
         let (stop, stopped) = oneshot::channel::<()>();
         let key = Arc::clone(&cluster.key);
-        let door = move |request: Request<()>| {
+        let authenticate = move |request: Request<()>| {
             let key = key.lock().unwrap();
             let given = request
                 .metadata()
@@ -226,10 +226,10 @@ impl Fake {
             if key.is_empty() || given == Some(format!("Bearer {key}").as_bytes()) {
                 return Ok(request);
             }
-            Err(refusal(Code::Unauthenticated, "KEY_UNKNOWN", None))
+            Err(cluster_error(Code::Unauthenticated, "KEY_UNKNOWN", None))
         };
         let server = tonic::transport::Server::builder()
-            .layer(tonic::service::InterceptorLayer::new(door))
+            .layer(tonic::service::InterceptorLayer::new(authenticate))
             .add_service(JobServiceServer::new(service.clone()))
             .add_service(ClusterServiceServer::new(service.clone()))
             .add_service(WorkerServiceServer::new(service))
@@ -258,7 +258,7 @@ impl Fake {
 }
 
 /// Starts a gRPC server that is not a Muster node, and returns its address.
-pub async fn stranger() -> String {
+pub async fn foreign_server() -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let server = tonic::transport::Server::builder().add_routes(tonic::service::Routes::default());
@@ -266,7 +266,7 @@ pub async fn stranger() -> String {
     address
 }
 
-fn refusal(code: Code, reason: &str, retry_after: Option<Duration>) -> Status {
+fn cluster_error(code: Code, reason: &str, retry_after: Option<Duration>) -> Status {
     let mut details = ErrorDetails::with_error_info(reason, "muster", std::collections::HashMap::new());
     if retry_after.is_some() {
         details.set_retry_info(retry_after);
@@ -306,7 +306,7 @@ impl Service {
             Act::Accept | Act::AcceptAndBreak => Ok(()),
             Act::Break => Err(Status::unknown("transport error")),
             Act::Silent => std::future::pending().await,
-            Act::Refuse(code, reason, after) => Err(refusal(code, reason, after)),
+            Act::Reject(code, reason, after) => Err(cluster_error(code, reason, after)),
             Act::Intercept(code) => Err(Status::new(code, "")),
             Act::AcceptAfter(notify) => {
                 notify.notified().await;
@@ -350,7 +350,7 @@ impl JobService for Service {
                     Act::Break => Err(Status::unknown("transport error")),
                     Act::Silent => continue,
                     Act::Intercept(code) => Err(Status::new(code, "")),
-                    Act::Refuse(code, reason, after) => {
+                    Act::Reject(code, reason, after) => {
                         let error = v1::ItemError {
                             code: code.into(),
                             reason: reason.into(),
@@ -452,7 +452,7 @@ impl JobService for Service {
     ) -> Result<Response<Self::WatchJobsStream>, Status> {
         let first = self.call().await;
         let queue = request.into_inner().filter.unwrap_or_default().queue;
-        let told = |id: &str, missed| {
+        let update = |id: &str, missed| {
             let job = v1::Job {
                 id: id.to_owned(),
                 queue: queue.clone(),
@@ -462,8 +462,8 @@ impl JobService for Service {
         };
         // The first stream breaks after two jobs.
         let items = match first {
-            Ok(()) => vec![told("3", false)],
-            Err(status) => vec![told("1", false), told("2", true), Err(status)],
+            Ok(()) => vec![update("3", false)],
+            Err(status) => vec![update("1", false), update("2", true), Err(status)],
         };
         Ok(Response::new(Box::pin(tokio_stream::iter(items))))
     }

@@ -114,9 +114,9 @@ async fn groups_never_exceed_max_batch() {
 #[tokio::test]
 async fn cancellation_and_panic_affect_only_relevant_jobs() {
     let mut node = node().await;
-    let (tell, mut begun) = mpsc::unbounded_channel();
+    let (events_tx, mut group_sizes) = mpsc::unbounded_channel();
     let handler = move |mut rows: Vec<GroupedJob<Row>>| {
-        tell.send(rows.len()).unwrap();
+        events_tx.send(rows.len()).unwrap();
         async move {
             rows.sort_by_key(|row| row.context.fence());
             let mut rows = rows.into_iter();
@@ -133,7 +133,7 @@ async fn cancellation_and_panic_affect_only_relevant_jobs() {
     for fence in 1..=3 {
         session.job(fence, "row", "0").await;
     }
-    assert_eq!(within(begun.recv()).await, Some(3));
+    assert_eq!(within(group_sizes.recv()).await, Some(3));
     session.stop(1, Reason::Cancel).await;
     let outcomes = outcomes(&mut session, 3).await;
     assert!(matches!(outcomes[&1], Outcome::Cancelled(_)));
@@ -141,9 +141,9 @@ async fn cancellation_and_panic_affect_only_relevant_jobs() {
     assert_eq!(class(&outcomes[&3]), "Panic");
 }
 
-struct Told(mpsc::UnboundedSender<&'static str>);
+struct DropNotifier(mpsc::UnboundedSender<&'static str>);
 
-impl Drop for Told {
+impl Drop for DropNotifier {
     fn drop(&mut self) {
         let _ = self.0.send("dropped");
     }
@@ -152,11 +152,11 @@ impl Drop for Told {
 #[tokio::test]
 async fn redelivered_job_waits_until_handler_is_dropped() {
     let mut node = node().await;
-    let (tell, mut told) = mpsc::unbounded_channel();
+    let (events_tx, mut events) = mpsc::unbounded_channel();
     let linger = Duration::from_millis(1);
     let _stop = start(worker(&node).group_handler(1, linger, move |_: Vec<GroupedJob<Row>>| {
-        let _ = tell.send("begun");
-        let call = Told(tell.clone());
+        let _ = events_tx.send("begun");
+        let call = DropNotifier(events_tx.clone());
         async move {
             let _call = call;
             std::future::pending().await
@@ -169,11 +169,11 @@ async fn redelivered_job_waits_until_handler_is_dropped() {
         ..first.clone()
     };
     session.lease(first).await;
-    assert_eq!(within(told.recv()).await, Some("begun"));
+    assert_eq!(within(events.recv()).await, Some("begun"));
     // The new lease implies that the previous lease is lost.
     session.lease(again).await;
-    assert_eq!(within(told.recv()).await, Some("dropped"));
-    assert_eq!(within(told.recv()).await, Some("begun"));
+    assert_eq!(within(events.recv()).await, Some("dropped"));
+    assert_eq!(within(events.recv()).await, Some("begun"));
 }
 
 #[tokio::test]
@@ -207,7 +207,7 @@ async fn shutdown_hands_back_jobs_waiting_for_group() {
 #[tokio::test]
 async fn invalid_group_settings_are_rejected() {
     let node = node().await;
-    let refused = |max_batch, linger, expected: &str| {
+    let assert_rejected = |max_batch, linger, expected: &str| {
         let handler = |_: Vec<GroupedJob<Row>>| async { Ok::<_, JobError>(()) };
         match worker(&node).group_handler(max_batch, linger, handler).build() {
             Err(Error::Invalid { field, message }) => assert_eq!(format!("{field}: {message}"), expected),
@@ -215,7 +215,7 @@ async fn invalid_group_settings_are_rejected() {
         }
     };
     let concurrency = "must be 1 to 4 (the worker's concurrency)";
-    refused(0, LONG, &format!("max_batch: {concurrency}, got 0"));
-    refused(5, LONG, &format!("max_batch: {concurrency}, got 5"));
-    refused(4, 2 * LONG, "linger: must be at most 1 min, got 120s");
+    assert_rejected(0, LONG, &format!("max_batch: {concurrency}, got 0"));
+    assert_rejected(5, LONG, &format!("max_batch: {concurrency}, got 5"));
+    assert_rejected(4, 2 * LONG, "linger: must be at most 1 min, got 120s");
 }

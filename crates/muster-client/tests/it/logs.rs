@@ -27,7 +27,7 @@ impl io::Write for Lines {
 
 impl Lines {
     /// Captures warnings and errors on this thread, on which a test's runtime runs all of its tasks.
-    fn of_this_thread() -> (Self, DefaultGuard) {
+    fn capture() -> (Self, DefaultGuard) {
         let lines = Self::default();
         let writer = lines.clone();
         let subscriber = tracing_subscriber::fmt()
@@ -55,7 +55,7 @@ impl Lines {
 
 #[tokio::test]
 async fn failed_attempts_are_logged_with_job_fields() {
-    let (lines, _guard) = Lines::of_this_thread();
+    let (lines, _guard) = Lines::capture();
     let mut node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let client = Client::builder()
         .addresses([node.address.clone()])
@@ -103,7 +103,7 @@ async fn failed_attempts_are_logged_with_job_fields() {
 
 #[tokio::test]
 async fn unreachable_cluster_is_logged() {
-    let (lines, _guard) = Lines::of_this_thread();
+    let (lines, _guard) = Lines::capture();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     drop(listener);

@@ -117,7 +117,7 @@ async fn unsent_job_is_not_done() {
 #[tokio::test]
 async fn rejection_is_not_done_and_not_retried() {
     let node = Fake::start(&Cluster::default(), |_| {
-        Act::Refuse(Code::InvalidArgument, "PAYLOAD_TOO_LARGE", None)
+        Act::Reject(Code::InvalidArgument, "PAYLOAD_TOO_LARGE", None)
     })
     .await;
     let error = enqueue(&client(&[&node])).await.unwrap_err();
@@ -135,7 +135,7 @@ async fn rejection_is_not_done_and_not_retried() {
 async fn rejection_after_unanswered_attempt_is_unknown() {
     let node = Fake::start(&Cluster::default(), |number| match number {
         0 => Act::AcceptAndBreak,
-        _ => Act::Refuse(Code::ResourceExhausted, "TENANT_FULL", None),
+        _ => Act::Reject(Code::ResourceExhausted, "TENANT_FULL", None),
     })
     .await;
     let error = enqueue(&client(&[&node])).await.unwrap_err();
@@ -146,7 +146,7 @@ async fn rejection_after_unanswered_attempt_is_unknown() {
 #[tokio::test]
 async fn retryable_errors_resend_job_with_same_id() {
     for code in [Code::Unavailable, Code::DeadlineExceeded] {
-        let node = Fake::start(&Cluster::default(), first(Act::Refuse(code, "NO_LEADER", None))).await;
+        let node = Fake::start(&Cluster::default(), first(Act::Reject(code, "NO_LEADER", None))).await;
         let enqueued = enqueue(&client(&[&node])).await.unwrap();
         assert!(!enqueued.existed);
         let frames = node.frames();
@@ -158,14 +158,14 @@ async fn retryable_errors_resend_job_with_same_id() {
 #[tokio::test]
 async fn retry_after_is_honoured_or_returned_if_past_deadline() {
     let after = Duration::from_millis(150);
-    let refuse = Act::Refuse(Code::ResourceExhausted, "RATE", Some(after));
-    let node = Fake::start(&Cluster::default(), first(refuse)).await;
-    let begin = std::time::Instant::now();
+    let reject = Act::Reject(Code::ResourceExhausted, "RATE", Some(after));
+    let node = Fake::start(&Cluster::default(), first(reject)).await;
+    let start = std::time::Instant::now();
     enqueue(&client(&[&node])).await.unwrap();
-    assert!(begin.elapsed() >= after);
+    assert!(start.elapsed() >= after);
 
-    let refuse = Act::Refuse(Code::ResourceExhausted, "RATE", Some(Duration::from_mins(1)));
-    let node = Fake::start(&Cluster::default(), first(refuse)).await;
+    let reject = Act::Reject(Code::ResourceExhausted, "RATE", Some(Duration::from_mins(1)));
+    let node = Fake::start(&Cluster::default(), first(reject)).await;
     let error = enqueue(&client(&[&node])).await.unwrap_err();
     assert!(
         matches!(&error, Error::NotDone(reason) if reason.retry_after == Some(Duration::from_mins(1))),
@@ -223,8 +223,8 @@ async fn invalid_job_does_not_block_other_jobs() {
     let jobs =
         [Enqueue::new(), Enqueue::new().slots(0), Enqueue::new()].map(|options| (RawJob::new("k", "x"), options));
     let results = within(client(&[&node]).enqueue_many_raw(jobs)).await;
-    let refused = matches!(results[1], Err(Error::Invalid { field: "slots", .. }));
-    assert!(results.len() == 3 && results[0].is_ok() && refused && results[2].is_ok());
+    let rejected = matches!(results[1], Err(Error::Invalid { field: "slots", .. }));
+    assert!(results.len() == 3 && results[0].is_ok() && rejected && results[2].is_ok());
     assert_eq!(cluster.accepted.lock().unwrap().len(), 2);
 }
 
@@ -273,7 +273,7 @@ async fn dropped_calls_are_harmless_and_tenants_use_separate_streams() {
 #[tokio::test]
 async fn exceeded_quota_is_retried_on_same_node() {
     let cluster = Cluster::default();
-    let full = Act::Refuse(
+    let full = Act::Reject(
         Code::ResourceExhausted,
         "QUOTA_EXCEEDED",
         Some(Duration::from_millis(30)),
@@ -281,9 +281,9 @@ async fn exceeded_quota_is_retried_on_same_node() {
     let script = move |number| if number < 5 { full.clone() } else { Act::Accept };
     let node = Fake::start(&cluster, script.clone()).await;
     let other = Fake::start(&cluster, script).await;
-    let began = std::time::Instant::now();
+    let start = std::time::Instant::now();
     enqueue(&client(&[&node, &other])).await.unwrap();
-    assert!(began.elapsed() >= Duration::from_millis(150), "five times 30 ms");
+    assert!(start.elapsed() >= Duration::from_millis(150), "five times 30 ms");
     let mut frames = [node.frames().len(), other.frames().len()];
     frames.sort_unstable();
     assert_eq!(frames, [0, 6], "every node would have said the same");

@@ -8,11 +8,11 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::fake::{Act, Cluster, Fake, within};
 
-fn small() -> Runtime {
+fn current_thread_runtime() -> Runtime {
     Builder::new_current_thread().enable_all().build().unwrap()
 }
 
-async fn use_it(client: &Client) {
+async fn enqueue_and_cancel(client: &Client) {
     let enqueued = within(client.enqueue_raw(RawJob::new("k", "x"), Enqueue::new())).await;
     assert!(!enqueued.unwrap().existed);
     assert_eq!(within(client.cancel(JobId::new())).await.unwrap(), JobState::Cancelled);
@@ -31,22 +31,22 @@ fn client_outlives_runtimes_that_use_it() {
         .deadline(Duration::from_secs(8))
         .connect_lazy()
         .unwrap();
-    small().block_on(use_it(&client));
-    small().block_on(use_it(&client));
+    current_thread_runtime().block_on(enqueue_and_cancel(&client));
+    current_thread_runtime().block_on(enqueue_and_cancel(&client));
     // One runtime shuts down while another is using the client.
-    let (runtime, (ended, end)) = (small(), mpsc::channel());
-    runtime.block_on(use_it(&client));
+    let (runtime, (dropped_tx, dropped_rx)) = (current_thread_runtime(), mpsc::channel());
+    runtime.block_on(enqueue_and_cancel(&client));
     let shared = &client;
     std::thread::scope(|scope| {
         scope.spawn(move || {
-            small().block_on(async {
-                use_it(shared).await;
-                end.recv().unwrap();
-                use_it(shared).await;
+            current_thread_runtime().block_on(async {
+                enqueue_and_cancel(shared).await;
+                dropped_rx.recv().unwrap();
+                enqueue_and_cancel(shared).await;
             });
         });
         drop(runtime);
-        ended.send(()).unwrap();
+        dropped_tx.send(()).unwrap();
     });
     let log = node.log.lock().unwrap();
     assert_eq!((log.frames.len(), log.calls), (5, 5), "nothing was sent twice");

@@ -54,7 +54,7 @@ impl Authority {
 
     /// Starts a TLS proxy in front of `node`, and returns its address. If `wants_certificate` is true, the proxy
     /// requires a client certificate.
-    async fn guard(&self, node: &Fake, (certificate, key): (String, String), wants_certificate: bool) -> String {
+    async fn tls_proxy(&self, node: &Fake, (certificate, key): (String, String), wants_certificate: bool) -> String {
         let provider = Arc::new(crypto::ring::default_provider());
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
@@ -77,10 +77,10 @@ impl Authority {
         let acceptor = TlsAcceptor::from(Arc::new(config));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("https://{}", listener.local_addr().unwrap());
-        let behind = node.address.trim_start_matches("http://").to_owned();
+        let backend = node.address.trim_start_matches("http://").to_owned();
         tokio::spawn(async move {
             while let Ok((caller, _)) = listener.accept().await {
-                let (acceptor, behind) = (acceptor.clone(), behind.clone());
+                let (acceptor, backend) = (acceptor.clone(), backend.clone());
                 tokio::spawn(async move {
                     let mut caller = match acceptor.accept(caller).into_fallible().await {
                         Ok(caller) => caller,
@@ -91,7 +91,7 @@ impl Authority {
                             return Err(error);
                         }
                     };
-                    let mut node = TcpStream::connect(behind).await?;
+                    let mut node = TcpStream::connect(backend).await?;
                     tokio::io::copy_bidirectional(&mut caller, &mut node).await
                 });
             }
@@ -107,7 +107,7 @@ fn builder(address: &str, ca: &Path) -> ClientBuilder {
         .deadline(Duration::from_millis(500))
 }
 
-async fn refusal(builder: ClientBuilder) -> String {
+async fn connect_error(builder: ClientBuilder) -> String {
     within(builder.connect()).await.unwrap_err().to_string()
 }
 
@@ -118,7 +118,7 @@ async fn client_uses_tls_and_sends_key_with_every_call_and_stream() {
     let mut node = Fake::start(&cluster, |_| Act::Accept).await;
     let authority = Authority::new();
     let address = authority
-        .guard(&node, authority.issue("127.0.0.1", |_| ()), false)
+        .tls_proxy(&node, authority.issue("127.0.0.1", |_| ()), false)
         .await;
     // Nodes report their addresses without a scheme.
     *cluster.members.lock().unwrap() = vec![address.trim_start_matches("https://").to_owned()];
@@ -170,9 +170,9 @@ async fn certificate_errors_are_explained() {
     let node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let (authority, other) = (Authority::new(), Authority::new());
     let check = async |certificate, ca: &Authority, expected: &str| {
-        let address = authority.guard(&node, certificate, false).await;
-        let refused = refusal(builder(&address, &ca.file())).await;
-        assert!(refused.contains(expected), "{refused}");
+        let address = authority.tls_proxy(&node, certificate, false).await;
+        let message = connect_error(builder(&address, &ca.file())).await;
+        assert!(message.contains(expected), "{message}");
     };
     let good = authority.issue("127.0.0.1", |_| ());
     check(
@@ -197,28 +197,28 @@ async fn scheme_mismatch_is_explained() {
     let node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let authority = Authority::new();
     let plain = node.address.replace("http://", "https://");
-    let refused = refusal(builder(&plain, &authority.file())).await;
-    assert!(refused.contains("this port does not use TLS: use http://"), "{refused}");
-    let guarded = authority
-        .guard(&node, authority.issue("127.0.0.1", |_| ()), false)
+    let message = connect_error(builder(&plain, &authority.file())).await;
+    assert!(message.contains("this port does not use TLS: use http://"), "{message}");
+    let proxy = authority
+        .tls_proxy(&node, authority.issue("127.0.0.1", |_| ()), false)
         .await;
-    let refused = refusal(builder(&guarded.replace("https://", "http://"), &authority.file())).await;
-    assert!(refused.contains("this port requires TLS: use https://"), "{refused}");
+    let message = connect_error(builder(&proxy.replace("https://", "http://"), &authority.file())).await;
+    assert!(message.contains("this port requires TLS: use https://"), "{message}");
 
     // A server that explains the mismatch in an HTTP/1 response.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            let words = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 19\r\n\r\nuse https:// please";
-            stream.write_all(words).await.unwrap();
+            let response = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 19\r\n\r\nuse https:// please";
+            stream.write_all(response).await.unwrap();
             tokio::spawn(async move { tokio::io::copy(&mut stream, &mut tokio::io::sink()).await });
         }
     });
-    let refused = refusal(builder(&address, &authority.file())).await;
+    let message = connect_error(builder(&address, &authority.file())).await;
     assert!(
-        refused.ends_with("refused the connection: use https:// please"),
-        "{refused}"
+        message.ends_with("refused the connection: use https:// please"),
+        "{message}"
     );
 }
 
@@ -227,13 +227,13 @@ async fn renewed_ca_file_applies_to_next_connection() {
     let node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let (authority, old) = (Authority::new(), Authority::new());
     let address = authority
-        .guard(&node, authority.issue("127.0.0.1", |_| ()), false)
+        .tls_proxy(&node, authority.issue("127.0.0.1", |_| ()), false)
         .await;
     // The deadline must exceed the wait of up to 500 ms before a failed node is retried.
     let builder = builder(&address, &old.file()).deadline(Duration::from_secs(1));
     let client = builder.connect_lazy().unwrap();
-    let refused = within(client.cancel(muster_client::JobId::new())).await.unwrap_err();
-    assert!(!refused.is_unknown(), "{refused}");
+    let message = within(client.cancel(muster_client::JobId::new())).await.unwrap_err();
+    assert!(!message.is_unknown(), "{message}");
     std::fs::copy(authority.file(), old.file()).unwrap();
     within(client.cancel(muster_client::JobId::new())).await.unwrap();
 }
@@ -242,9 +242,11 @@ async fn renewed_ca_file_applies_to_next_connection() {
 async fn client_certificate_is_presented_when_required() {
     let node = Fake::start(&Cluster::default(), |_| Act::Accept).await;
     let authority = Authority::new();
-    let address = authority.guard(&node, authority.issue("127.0.0.1", |_| ()), true).await;
-    let refused = refusal(builder(&address, &authority.file())).await;
-    assert!(refused.contains("it requires a client certificate"), "{refused}");
+    let address = authority
+        .tls_proxy(&node, authority.issue("127.0.0.1", |_| ()), true)
+        .await;
+    let message = connect_error(builder(&address, &authority.file())).await;
+    assert!(message.contains("it requires a client certificate"), "{message}");
 
     let (certificate, key) = authority.issue("client", |_| ());
     let file = |name: &str, text: &str| {
@@ -259,8 +261,8 @@ async fn client_certificate_is_presented_when_required() {
         use std::os::unix::fs::PermissionsExt;
         let with_mode = |mode| std::fs::set_permissions(&key, std::fs::Permissions::from_mode(mode)).unwrap();
         with_mode(0o644);
-        let refused = refusal(builder.clone()).await;
-        assert!(refused.contains(&format!("chmod o-rwx {}", key.display())), "{refused}");
+        let message = connect_error(builder.clone()).await;
+        assert!(message.contains(&format!("chmod o-rwx {}", key.display())), "{message}");
         with_mode(0o600);
     }
     within(builder.connect()).await.unwrap();

@@ -17,7 +17,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 use tonic::Code;
 
-use crate::fake::{Act, Cluster, Fake, leased, stranger, within};
+use crate::fake::{Act, Cluster, Fake, foreign_server, leased, within};
 
 #[derive(Serialize, Deserialize)]
 struct Double(u32);
@@ -96,7 +96,7 @@ fn worker(nodes: &[&Fake]) -> WorkerBuilder {
 #[derive(Default)]
 struct Stuck {
     running: AtomicUsize,
-    most_at_once: AtomicUsize,
+    max_concurrent: AtomicUsize,
     changed: Notify,
 }
 
@@ -114,7 +114,7 @@ impl Stuck {
         let stuck = Arc::clone(self);
         worker.raw_handler("stuck", move |_, _| {
             let running = stuck.running.fetch_add(1, Ordering::SeqCst) + 1;
-            stuck.most_at_once.fetch_max(running, Ordering::SeqCst);
+            stuck.max_concurrent.fetch_max(running, Ordering::SeqCst);
             stuck.changed.notify_one();
             let attempt = StuckAttempt(Arc::clone(&stuck));
             async move {
@@ -186,11 +186,11 @@ async fn prefetched_jobs_wait_for_slot_and_can_be_withdrawn() {
     assert_eq!(session.next().await.credits, 1);
     assert_eq!((running.stats)().started, 1);
     session.stop(1, Reason::Cancel).await;
-    let mut ended = Vec::new();
-    while ended.len() < 3 {
-        ended.extend(session.next().await.reports.into_iter().map(|report| report.fence));
+    let mut finished = Vec::new();
+    while finished.len() < 3 {
+        finished.extend(session.next().await.reports.into_iter().map(|report| report.fence));
     }
-    assert_eq!(ended, [1, 4, 5]);
+    assert_eq!(finished, [1, 4, 5]);
     // A shutdown immediately hands back jobs that have not started.
     session.job(6, "wait", "null").await;
     running.until_started(4).await;
@@ -198,11 +198,11 @@ async fn prefetched_jobs_wait_for_slot_and_can_be_withdrawn() {
     session.job(8, "double", "1").await;
     session.stop(8, Reason::Cancel).await;
     assert_eq!(session.report().await.fence, 8, "so 7 is there as well");
-    let ending = tokio::spawn(running.end());
+    let shutdown = tokio::spawn(running.end());
     let report = session.report().await;
     assert_eq!(report.fence, 7);
     assert!(matches!(report.outcome, Some(Outcome::Preempted(_))));
-    ending.abort();
+    shutdown.abort();
 }
 
 #[tokio::test]
@@ -319,7 +319,7 @@ async fn lease_expiry_stops_attempt_without_reconnect() {
     let is_away = Arc::clone(&away);
     let mut node = Fake::start_with_ttl(&Cluster::default(), Duration::from_millis(300), move |_| {
         if is_away.load(Ordering::SeqCst) {
-            Act::Refuse(Code::Unavailable, "NO_LEADER", None)
+            Act::Reject(Code::Unavailable, "NO_LEADER", None)
         } else {
             Act::Accept
         }
@@ -353,7 +353,7 @@ async fn redelivered_job_stops_earlier_attempt_first() {
     let session = node.worker().await;
     session.lease(v1::LeasedJob { fence: 2, ..job }).await;
     running.until_started(2).await;
-    assert_eq!(stuck.most_at_once.load(Ordering::SeqCst), 1);
+    assert_eq!(stuck.max_concurrent.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test]
@@ -436,7 +436,7 @@ async fn shutdown_lets_jobs_finish_then_closes_session() {
     session.next().await;
     session.job(1, "gated", "").await;
     running.until_started(1).await;
-    let ending = tokio::spawn(running.end());
+    let shutdown = tokio::spawn(running.end());
     assert!(session.next().await.quiet, "no more jobs, please");
     go.notify_one();
     let report = session.report().await;
@@ -444,7 +444,7 @@ async fn shutdown_lets_jobs_finish_then_closes_session() {
     session.ack(&report, Ack::Accepted).await;
     while !session.next().await.bye {}
     drop(session);
-    assert_eq!(within(ending).await.unwrap().succeeded, 1);
+    assert_eq!(within(shutdown).await.unwrap().succeeded, 1);
 }
 
 #[tokio::test]
@@ -454,14 +454,14 @@ async fn jobs_that_outlast_drain_period_are_handed_back() {
     let mut session = node.worker().await;
     session.job(3, "wait", "null").await;
     running.until_started(1).await;
-    let ending = tokio::spawn(running.end());
+    let shutdown = tokio::spawn(running.end());
     let report = session.report().await;
     assert_eq!(report.fence, 3);
     assert!(matches!(report.outcome, Some(Outcome::Preempted(_))));
     session.ack(&report, Ack::Accepted).await;
     while !session.next().await.bye {}
     drop(session);
-    assert_eq!(within(ending).await.unwrap().preempted, 1);
+    assert_eq!(within(shutdown).await.unwrap().preempted, 1);
 }
 
 #[tokio::test]
@@ -548,7 +548,7 @@ async fn job_that_arrives_during_shutdown_is_handed_back() {
     session.job(1, "double", "1").await;
     let report = session.report().await;
     // The `bye` frame waits for the acknowledgement of that report, and another job arrives in the meantime.
-    let ending = tokio::spawn(running.end());
+    let shutdown = tokio::spawn(running.end());
     while !session.next().await.quiet {}
     session.job(2, "wait", "null").await;
     let handed_back = session.report().await;
@@ -558,7 +558,7 @@ async fn job_that_arrives_during_shutdown_is_handed_back() {
     session.ack(&report, Ack::Accepted).await;
     while !session.next().await.bye {}
     drop(session);
-    assert_eq!(within(ending).await.unwrap().preempted, 1);
+    assert_eq!(within(shutdown).await.unwrap().preempted, 1);
 }
 
 #[tokio::test]
@@ -571,7 +571,7 @@ async fn broken_stream_reconnects_and_resends_unacknowledged_reports() {
     let mut session = first.worker().await;
     session.next().await;
     session.job(1, "double", "4").await;
-    let unanswered = session.report().await;
+    let unacknowledged = session.report().await;
     session.job(2, "wait", "null").await;
     drop(session);
     drop(first);
@@ -579,7 +579,7 @@ async fn broken_stream_reconnects_and_resends_unacknowledged_reports() {
     let mut frame = session.next().await;
     assert_eq!(frame.credits, 3, "one slot is still taken");
     let report = frame.reports.pop().expect("the report without an answer");
-    assert_eq!((report.fence, report.outcome.clone()), (1, unanswered.outcome));
+    assert_eq!((report.fence, report.outcome.clone()), (1, unacknowledged.outcome));
     session.ack(&report, Ack::LeaseLost).await;
     // The old session's attempt keeps running, and its report is checked against its lease.
     session.stop(2, Reason::Cancel).await;
@@ -595,7 +595,7 @@ async fn broken_stream_reconnects_and_resends_unacknowledged_reports() {
 #[tokio::test]
 async fn session_closed_during_handshake_is_retried() {
     let mut node = Fake::start(&Cluster::default(), |call| match call {
-        0 => Act::Refuse(Code::FailedPrecondition, "SESSION_CLOSED", None),
+        0 => Act::Reject(Code::FailedPrecondition, "SESSION_CLOSED", None),
         _ => Act::Accept,
     })
     .await;
@@ -660,10 +660,10 @@ async fn fallback_handler_receives_unmatched_kinds_and_versions() {
         };
         assert_eq!(succeeded.result, expected);
     }
-    let ending = tokio::spawn(running.end());
+    let shutdown = tokio::spawn(running.end());
     while !session.next().await.bye {}
     drop(session);
-    within(ending).await.unwrap();
+    within(shutdown).await.unwrap();
 }
 
 #[tokio::test]
@@ -704,10 +704,10 @@ async fn worker_leaves_drained_node_without_losing_jobs() {
     new.ack(&report, Ack::Accepted).await;
     while !old.next().await.bye {}
     drop(old);
-    let ending = tokio::spawn(running.end());
+    let shutdown = tokio::spawn(running.end());
     while !new.next().await.bye {}
     drop(new);
-    let stats = within(ending).await.unwrap();
+    let stats = within(shutdown).await.unwrap();
     assert_eq!(
         (
             stats.reconnects,
@@ -810,11 +810,14 @@ async fn invalid_settings_are_rejected() {
 
 #[tokio::test]
 async fn worker_fails_if_no_address_is_muster_node() {
-    let client = Client::builder().addresses([stranger().await]).connect_lazy().unwrap();
+    let client = Client::builder()
+        .addresses([foreign_server().await])
+        .connect_lazy()
+        .unwrap();
     let worker = Worker::builder(&client)
         .handler(|_: Wait, _| async { Ok(()) })
         .build()
         .unwrap();
-    let refused = within(worker.run_until(std::future::pending())).await.unwrap_err();
-    assert!(matches!(refused, Error::NotDone(_)), "{refused}");
+    let error = within(worker.run_until(std::future::pending())).await.unwrap_err();
+    assert!(matches!(error, Error::NotDone(_)), "{error}");
 }

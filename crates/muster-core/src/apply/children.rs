@@ -48,7 +48,7 @@ impl Core {
         child.history_searched = self.entry.index;
         child.extras.get_or_insert_default().parent = Some(parent.id);
         self.inherit_replay_mark(parent, child);
-        self.fill_in(child);
+        self.apply_defaults(child);
         let batch = child.batch().or(parent.batch()).map(|place| place.batch);
         let Some(batch) = batch.filter(|batch| parent.is_in_batch(*batch)) else {
             return true;

@@ -79,7 +79,7 @@ impl Core {
         if !(TTL_MIN..=TTL_MAX).contains(&ttl) {
             return Err(out_of_range("ttl", format!("{ttl} ms"), "1 minute to 24 hours"));
         }
-        self.refuse_used(token.node)?;
+        self.check_node_id_unused(token.node)?;
         if token.replaces != 0 {
             self.voter(token.replaces)?;
         }
@@ -93,7 +93,7 @@ impl Core {
         Ok(Reply::JoinToken { expires_at })
     }
 
-    fn refuse_used(&self, node: NodeId) -> Result<(), Refusal> {
+    fn check_node_id_unused(&self, node: NodeId) -> Result<(), Refusal> {
         if self.cluster.nodes.contains(&node) {
             let next = self.cluster.next_node();
             return Err(ClusterRefusal::NodeIdUsed { node, next }.into());
@@ -123,21 +123,21 @@ impl Core {
         Err(ClusterRefusal::NotVoter { node }.into())
     }
 
-    fn other_voter(&self, node: NodeId) -> Result<(), Refusal> {
+    fn check_not_last_voter(&self, node: NodeId) -> Result<(), Refusal> {
         if self.cluster.voters().any(|row| row.node != node) {
             return Ok(());
         }
         Err(ClusterRefusal::LastVoter { node }.into())
     }
 
-    fn other_undrained(&self, node: NodeId) -> Result<(), Refusal> {
+    fn check_not_last_undrained_voter(&self, node: NodeId) -> Result<(), Refusal> {
         if self.cluster.voters().any(|row| row.node != node && !row.drained) {
             return Ok(());
         }
         Err(ClusterRefusal::LastUndrained { node }.into())
     }
 
-    fn no_change_under_way(&self) -> Result<(), Refusal> {
+    fn check_no_change_in_progress(&self) -> Result<(), Refusal> {
         let Some(current) = &self.cluster.changes.current else {
             return Ok(());
         };
@@ -150,7 +150,7 @@ impl Core {
 
     /// Checks that no other node uses these addresses. The node that is being replaced is exempt, because its
     /// replacement may run on the same machine.
-    fn free_addresses(&self, node: NodeId, replaces: NodeId, peer: &Name, api: &Name) -> Result<(), Refusal> {
+    fn check_addresses_unused(&self, node: NodeId, replaces: NodeId, peer: &Name, api: &Name) -> Result<(), Refusal> {
         let nodes = self.cluster.nodes.iter();
         let others = nodes.filter(|other| other.state != NodeState::Removed);
         for other in others.filter(|other| other.node != node && other.node != replaces) {
@@ -202,7 +202,7 @@ impl Core {
                 .into());
             }
         }
-        self.free_addresses(node, token.replaces, &joining.peer, &joining.api)?;
+        self.check_addresses_unused(node, token.replaces, &joining.peer, &joining.api)?;
         // The voter to be replaced may have been removed or demoted since the token was created.
         let change = if token.replaces == 0 {
             MembershipChange::Add {
@@ -216,7 +216,7 @@ impl Core {
                 new: node,
             }
         };
-        self.no_change_under_way()?;
+        self.check_no_change_in_progress()?;
         self.drop_tokens(|token| token.node == node);
         let row = NodeRow {
             node,
@@ -239,14 +239,14 @@ impl Core {
         match &change {
             MembershipChange::Remove { node } => {
                 if self.member(*node)?.voter {
-                    self.other_voter(*node)?;
-                    self.other_undrained(*node)?;
+                    self.check_not_last_voter(*node)?;
+                    self.check_not_last_undrained_voter(*node)?;
                 }
             }
             MembershipChange::Demote { node } => {
                 self.voter(*node)?;
-                self.other_voter(*node)?;
-                self.other_undrained(*node)?;
+                self.check_not_last_voter(*node)?;
+                self.check_not_last_undrained_voter(*node)?;
             }
             MembershipChange::Promote { node } => {
                 if self.member(*node)?.voter {
@@ -258,7 +258,7 @@ impl Core {
                 if row.peer == *peer && row.api == *api {
                     return Ok(Reply::ChangeBegun { id: 0 });
                 }
-                self.free_addresses(*node, 0, peer, api)?;
+                self.check_addresses_unused(*node, 0, peer, api)?;
             }
             MembershipChange::Add { .. } | MembershipChange::Replace { .. } => {
                 return Err(out_of_range(
@@ -272,7 +272,7 @@ impl Core {
                 ));
             }
         }
-        self.no_change_under_way()?;
+        self.check_no_change_in_progress()?;
         Ok(self.begin_change(change))
     }
 
@@ -351,11 +351,11 @@ impl Core {
             return Ok(Reply::Done);
         }
         if drained && row.voter {
-            self.other_undrained(node)?;
+            self.check_not_last_undrained_voter(node)?;
         }
         let leaves = self.cluster.changes.current.as_ref();
         if !drained && leaves.is_some_and(|change| change.change.leaves() == Some(node)) {
-            self.no_change_under_way()?;
+            self.check_no_change_in_progress()?;
         }
         self.change_node(node, |row| {
             row.drained = drained;

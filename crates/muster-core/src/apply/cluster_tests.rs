@@ -86,7 +86,7 @@ impl Harness {
         self.core.node(node).map(|row| (row.state, row.voter, row.drained))
     }
 
-    fn under_way(&self) -> Option<String> {
+    fn current_change(&self) -> Option<String> {
         let current = self.core.membership_changes().current.as_ref();
         current.map(|change| change.change.to_string())
     }
@@ -106,7 +106,7 @@ fn join_token_is_single_use() {
     assert_eq!(bed.core.next_node_id(), 5, "promised ids are not offered again");
     let id = bed.index + 1;
     assert_eq!(bed.join(4, 7), Ok(Reply::ChangeBegun { id }));
-    assert_eq!(bed.under_way().as_deref(), Some("add node 4"));
+    assert_eq!(bed.current_change().as_deref(), Some("add node 4"));
     assert_eq!(bed.node_state(4), Some((NodeState::Joining, false, false)));
     // A retry after a lost response succeeds, but another instance cannot use a copy of the token.
     assert_eq!(bed.join(4, 7), Ok(Reply::ChangeBegun { id }));
@@ -122,7 +122,7 @@ fn join_token_is_single_use() {
     bed.members(&[1, 2, 3, 4], &[]);
     bed.end_change(ChangeOutcome::Done);
     assert_eq!(bed.node_state(4), Some((NodeState::Member, true, false)));
-    assert_eq!(bed.under_way(), None);
+    assert_eq!(bed.current_change(), None);
     let last = bed.core.membership_changes().last.clone().expect("one ended");
     assert_eq!((last.change.id, last.outcome), (id, ChangeOutcome::Done));
 }
@@ -219,7 +219,7 @@ fn membership_changes_are_serial_and_abortable() {
         outcome: ChangeOutcome::Done,
     };
     assert_eq!(bed.cluster(late), Ok(Reply::Done));
-    assert_eq!(bed.under_way().as_deref(), Some("add node 5"));
+    assert_eq!(bed.current_change().as_deref(), Some("add node 5"));
 }
 
 #[test]
@@ -262,7 +262,7 @@ fn replacement_requires_existing_voter() {
     assert_eq!(bed.token(5, 4), Err(ClusterRefusal::NotVoter { node: 4 }));
     bed.token(5, 3).unwrap();
     bed.join(5, 7).unwrap();
-    assert_eq!(bed.under_way().as_deref(), Some("replace node 3 by node 5"));
+    assert_eq!(bed.current_change().as_deref(), Some("replace node 3 by node 5"));
     assert_eq!(
         bed.node_state(3),
         Some((NodeState::Member, true, false)),
@@ -441,16 +441,16 @@ fn administrative_request_is_applied_once() {
     let reused = bed.one(once(1, pause(false)));
     assert_eq!(reused, Reply::Refused(Refusal::RequestReused { request: RequestId(1) }));
     // A retry of a rejected request is rejected again.
-    let of_nobody = Command::PauseQueue {
+    let for_unknown_tenant = Command::PauseQueue {
         tenant: "nobody".into(),
         queue: "mail".into(),
         paused: true,
         note: "".into(),
     };
-    let refused = bed.one(once(3, of_nobody.clone()));
+    let refused = bed.one(once(3, for_unknown_tenant.clone()));
     assert!(matches!(refused, Reply::Refused(Refusal::UnknownTenant(_))));
     bed.set_tenant("nobody", TenantSettings::default());
-    assert_eq!(bed.one(once(3, of_nobody)), refused);
+    assert_eq!(bed.one(once(3, for_unknown_tenant)), refused);
     let nested = bed.one(once(4, once(5, pause(true))));
     assert!(
         matches!(nested, Reply::Refused(Refusal::OutOfRange { .. })),
@@ -504,7 +504,7 @@ fn new_cluster_discards_old_members_tokens_and_changes() {
     for gone in [2, 3, 4] {
         assert_eq!(bed.node_state(gone), Some((NodeState::Removed, false, false)));
     }
-    assert_eq!(bed.under_way(), None);
+    assert_eq!(bed.current_change(), None);
     assert_eq!(bed.join(5, 8), Err(ClusterRefusal::TokenUnknown { node: 5 }));
     assert_eq!(bed.token(2, 0), Err(ClusterRefusal::NodeIdUsed { node: 2, next: 5 }));
     bed.token(5, 0).unwrap();

@@ -11,7 +11,7 @@ use crate::defaults::OptionSet;
 use crate::jobs::job::{JobExtras, JobSpec, JobState};
 use crate::jobs::live::{ColdFields, Job, Persistence};
 use crate::jobs::order::NO_ORDER;
-use crate::jobs::prefetch::{GROUP, WORTH};
+use crate::jobs::prefetch::{PREFETCH_GROUP, PREFETCH_MIN};
 use crate::protocol::hash::{FixedState, fingerprint};
 use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::{Enqueued, Refusal, Reply};
@@ -31,7 +31,7 @@ pub(crate) enum Decision {
 
 /// The state accumulated from the earlier items of the same call, such as their ids and keys with their fingerprints.
 #[derive(Default)]
-struct Earlier {
+struct EarlierItems {
     ids: HashMap<JobId, (Name, u64), FixedState>,
     keys: HashMap<(Name, Name), (JobId, u64), FixedState>,
     /// The job that has claimed each unique key, by tenant, kind and key.
@@ -52,7 +52,7 @@ impl Core {
     pub(super) fn enqueue_from(&mut self, mut spec: JobSpec, from: Option<JobId>) -> Result<Enqueued, Refusal> {
         // A redrive keeps the options of the original job, so defaults do not apply.
         if from.is_none() {
-            self.fill_in(&mut spec);
+            self.apply_defaults(&mut spec);
         }
         // A job can join a workflow only when the workflow is submitted, not through its own enqueue.
         if let Some(extras) = &mut spec.extras {
@@ -66,7 +66,7 @@ impl Core {
             self.admit(tenant, &spec, None, from)?;
             return Ok(self.accept(tenant, spec, fingerprint, from));
         }
-        match self.meet_holder(tenant, &spec, from.is_some())? {
+        match self.resolve_unique_conflict(tenant, &spec, from.is_some())? {
             UniqueDecision::Existed(holder) => {
                 self.share_with(holder.job, &spec);
                 self.remember_merged(tenant, spec, fingerprint, holder.job);
@@ -74,11 +74,11 @@ impl Core {
             }
             UniqueDecision::Change(number) => {
                 self.check_quota(tenant, &spec, Some(number))?;
-                Ok(self.change_waiting(tenant, number, spec, fingerprint))
+                Ok(self.merge_into_waiting(tenant, number, spec, fingerprint))
             }
             UniqueDecision::Accept { instead_of } => {
                 self.admit(tenant, &spec, instead_of, from)?;
-                self.make_way(tenant, &spec);
+                self.displace_key_holders(tenant, &spec);
                 Ok(self.accept(tenant, spec, fingerprint, from))
             }
         }
@@ -87,7 +87,7 @@ impl Core {
     pub(super) fn enqueue_many(&mut self, mut jobs: Vec<JobSpec>, all_or_nothing: bool) -> Reply {
         if all_or_nothing {
             for spec in &mut jobs {
-                self.fill_in(spec);
+                self.apply_defaults(spec);
             }
             if let Some(refusals) = self.refuse_all(&jobs) {
                 return Reply::EnqueuedMany(refusals.into_iter().map(Err).collect());
@@ -98,17 +98,17 @@ impl Core {
         let mut replies = Vec::with_capacity(jobs.len());
         let mut jobs = jobs.into_iter();
         while !jobs.as_slice().is_empty() {
-            if jobs.len() >= WORTH {
+            if jobs.len() >= PREFETCH_MIN {
                 self.prefetch_specs(jobs.as_slice().iter());
             }
-            replies.extend(jobs.by_ref().take(GROUP).map(|spec| self.enqueue(spec)));
+            replies.extend(jobs.by_ref().take(PREFETCH_GROUP).map(|spec| self.enqueue(spec)));
         }
         Reply::EnqueuedMany(replies)
     }
 
     /// Returns `None` if every item can be accepted, and otherwise an error for each item.
     pub(crate) fn refuse_all(&self, jobs: &[JobSpec]) -> Option<Vec<Refusal>> {
-        let mut earlier = Earlier::default();
+        let mut earlier = EarlierItems::default();
         let refusals: Vec<Option<Refusal>> = jobs.iter().map(|spec| self.refusal_among(spec, &mut earlier)).collect();
         let item = refusals.iter().position(Option::is_some)? as u32;
         Some(
@@ -122,7 +122,7 @@ impl Core {
     /// Returns the position and error of the first item that would be rejected. `leaving` is a running job that
     /// succeeds just before the items are accepted.
     pub(crate) fn first_refusal(&self, jobs: &[JobSpec], leaving: Option<JobRef>) -> Option<(usize, Refusal)> {
-        let mut earlier = Earlier::default();
+        let mut earlier = EarlierItems::default();
         if let Some(number) = leaving {
             earlier.planned = self.planned_without(number);
             earlier.leaving = self.leaves_key_free(number).then_some(self.jobs[number].spec.id);
@@ -133,7 +133,7 @@ impl Core {
     }
 
     /// Returns the reason why an item would be rejected if all earlier items had been accepted.
-    fn refusal_among(&self, spec: &JobSpec, earlier: &mut Earlier) -> Option<Refusal> {
+    fn refusal_among(&self, spec: &JobSpec, earlier: &mut EarlierItems) -> Option<Refusal> {
         let (owner, fingerprint) = match self.decide(spec, None) {
             Err(refusal) => return Some(refusal),
             Ok(Decision::Existed(_)) => return None,
@@ -152,7 +152,7 @@ impl Core {
                 .insert((spec.tenant.clone(), key.clone()), (spec.id, fingerprint));
         }
         earlier.ids.insert(spec.id, (spec.tenant.clone(), fingerprint));
-        let mut takes_place = false;
+        let mut replaces_job = false;
         if let Some(unique) = spec.unique() {
             let key = (owner, spec.kind.clone(), unique.key.clone());
             match earlier.unique.get(&key) {
@@ -163,12 +163,12 @@ impl Core {
                 Some(_) => {}
                 None => {
                     earlier.unique.insert(key, spec.id);
-                    match self.meet_holder(owner, spec, false) {
+                    match self.resolve_unique_conflict(owner, spec, false) {
                         Err(Refusal::UniqueConflict { holder, .. }) if Some(holder) == earlier.leaving => {}
                         Err(refusal) => return Some(refusal),
                         Ok(UniqueDecision::Existed(holder)) if Some(holder.job) != earlier.leaving => return None,
                         Ok(UniqueDecision::Change(_) | UniqueDecision::Accept { instead_of: Some(_) }) => {
-                            takes_place = true;
+                            replaces_job = true;
                         }
                         Ok(_) => {}
                     }
@@ -177,12 +177,12 @@ impl Core {
         }
         if let Some(wait) = spec.awaited() {
             let before = earlier.waits.entry((wait.name.clone(), wait.key.clone())).or_default();
-            if let Err(refusal) = self.waits.check_room(self.tenants[owner].row.id, spec, *before) {
+            if let Err(refusal) = self.waits.check_waiter_limit(self.tenants[owner].row.id, spec, *before) {
                 return Some(refusal);
             }
             *before += 1;
         }
-        self.plan_quota(owner, spec, takes_place, &mut earlier.planned).err()
+        self.plan_quota(owner, spec, replaces_job, &mut earlier.planned).err()
     }
 
     /// Checks whether a job is new, a duplicate or invalid, without changing any state. `redriven` is the original job
@@ -191,14 +191,14 @@ impl Core {
         let tenant = self.tenant_number(&spec.tenant)?;
         spec.options.check()?;
         if let Some(next) = spec.extras.as_ref().and_then(|extras| extras.on_cancel.as_ref()) {
-            next.options.check().map_err(|fault| fault.within("on_cancel"))?;
+            next.options.check().map_err(|error| error.within("on_cancel"))?;
         }
         spec.unique().map_or(Ok(()), Unique::check)?;
         spec.extras.as_ref().map_or(Ok(()), |extras| extras.check())?;
         let fingerprint = fingerprint(spec);
         if let Some((owner, state, first)) = self.known(spec.id) {
             return if owner == tenant && first == fingerprint {
-                Ok(Decision::Existed(self.first_of_call(spec.id, state)))
+                Ok(Decision::Existed(self.duplicate_reply(spec.id, state)))
             } else {
                 Err(conflict(spec.id, "id"))
             };
@@ -209,7 +209,7 @@ impl Core {
             && let Some((_, state, first)) = self.known(holder)
         {
             return if first == fingerprint {
-                Ok(Decision::Existed(self.first_of_call(holder, state)))
+                Ok(Decision::Existed(self.duplicate_reply(holder, state)))
             } else {
                 Err(conflict(holder, "idempotency_key"))
             };
@@ -235,14 +235,14 @@ impl Core {
             self.check_deadline(spec)?;
             self.check_max_wait(spec)?;
             self.check_entrance(owner, spec)?;
-            self.waits.check_room(owner, spec, 0)?;
+            self.waits.check_waiter_limit(owner, spec, 0)?;
         }
         Ok(Decision::Accept(tenant, fingerprint))
     }
 
     /// Returns the reply to a duplicate of the enqueue with this id. If that enqueue was merged into another job, the
     /// reply refers to that job.
-    fn first_of_call(&self, id: JobId, state: JobState) -> Enqueued {
+    fn duplicate_reply(&self, id: JobId, state: JobState) -> Enqueued {
         let itself = Enqueued {
             job: id,
             state,
@@ -255,12 +255,12 @@ impl Core {
     /// later, jobs that were already accepted wait instead.
     fn check_costs(&self, tenant: TenantRef, spec: &JobSpec) -> Result<(), Refusal> {
         let limits = &spec.options.limits;
-        if self.dispatch.book().len() == 0 || (limits.cost == 1 && limits.keys.iter().all(|key| key.cost == 1)) {
+        if self.dispatch.rule_set().len() == 0 || (limits.cost == 1 && limits.keys.iter().all(|key| key.cost == 1)) {
             return Ok(());
         }
         let tenant = &self.tenants[tenant].row.name;
         let check = |level: LimitLevel, tenant: &str, name: &str, field: &str, cost: u32| {
-            let rule = self.dispatch.book().of(level, tenant, name).next();
+            let rule = self.dispatch.rule_set().of(level, tenant, name).next();
             match rule.and_then(|rule| rule.rate) {
                 Some(rate) if cost > rate.burst => {
                     let allowed = worded!(
@@ -291,7 +291,7 @@ impl Core {
             let job = &self.jobs[number];
             return Some((self.dispatch.lanes()[job.lane].tenant, job.state, job.fingerprint));
         }
-        let ended = self.lately_ended(id)?;
+        let ended = self.recently_finished(id)?;
         Some((TenantRef::of(ended.tenant), ended.state, ended.fingerprint))
     }
 
@@ -330,7 +330,7 @@ impl Core {
         if order != NO_ORDER {
             sequence = self.sequence_in(order, &spec, from, sequence);
         }
-        let awaits_key = spec.unique().is_some() && self.finds_key_taken(tenant, &spec);
+        let awaits_key = spec.unique().is_some() && self.is_key_held(tenant, &spec);
         let state = if awaits_parents {
             JobState::Blocked
         } else if available_at > now {
@@ -382,7 +382,7 @@ impl Core {
         self.join_workflow(number);
         self.mark_job(number);
         if let Some(from) = from {
-            self.revive(from, id);
+            self.record_redriven(from, id);
             self.track_redriven_run(tenant, number);
         }
         self.refresh_lane(lane);
@@ -408,7 +408,7 @@ impl Core {
         let steps = std::mem::take(&mut extras.steps);
         let owner = self.tenants[tenant].row.id;
         self.join_batch(owner, spec);
-        self.waits.give_kept(owner, spec, self.meta.now);
+        self.waits.deliver_retained(owner, spec, self.meta.now);
         spec.extras.take_if(|extras| **extras == JobExtras::default());
         steps
     }

@@ -15,7 +15,7 @@ use crate::storage::stored_text::worded;
 const WAIT_MIN: Millis = 1_000;
 /// The number of consecutive preemptions after which a job still restarts immediately. During a rolling restart,
 /// several workers may each return the same job.
-const AT_ONCE: u32 = 3;
+const IMMEDIATE_RESTARTS: u32 = 3;
 /// The number of times that the delay between starts doubles after that, which takes it to about one minute.
 const DOUBLINGS: u32 = 6;
 
@@ -24,9 +24,9 @@ impl Core {
     /// repeatedly.
     pub(super) fn preempted(&mut self, number: JobRef) -> JobState {
         if !self.has(Feature::HandBackBackoff) {
-            return self.handed_back(number, 0);
+            return self.requeue_as_in_release_0_1(number, 0);
         }
-        let times = self.came_back(
+        let times = self.record_return(
             number,
             error(
                 "preempted",
@@ -40,10 +40,10 @@ impl Core {
         );
         let job = &self.jobs[number];
         let mut available_at = job.available_at;
-        if times > AT_ONCE {
+        if times > IMMEDIATE_RESTARTS {
             let again = job
                 .started_at
-                .saturating_add(WAIT_MIN << (times - AT_ONCE - 1).min(DOUBLINGS));
+                .saturating_add(WAIT_MIN << (times - IMMEDIATE_RESTARTS - 1).min(DOUBLINGS));
             if again > self.meta.now {
                 available_at = again;
             }
@@ -54,20 +54,20 @@ impl Core {
     /// Handles an attempt whose handler postponed the job.
     pub(super) fn snoozed(&mut self, number: JobRef, delay: Millis, why: JobError) -> JobState {
         if !self.has(Feature::HandBackBackoff) {
-            return self.handed_back(number, delay);
+            return self.requeue_as_in_release_0_1(number, delay);
         }
-        let wait = self.put_off(number, delay, why, || "snoozed".into());
+        let wait = self.postpone(number, delay, why, || "snoozed".into());
         self.wait_again(number, self.meta.now.saturating_add(wait))
     }
 
     /// Closes the limit key temporarily and requeues the job. If the job does not have the key, only the job is
     /// delayed.
     pub(super) fn throttled(&mut self, number: JobRef, key: &Name, retry_after: Millis, why: JobError) -> JobState {
-        let first = !self.has(Feature::HandBackBackoff);
-        let wait = if first {
+        let legacy_rules = !self.has(Feature::HandBackBackoff);
+        let wait = if legacy_rules {
             retry_after.max(1)
         } else {
-            self.put_off(number, retry_after, why, || {
+            self.postpone(number, retry_after, why, || {
                 format!("the limit key {key} is throttled").into()
             })
         };
@@ -79,29 +79,39 @@ impl Core {
             self.throttle(gate, now.saturating_add(wait));
         }
         let wait = if gate.is_some() { 0 } else { wait };
-        if first {
-            return self.handed_back(number, wait);
+        if legacy_rules {
+            return self.requeue_as_in_release_0_1(number, wait);
         }
         self.wait_again(number, now.saturating_add(wait))
     }
 
     /// Records a postponed attempt and returns the job's delay, which is `requested`, or the backoff if `requested` is
     /// 0, and at least `WAIT_MIN`.
-    fn put_off(&mut self, number: JobRef, asked: Millis, why: JobError, otherwise: impl FnOnce() -> Name) -> Millis {
+    fn postpone(
+        &mut self,
+        number: JobRef,
+        requested: Millis,
+        why: JobError,
+        otherwise: impl FnOnce() -> Name,
+    ) -> Millis {
         let why = if why == JobError::default() {
             error("put_off", otherwise())
         } else {
             why
         };
-        let times = self.came_back(number, why);
-        let wait = if asked == 0 { self.backoff(number, times) } else { asked };
+        let times = self.record_return(number, why);
+        let wait = if requested == 0 {
+            self.backoff(number, times)
+        } else {
+            requested
+        };
         wait.max(WAIT_MIN)
     }
 
     /// Records that an attempt ended without a result, and returns the number of consecutive such attempts.
-    pub(crate) fn came_back(&mut self, number: JobRef, why: JobError) -> u32 {
+    pub(crate) fn record_return(&mut self, number: JobRef, why: JobError) -> u32 {
         let mut times = 1;
-        self.change_rare(number, |rare| {
+        self.change_cold_fields(number, |rare| {
             let returned = rare.returned.get_or_insert_default();
             returned.times = returned.times.saturating_add(1);
             returned.why = why;
@@ -114,7 +124,7 @@ impl Core {
     pub(super) fn forget_returns(&mut self, number: JobRef) {
         let rare = self.jobs[number].rare.as_ref();
         if rare.is_some_and(|rare| rare.returned.is_some()) {
-            self.change_rare(number, |rare| rare.returned = None);
+            self.change_cold_fields(number, |rare| rare.returned = None);
         }
     }
 
@@ -149,7 +159,7 @@ impl Core {
 
     /// Requeues a returned job under the rules of release 0.1. If `delay` is 0, the job keeps its position however
     /// often it is returned.
-    fn handed_back(&mut self, number: JobRef, delay: Millis) -> JobState {
+    fn requeue_as_in_release_0_1(&mut self, number: JobRef, delay: Millis) -> JobState {
         if self.jobs[number].cancel_asked {
             self.end_job(number, JobState::Cancelled, Bytes::new(), None);
             return JobState::Cancelled;

@@ -73,7 +73,7 @@ impl Core {
     }
 
     /// Adds the replies of an entry to its effects.
-    pub(super) fn note_answers(&mut self, replies: &[Reply]) {
+    pub(super) fn hash_replies(&mut self, replies: &[Reply]) {
         if !self.has(Feature::RepliesInStateHash) {
             return;
         }

@@ -14,10 +14,10 @@ impl Core {
         if !tenants.ends_with('*') {
             self.tenant_number(tenants)?;
         }
-        if self.dispatch.book().get(&rule.selector).is_none() && self.dispatch.book().len() >= LIMIT_RULES_MAX {
+        if self.dispatch.rule_set().get(&rule.selector).is_none() && self.dispatch.rule_set().len() >= LIMIT_RULES_MAX {
             return Err(out_of_range(
                 "limits",
-                self.dispatch.book().len() + 1,
+                self.dispatch.rule_set().len() + 1,
                 &format!("at most {LIMIT_RULES_MAX} rules in the cluster"),
             ));
         }

@@ -31,7 +31,7 @@ pub(crate) use session::End;
 use crate::collections::refs::TenantRef;
 use crate::core::{Core, Entry};
 use crate::history::SetHistory;
-use crate::jobs::prefetch::GROUP;
+use crate::jobs::prefetch::PREFETCH_GROUP;
 use crate::protocol::command::{Command, CommandBatch};
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::LogIndex;
@@ -53,14 +53,14 @@ impl Core {
         // Replicated time never decreases.
         let before = self.meta.now;
         self.meta.now = before.max(batch.stamped_at);
-        self.turn_charts();
+        self.advance_charts();
         self.turn_minute(before);
         let mut replies = Vec::with_capacity(batch.commands.len());
         let mut marks = Vec::with_capacity(batch.commands.len());
         let mut commands = batch.commands.into_iter();
         while !commands.as_slice().is_empty() {
             self.prefetch_commands(commands.as_slice());
-            for command in commands.by_ref().take(GROUP) {
+            for command in commands.by_ref().take(PREFETCH_GROUP) {
                 replies.push(self.command(command));
                 if std::mem::take(&mut self.entry.repeat) {
                     self.entry.repeated.push(marks.len() as u32);
@@ -68,15 +68,15 @@ impl Core {
                 marks.push(self.entry.events.len() as u32);
             }
         }
-        self.note_revived();
+        self.flush_redriven();
         self.run_freed_schedules();
-        self.follow_workflows();
-        self.note_answers(&replies);
-        self.enqueue_followers();
+        self.resolve_dependants();
+        self.hash_replies(&replies);
+        self.enqueue_on_cancel_jobs();
         self.settle_batches();
         self.drop_detached();
         self.mark_for_rollouts();
-        self.unshut_for_stuck();
+        self.reopen_gates_of_stuck_jobs();
         self.assign();
         self.forget_ended();
         self.compact_marks();
@@ -164,11 +164,11 @@ impl Core {
             Command::SetQueueWeight { tenant, queue, weight } => self.set_queue_weight(tenant, queue, weight),
             Command::History(command) => self.history_command(*command),
             Command::Cancelling(command) => self.cancel_command(*command),
-            Command::KeepStep(report) => self.keep_step(*report),
+            Command::KeepStep(report) => self.store_step(*report),
             Command::Dead(command) => self.dead_command(*command),
             Command::Schedule(command) => self.schedule_command(*command),
             Command::SetPriority { tenant, jobs, priority } => self.set_priority(tenant, &jobs, priority),
-            Command::Notes { said_at, notes } => Ok(self.take_notes(said_at, notes)),
+            Command::Notes { said_at, notes } => Ok(self.apply_notes(said_at, notes)),
             Command::Audited { call, command } => Ok(self.audited(*call, *command)),
             Command::Audit(command) => self.audit_command(*command),
             Command::Tenancy(command) => self.tenancy_command(*command),

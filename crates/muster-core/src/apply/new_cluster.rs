@@ -37,13 +37,13 @@ impl Core {
         for session in open {
             self.end_session(session, End::Closed);
         }
-        self.found_members(members);
+        self.set_founding_members(members);
         self.run_freed_schedules();
-        self.follow_workflows();
-        self.enqueue_followers();
+        self.resolve_dependants();
+        self.enqueue_on_cancel_jobs();
         self.settle_batches();
-        self.stop_history();
-        self.unshut_for_stuck();
+        self.suspend_history_expiry();
+        self.reopen_gates_of_stuck_jobs();
         self.compact_marks();
         self.end_entry();
         self.applied(Vec::new(), Vec::new())

@@ -67,7 +67,7 @@ impl Core {
             u64::from(tenant.raw()) ^ text(&queue),
             u64::from(weight),
         );
-        self.weigh_queue(number, weight);
+        self.apply_queue_weight(number, weight);
         let kept = self.queues[number].has_row();
         self.dirty.queues.mark((tenant, queue), kept);
         self.release_queue(number);

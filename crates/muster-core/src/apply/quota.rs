@@ -56,7 +56,7 @@ impl Core {
         &self,
         tenant: TenantRef,
         spec: &JobSpec,
-        takes_place: bool,
+        replaces_job: bool,
         planned: &mut Planned,
     ) -> Result<(), Refusal> {
         let owner = &self.tenants[tenant];
@@ -70,7 +70,7 @@ impl Core {
             .quotas
             .entry(tenant)
             .or_insert_with(|| (owner.quota_use(), (0, 0)));
-        used.jobs -= u64::from(takes_place);
+        used.jobs -= u64::from(replaces_job);
         let bytes = self.bytes_of_new(tenant, spec);
         let admitted = quota.admit(used, *own, bytes, self.meta.now);
         *own = (own.0 + 1, own.1.saturating_add(bytes));
@@ -83,7 +83,9 @@ impl Core {
     /// Returns the bytes that a job counts for once it is accepted, including a retained event that it receives
     /// immediately.
     fn bytes_of_new(&self, tenant: TenantRef, spec: &JobSpec) -> u64 {
-        let event = self.waits.kept_for(self.tenants[tenant].row.id, spec, self.meta.now);
+        let event = self
+            .waits
+            .retained_event_for(self.tenants[tenant].row.id, spec, self.meta.now);
         spec.bytes() + event.map_or(0, |event| event.bytes() as u64)
     }
 

@@ -22,7 +22,7 @@ impl Core {
             if owner != tenant {
                 return Err(Refusal::UnknownJob(from));
             }
-            if !self.may_revive(state) {
+            if !self.may_redrive(state) {
                 let allowed = "dead, cancelled or expired";
                 return Err(out_of_range("state", format!("{state:?}").to_lowercase(), allowed));
             }
@@ -67,8 +67,8 @@ impl Core {
     }
 
     /// Returns whether a job in this state can be redriven at the current level. Release 0.1 allowed only dead jobs.
-    fn may_revive(&self, state: JobState) -> bool {
-        state == JobState::Dead || (state.is_revivable() && self.has(Feature::RedriveOfCancelledJobs))
+    fn may_redrive(&self, state: JobState) -> bool {
+        state == JobState::Dead || (state.is_redrivable() && self.has(Feature::RedriveOfCancelledJobs))
     }
 }
 

@@ -10,7 +10,7 @@ use crate::core::Core;
 use crate::jobs::backoff;
 use crate::jobs::finish::LastReport;
 use crate::jobs::job::{JobError, JobState};
-use crate::jobs::prefetch::GROUP;
+use crate::jobs::prefetch::PREFETCH_GROUP;
 use crate::level::Feature;
 use crate::protocol::command::{AttemptOutcome, AttemptReport};
 use crate::protocol::hash;
@@ -68,7 +68,7 @@ impl Ending {
 
     /// Returns the outcome and the error or reason to store for the attempt. `reported` is true if the lease holder
     /// reported the outcome.
-    fn told(&self, reported: bool, cancel_asked: bool) -> (AttemptEnd, JobError) {
+    fn to_stored(&self, reported: bool, cancel_asked: bool) -> (AttemptEnd, JobError) {
         match self {
             Self::Succeeded(_) => (AttemptEnd::Succeeded, JobError::default()),
             Self::Failed { error, .. } if reported => (AttemptEnd::Failed, error.clone()),
@@ -78,7 +78,7 @@ impl Ending {
             Self::Snoozed(_, why) => (AttemptEnd::Snoozed, why.clone()),
             Self::Throttled(_, _, why) => (AttemptEnd::Throttled, why.clone()),
             Self::Cancelled if cancel_asked => (AttemptEnd::Cancelled, JobError::default()),
-            Self::Cancelled => (AttemptEnd::Failed, unasked()),
+            Self::Cancelled => (AttemptEnd::Failed, unrequested_cancel_error()),
             Self::Crashed(Crash::WorkerLost { .. } | Crash::HeartbeatMissed) => {
                 (AttemptEnd::Crashed, JobError::default())
             }
@@ -90,7 +90,7 @@ impl Ending {
 }
 
 /// Returns the error for a handler that reported a cancellation that was never requested.
-fn unasked() -> JobError {
+fn unrequested_cancel_error() -> JobError {
     JobError {
         class: "cancelled".into(),
         message: "stopped without a cancel being asked for".into(),
@@ -138,7 +138,12 @@ impl Core {
         let mut results = results.into_iter();
         while !results.as_slice().is_empty() {
             self.prefetch_reports(results.as_slice());
-            replies.extend(results.by_ref().take(GROUP).map(|result| self.attempt_reported(result)));
+            replies.extend(
+                results
+                    .by_ref()
+                    .take(PREFETCH_GROUP)
+                    .map(|result| self.attempt_reported(result)),
+            );
         }
         if let Some(number) = open {
             self.add_credits(number, credit_total);
@@ -153,11 +158,13 @@ impl Core {
             hash::report(&report.outcome)
         };
         // Release 0.1 did not record the report's digest, so a digest of 0 matches any report.
-        let repeats = |(lease, said): (LeaseId, u64)| lease == report.lease && (said == 0 || said == digest);
+        let is_duplicate = |(lease, stored_digest): (LeaseId, u64)| {
+            lease == report.lease && (stored_digest == 0 || stored_digest == digest)
+        };
         let Some(number) = self.live_number(report.job) else {
-            let ended = self.lately_ended(report.job);
+            let ended = self.recently_finished(report.job);
             let taken = ended.and_then(|ended| Some((ended.lease?, ended.report_digest)));
-            return if taken.is_some_and(repeats) {
+            return if taken.is_some_and(is_duplicate) {
                 ReportReply::Repeated
             } else {
                 ReportReply::LeaseLost
@@ -165,7 +172,7 @@ impl Core {
         };
         let job = &self.jobs[number];
         if job.run.as_ref().is_none_or(|run| run.lease != report.lease) {
-            return if job.last_report().is_some_and(repeats) {
+            return if job.last_report().is_some_and(is_duplicate) {
                 ReportReply::Repeated
             } else {
                 ReportReply::LeaseLost
@@ -190,10 +197,10 @@ impl Core {
             ending.shorten_error();
         }
         let learn = matches!(ending, Ending::Succeeded(_) | Ending::Failed { .. } | Ending::Cancelled);
-        let (end, error) = ending.told(reported.is_some(), self.jobs[number].cancel_asked);
+        let (end, error) = ending.to_stored(reported.is_some(), self.jobs[number].cancel_asked);
         self.count_attempt(number, end, &error.class);
         self.count_for_rollout(number, end);
-        let sole_worker = self.keep_attempt(number, end, error);
+        let sole_worker = self.record_attempt(number, end, error);
         self.stop_attempt(number, learn);
         if let (Some((lease, digest)), false) = (reported, matches!(ending, Ending::Succeeded(_))) {
             let rare = self.jobs[number].rare();
@@ -224,7 +231,7 @@ impl Core {
             // A reported cancellation counts as a failure unless it was requested. Once it has been requested, every
             // outcome except success stops the job.
             Ending::Cancelled if !self.has(Feature::CancelledOutcome) || !self.jobs[number].cancel_asked => {
-                self.failed(number, unasked(), true, 0)
+                self.failed(number, unrequested_cancel_error(), true, 0)
             }
             Ending::Cancelled | Ending::GraceOver => {
                 let state = self.stopped_state(number);
@@ -242,7 +249,7 @@ impl Core {
         let job = &mut self.jobs[number];
         job.failures = job.failures.saturating_add(1);
         let failures = job.failures;
-        let spent = !retryable || failures >= job.spec.options.max_attempts;
+        let exhausted = !retryable || failures >= job.spec.options.max_attempts;
         let lane = job.lane;
         let wait = if retry_after > 0 {
             retry_after
@@ -255,14 +262,14 @@ impl Core {
         self.mark_tenant(tenant);
         self.forget_returns(number);
         self.set_error(number, error);
-        self.after_failure(number, spent, wait)
+        self.after_failure(number, exhausted, wait)
     }
 
     fn crashed(&mut self, number: JobRef, crash: Crash) -> JobState {
         let job = &mut self.jobs[number];
         job.crashes = job.crashes.saturating_add(1);
         let crashes = job.crashes;
-        let spent = crashes >= job.spec.options.max_crashes;
+        let exhausted = crashes >= job.spec.options.max_crashes;
         let lane = job.lane;
         // The first crash may be the machine's fault, so only later ones delay the job.
         let wait = if crashes == 1 { 0 } else { self.backoff(number, crashes) };
@@ -284,10 +291,10 @@ impl Core {
         };
         self.set_error(number, error.clone());
         if !self.has(Feature::CrashBackoff) {
-            return self.after_failure(number, spent, wait);
+            return self.after_failure(number, exhausted, wait);
         }
-        self.came_back(number, error);
-        let state = self.after_failure(number, spent, wait);
+        self.record_return(number, error);
+        let state = self.after_failure(number, exhausted, wait);
         self.unless_expired(number, state)
     }
 
@@ -301,8 +308,8 @@ impl Core {
         backoff::wait(&spec.options.backoff, times, seed, within_cap)
     }
 
-    fn after_failure(&mut self, number: JobRef, spent: bool, wait: Millis) -> JobState {
-        let end = match (self.jobs[number].cancel_asked, spent) {
+    fn after_failure(&mut self, number: JobRef, exhausted: bool, wait: Millis) -> JobState {
+        let end = match (self.jobs[number].cancel_asked, exhausted) {
             (true, _) => Some(self.stopped_state(number)),
             (false, true) => Some(JobState::Dead),
             (false, false) => None,

@@ -154,7 +154,7 @@ impl Core {
         self.session_of.remove(&id);
         self.long.pollers.remove(&session.row);
         self.leave_class(&session);
-        self.dirty.sessions.gone(id, session.dirty, session.written);
+        self.dirty.sessions.mark_removed(id, session.dirty, session.written);
         self.remember_closed(id);
         let node = session.row.spec.node;
         self.note_session(Effect::SessionClosed, id, node);

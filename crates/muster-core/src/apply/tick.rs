@@ -6,7 +6,7 @@ use super::report::{Crash, Ending};
 use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobState};
-use crate::jobs::timer::{Timer, What};
+use crate::jobs::timer::{Timer, TimerKind};
 use crate::protocol::reply::{Event, Reply};
 use crate::storage::stored_text::worded;
 
@@ -41,20 +41,20 @@ impl Core {
     fn fire(&mut self, timer: Timer) {
         let number = timer.target;
         match timer.what {
-            What::Due => {
+            TimerKind::Due => {
                 let state = self.due_state(number);
                 self.move_job(number, state, |_| {});
                 self.unless_expired(number, state);
             }
-            What::TimeOfDay => {
+            TimerKind::TimeOfDay => {
                 self.note_start(number);
                 let state = self.due_state(number);
                 self.move_job(number, state, |_| {});
             }
-            What::Expiry => self.end_job(number, JobState::Expired, Bytes::new(), None),
-            What::Fleet => self.dispatch.forget_fleet(timer.order, &mut self.timers),
-            What::Timeout => self.time_out(number),
-            What::Event => self.event_timed_out(number),
+            TimerKind::Expiry => self.end_job(number, JobState::Expired, Bytes::new(), None),
+            TimerKind::Fleet => self.dispatch.forget_fleet(timer.order, &mut self.timers),
+            TimerKind::Timeout => self.time_out(number),
+            TimerKind::Event => self.event_timed_out(number),
         }
     }
 

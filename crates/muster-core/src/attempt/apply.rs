@@ -20,7 +20,7 @@ impl Core {
     ///
     /// A successful first attempt is not stored. Only its worker is returned, because the job's row contains the other
     /// details.
-    pub(crate) fn keep_attempt(&mut self, number: JobRef, end: AttemptEnd, error: JobError) -> Option<SoleWorker> {
+    pub(crate) fn record_attempt(&mut self, number: JobRef, end: AttemptEnd, error: JobError) -> Option<SoleWorker> {
         let job = &self.jobs[number];
         let run = job.run.as_ref().filter(|_| self.has(Feature::AttemptHistory))?;
         let session = &self.sessions[run.session].row.spec;
@@ -48,7 +48,7 @@ impl Core {
             again: false,
             build,
         };
-        self.change_rare(number, |rare| rare.past.push(attempt));
+        self.change_cold_fields(number, |rare| rare.past.push(attempt));
         None
     }
 }

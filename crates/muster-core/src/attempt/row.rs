@@ -7,7 +7,7 @@ use crate::protocol::ids::{LeaseId, Name, NodeId, Timestamp};
 
 /// The maximum number of attempts stored per job. These are the first attempt, which usually shows the original
 /// problem, and the most recent ones.
-const KEPT_MAX: usize = 21;
+const ATTEMPTS_MAX: usize = 21;
 /// The maximum total size of the error classes and messages in a job's attempts.
 const TEXT_MAX: usize = 16 << 10;
 /// The maximum total size of the stack traces in a job's attempts. The most recent ones are retained.
@@ -123,8 +123,8 @@ impl Attempts {
             attempt.again = true;
         }
         self.kept.push(attempt);
-        while self.kept.len() > KEPT_MAX || (self.kept.len() > 2 && self.text_bytes() > TEXT_MAX) {
-            self.leave_out();
+        while self.kept.len() > ATTEMPTS_MAX || (self.kept.len() > 2 && self.text_bytes() > TEXT_MAX) {
+            self.drop_second();
         }
         let mut newer = 0;
         for error in self.kept.iter_mut().rev().map(|attempt| &mut attempt.error) {
@@ -136,7 +136,7 @@ impl Attempts {
     }
 
     /// Removes the second attempt, which is the oldest apart from the first.
-    fn leave_out(&mut self) {
+    fn drop_second(&mut self) {
         let gone = self.kept.remove(1);
         self.left_out = self.left_out.saturating_add(1);
         if let Some(next) = self.kept.get_mut(1)
@@ -161,10 +161,10 @@ impl Attempts {
     }
 
     pub(crate) fn check(&self) -> Result<(), String> {
-        let bounded = self.kept.len() <= KEPT_MAX && (self.kept.len() <= 2 || self.text_bytes() <= TEXT_MAX);
+        let bounded = self.kept.len() <= ATTEMPTS_MAX && (self.kept.len() <= 2 || self.text_bytes() <= TEXT_MAX);
         let in_order = self.kept.windows(2).all(|pair| pair[0].lease < pair[1].lease);
-        let first_tells = self.kept.first().is_none_or(|first| !first.again);
-        if bounded && in_order && first_tells && (self.left_out == 0 || self.kept.len() > 1) {
+        let first_has_own_error = self.kept.first().is_none_or(|first| !first.again);
+        if bounded && in_order && first_has_own_error && (self.left_out == 0 || self.kept.len() > 1) {
             Ok(())
         } else {
             Err(format!("attempts: {self:?}"))

@@ -4,7 +4,7 @@ use crate::testing::*;
 use crate::*;
 
 /// Returns the number, outcome and error class of each attempt.
-fn told(row: &JobRow) -> Vec<(u32, AttemptEnd, String)> {
+fn outcomes(row: &JobRow) -> Vec<(u32, AttemptEnd, String)> {
     let attempts = row.past.iter();
     attempts
         .map(|(attempt, error)| (attempt.number, attempt.end, error.class.to_string()))
@@ -39,7 +39,7 @@ fn first_success_stores_only_worker_and_retries_store_all_attempts() {
     bed.end(2, failed_with("first"));
     bed.tick();
     bed.end(2, AttemptOutcome::Preempted);
-    let began = bed.now;
+    let started_at = bed.now;
     bed.now += 7;
     bed.end(2, succeeded());
     let row = bed.ended(2);
@@ -48,9 +48,9 @@ fn first_success_stores_only_worker_and_retries_store_all_attempts() {
         (2, HandedBack, String::new()),
         (2, Succeeded, String::new()),
     ];
-    assert_eq!(told(&row), expected);
+    assert_eq!(outcomes(&row), expected);
     let last = row.past.last().expect("three are kept");
-    assert_eq!((last.started_at, last.ended_at), (began, bed.now));
+    assert_eq!((last.started_at, last.ended_at), (started_at, bed.now));
     assert_eq!((&*last.worker, last.node), ("worker", 1));
 }
 

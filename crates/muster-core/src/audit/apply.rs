@@ -18,7 +18,7 @@ impl Core {
         if matches!(command, Command::Audited { .. }) {
             return Reply::Refused(out_of_range("command", "one that is audited", "any other"));
         }
-        let print = digest(&(&call, &command));
+        let fingerprint = digest(&(&call, &command));
         // Look up the tenant first, because its name no longer resolves after a purge.
         let tenant = self.tenant_id(&call.tenant);
         let mut call = call;
@@ -35,8 +35,8 @@ impl Core {
             }
             _ => AuditOutcome::Done,
         };
-        if !self.entry.repeat && !self.audit.row.knows(print) {
-            self.record(call, tenant, outcome, 1, print);
+        if !self.entry.repeat && !self.audit.row.knows(fingerprint) {
+            self.record(call, tenant, outcome, 1, fingerprint);
         }
         reply
     }
@@ -45,8 +45,8 @@ impl Core {
         self.needs(Feature::AuditLog)?;
         match command {
             AuditCommand::Note { request, notes } => {
-                let print = digest(&request);
-                if self.audit.row.knows(print) {
+                let fingerprint = digest(&request);
+                if self.audit.row.knows(fingerprint) {
                     return Ok(Reply::Done);
                 }
                 for AuditNote {
@@ -60,7 +60,7 @@ impl Core {
                         "" => AuditOutcome::Done,
                         _ => AuditOutcome::Failed(failed),
                     };
-                    self.record(call, tenant, outcome, count, print);
+                    self.record(call, tenant, outcome, count, fingerprint);
                 }
             }
             AuditCommand::Set(set) => self.set_audit(&set)?,
@@ -88,8 +88,8 @@ impl Core {
             request: "".into(),
             account: None,
         };
-        let print = digest(&call);
-        self.record(call, None, AuditOutcome::Done, 1, print);
+        let fingerprint = digest(&call);
+        self.record(call, None, AuditOutcome::Done, 1, fingerprint);
     }
 
     fn set_audit(&mut self, set: &SetAudit) -> Result<(), Refusal> {
@@ -105,7 +105,14 @@ impl Core {
 
     /// Appends a record. `tenant` is the tenant's id as it was before the command, and `fingerprint` identifies the
     /// command for duplicate detection.
-    fn record(&mut self, call: AuditedCall, tenant: Option<TenantId>, outcome: AuditOutcome, count: u32, print: u64) {
+    fn record(
+        &mut self,
+        call: AuditedCall,
+        tenant: Option<TenantId>,
+        outcome: AuditOutcome,
+        count: u32,
+        fingerprint: u64,
+    ) {
         let is_exportable = self.has(Feature::ExportableAudit);
         let mut record = AuditRecord {
             number: self.audit.row.last + 1,
@@ -120,7 +127,7 @@ impl Core {
             time_of_day: if is_exportable { self.time_of_day() } else { 0 },
         };
         record.hash = record.hash_after(&self.audit.row.hash);
-        self.audit.change(|row| row.add(&record, print));
+        self.audit.change(|row| row.add(&record, fingerprint));
         self.effects.note(Effect::Audited, record.number, digest(&record.hash));
         self.entry.events.push(Event::Audited(Arc::new(record)));
         self.forget_audit();

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::row::AuditedCall;
 use crate::protocol::command::Command;
 use crate::protocol::ids::{Millis, Name, RequestId, TenantId};
-use crate::ranges::{AUDIT_BYTES, AUDIT_KEPT, OutOfRange};
+use crate::ranges::{AUDIT_BYTES, AUDIT_RETENTION, OutOfRange};
 
 /// A command for the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +48,7 @@ pub struct SetAudit {
 impl SetAudit {
     /// Checks that each value is in range.
     pub fn check(&self) -> Result<(), OutOfRange> {
-        if let Some(keep) = self.keep.filter(|keep| !AUDIT_KEPT.contains(keep)) {
+        if let Some(keep) = self.keep.filter(|keep| !AUDIT_RETENTION.contains(keep)) {
             return Err(OutOfRange::new("keep", format!("{keep} ms"), "1 to 3650 days"));
         }
         match self.bytes_max {

@@ -20,7 +20,7 @@ use crate::storage::row::{Changes, Row};
 pub(crate) struct Audit {
     row: AuditRow,
     /// Whether the row exists, which is the case once it has been changed or restored.
-    there: bool,
+    has_row: bool,
     /// Whether the row must be written.
     changed: bool,
 }
@@ -29,7 +29,7 @@ impl Audit {
     pub(crate) fn restored(row: AuditRow) -> Self {
         Self {
             row,
-            there: true,
+            has_row: true,
             changed: false,
         }
     }
@@ -45,11 +45,11 @@ impl Audit {
     }
 
     pub(crate) fn row(&self) -> Option<Row> {
-        self.there.then(|| Row::Audit(self.row.clone()))
+        self.has_row.then(|| Row::Audit(self.row.clone()))
     }
 
     fn change<T>(&mut self, change: impl FnOnce(&mut AuditRow) -> T) -> T {
-        (self.there, self.changed) = (true, true);
+        (self.has_row, self.changed) = (true, true);
         change(&mut self.row)
     }
 }

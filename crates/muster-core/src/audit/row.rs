@@ -7,13 +7,13 @@ use crate::protocol::ids::{LogIndex, Millis, Name, TenantId, Timestamp};
 use crate::protocol::reply::Refusal;
 
 /// The default retention of records: 90 days.
-const KEEP_DEFAULT: Millis = 90 * 24 * 3_600_000;
+const RETENTION_DEFAULT: Millis = 90 * 24 * 3_600_000;
 /// The default size limit of the audit log: 1 GiB.
 const BYTES_DEFAULT: u64 = 1 << 30;
 /// Records expire in parts. Each part covers about `1 / PARTS` of the retention period or the size limit.
 const PARTS: u64 = 64;
 /// The number of recent commands whose duplicates are recognised.
-const RECENT: usize = 1_024;
+const RECENT_COMMANDS: usize = 1_024;
 
 /// The caller and the request of an audited call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,7 +83,7 @@ impl AuditRecord {
             return self.export_hash(before);
         }
         let mut bytes = before.to_vec();
-        let said = (
+        let fields = (
             self.number,
             self.index,
             self.at,
@@ -93,7 +93,7 @@ impl AuditRecord {
             self.count,
         );
         // A value that cannot be encoded could not have been in the log.
-        let encoded = muster_encoding::encode_into(&said, &mut bytes);
+        let encoded = muster_encoding::encode_into(&fields, &mut bytes);
         debug_assert_eq!(encoded, Ok(()));
         blake3::hash(&bytes).into()
     }
@@ -155,7 +155,7 @@ pub struct AuditRow {
 impl AuditRow {
     /// Returns the retention period.
     pub fn keep(&self) -> Millis {
-        if self.keep == 0 { KEEP_DEFAULT } else { self.keep }
+        if self.keep == 0 { RETENTION_DEFAULT } else { self.keep }
     }
 
     /// Returns the approximate size limit in bytes.
@@ -187,8 +187,8 @@ impl AuditRow {
     }
 
     pub(super) fn add(&mut self, record: &AuditRecord, command: u64) {
-        let (now, room, span) = (record.at, self.bytes_max() / PARTS, self.keep() / PARTS);
-        let is_full = |part: &AuditPart| part.bytes >= room || part.since.saturating_add(span) <= now;
+        let (now, part_bytes_max, span) = (record.at, self.bytes_max() / PARTS, self.keep() / PARTS);
+        let is_full = |part: &AuditPart| part.bytes >= part_bytes_max || part.since.saturating_add(span) <= now;
         if self.parts.last().is_none_or(is_full) {
             self.parts.push(AuditPart {
                 first: record.number,
@@ -203,11 +203,11 @@ impl AuditRow {
             part.bytes += record.bytes();
         }
         (self.last, self.hash) = (record.number, record.hash);
-        let place = (record.number % RECENT as u64) as usize;
-        if place >= self.recent.len() {
-            self.recent.resize(place + 1, 0);
+        let slot = (record.number % RECENT_COMMANDS as u64) as usize;
+        if slot >= self.recent.len() {
+            self.recent.resize(slot + 1, 0);
         }
-        self.recent[place] = command;
+        self.recent[slot] = command;
     }
 
     /// Returns whether the oldest part must expire, because it is too old or the log is too large.
@@ -221,7 +221,7 @@ impl AuditRow {
         let in_order = firsts.is_sorted_by(|a, b| a < b) && firsts.last().is_none_or(|first| *first <= self.last);
         let in_time = self.parts.iter().all(|part| part.since <= part.until)
             && self.parts.is_sorted_by(|a, b| a.until <= b.since);
-        if in_order && in_time && self.recent.len() <= RECENT {
+        if in_order && in_time && self.recent.len() <= RECENT_COMMANDS {
             return Ok(());
         }
         Err(format!("parts of the audit log up to {}: {:?}", self.last, self.parts))

@@ -17,7 +17,7 @@ use crate::ranges::{BATCH_DEPTH_MAX, BATCHES_MAX, CANCELS_MAX, check_cancel_grac
 use crate::storage::stored_text::worded;
 
 /// The maximum number of live jobs that one step of a batch cancellation scans.
-const LOOKS_MAX: usize = 10_000;
+const SCAN_MAX: usize = 10_000;
 /// The maximum number of finished batches that are removed in one entry.
 const FORGET_MAX: usize = 100;
 
@@ -46,7 +46,7 @@ impl Core {
             None => {}
         }
         self.check_not_suspended(self.tenant_number(&new.tenant)?)?;
-        let within = self.batches_around(&new)?;
+        let within = self.enclosing_batches(&new)?;
         let callbacks: u64 = new.callbacks.iter().map(JobSpec::memory).sum();
         self.check_memory(tenant, Demand::carried(super::BATCH_MEMORY + callbacks))?;
         self.make_room_for_batch(tenant)?;
@@ -82,11 +82,11 @@ impl Core {
         if let Some(parent) = parent {
             self.batches.change((tenant, parent), |row| row.pending_batches += 1);
         }
-        self.tell_of_batch((tenant, id), BatchChange::Opened { parent, occasions });
+        self.emit_batch_change((tenant, id), BatchChange::Opened { parent, occasions });
         Ok(())
     }
 
-    fn batches_around(&self, new: &NewBatch) -> Result<Vec<JobId>, Refusal> {
+    fn enclosing_batches(&self, new: &NewBatch) -> Result<Vec<JobId>, Refusal> {
         let Some(parent) = new.parent else {
             return Ok(Vec::new());
         };
@@ -128,7 +128,7 @@ impl Core {
             let key = (row.tenant, id);
             self.batches.change(key, |row| row.sealed = true);
             self.entry.batches.insert(key);
-            self.tell_of_batch(key, BatchChange::Sealed);
+            self.emit_batch_change(key, BatchChange::Sealed);
         }
         Ok(())
     }
@@ -163,7 +163,7 @@ impl Core {
             self.batches
                 .change((tenant, id), |row| (row.sealed, row.cancelled) = (true, true));
             self.entry.batches.insert((tenant, id));
-            self.tell_of_batch((tenant, id), BatchChange::Cancelled);
+            self.emit_batch_change((tenant, id), BatchChange::Cancelled);
         }
         // Sweep again even if the batch was already cancelled, because this call may specify a grace period.
         if count > 0 {
@@ -190,8 +190,8 @@ impl Core {
         let tenant = TenantRef::of(row.tenant);
         let live = self.tenants[tenant].jobs.range(from..);
         let (mut own, mut rest) = (Vec::new(), None);
-        for (looked, (from, number)) in live.take_while(|(accepted, _)| accepted.at <= row.added_at).enumerate() {
-            if looked == LOOKS_MAX || own.len() == CANCELS_MAX {
+        for (scanned, (from, number)) in live.take_while(|(accepted, _)| accepted.at <= row.added_at).enumerate() {
+            if scanned == SCAN_MAX || own.len() == CANCELS_MAX {
                 rest = Some(Sweep { from: *from, grace });
                 break;
             }
@@ -215,18 +215,18 @@ impl Core {
     pub(crate) fn settle_batches(&mut self) {
         let now = self.meta.now;
         while let Some(key) = self.entry.batches.pop_first() {
-            if let Some(row) = self.batches.rows.get(&key).filter(|row| row.is_to_end()) {
+            if let Some(row) = self.batches.rows.get(&key).filter(|row| row.is_ready_to_finish()) {
                 let (parent, counts) = (row.parent(), row.counts);
                 self.batches
                     .change(key, |row| (row.ended_at, row.sweep) = (now.max(1), None));
-                self.tell_of_batch(key, BatchChange::Ended(counts));
+                self.emit_batch_change(key, BatchChange::Ended(counts));
                 if let Some(parent) = parent {
                     self.batches.change((key.0, parent), |row| row.pending_batches -= 1);
                     self.entry.batches.insert((key.0, parent));
                 }
             }
             while let Some(due) = self.batches.rows.get(&key).and_then(BatchRow::due_callback) {
-                self.call_back(key, due);
+                self.enqueue_callback(key, due);
             }
         }
         for _ in 0..FORGET_MAX {
@@ -238,7 +238,7 @@ impl Core {
     }
 
     /// Enqueues a batch's callback job. Quotas do not apply, because the job was admitted when the batch was opened.
-    fn call_back(&mut self, key: Key, due: usize) {
+    fn enqueue_callback(&mut self, key: Key, due: usize) {
         let Some(row) = self.batches.rows.get(&key) else { return };
         let Callback { on, job, .. } = &row.callbacks[due];
         let (on, counts) = (*on, row.counts);
@@ -263,15 +263,15 @@ impl Core {
             Arc::make_mut(&mut callback.job).payload = Payload::default();
         });
         self.accept_promised(spec);
-        self.tell_of_batch(key, BatchChange::CalledBack(on, id));
+        self.emit_batch_change(key, BatchChange::CalledBack(on, id));
     }
 
-    pub(super) fn tell_of_batch(&mut self, key: Key, change: BatchChange) {
-        let stands = |row: &BatchRow| (row.fingerprint, row.counts, row.sealed, row.cancelled, row.ended_at);
+    pub(super) fn emit_batch_change(&mut self, key: Key, change: BatchChange) {
+        let hashed_fields = |row: &BatchRow| (row.fingerprint, row.counts, row.sealed, row.cancelled, row.ended_at);
         self.effects.note(
             Effect::BatchChanged,
             digest(&key),
-            digest(&self.batches.rows.get(&key).map(stands)),
+            digest(&self.batches.rows.get(&key).map(hashed_fields)),
         );
         let (tenant, batch) = key;
         self.entry
@@ -289,7 +289,7 @@ fn check_callbacks(new: &NewBatch) -> Result<(), Refusal> {
         ));
     }
     for (on, job) in new.occasions.iter().zip(&new.callbacks) {
-        job.check_template().map_err(|fault| fault.within(on.as_str()))?;
+        job.check_template().map_err(|error| error.within(on.as_str()))?;
         if job.tenant != new.tenant || job.unique().is_some() {
             return Err(out_of_range(
                 on.as_str(),

@@ -12,7 +12,8 @@ use crate::protocol::reply::Refusal;
 impl JobSpec {
     /// Returns whether the job belongs to this batch or to a batch nested in it.
     pub fn is_in_batch(&self, id: JobId) -> bool {
-        self.batch().is_some_and(|place| place.batches().any(|own| own == id))
+        self.batch()
+            .is_some_and(|membership| membership.batches().any(|own| own == id))
     }
 }
 
@@ -30,15 +31,15 @@ impl BatchRow {
 impl Core {
     /// Checks that a new job may join the batch that it specifies.
     pub(crate) fn check_entrance(&self, tenant: TenantId, spec: &JobSpec) -> Result<(), Refusal> {
-        let Some(place) = spec.batch() else { return Ok(()) };
-        if matches!(place.entrance, Entrance::Revives(_)) {
+        let Some(membership) = spec.batch() else { return Ok(()) };
+        if matches!(membership.entrance, Entrance::Revives(_)) {
             // If the batch no longer counts the original job, the redrive runs outside the batch.
             return Ok(());
         }
         let row = self
-            .batch(tenant, place.batch)
-            .ok_or(Refusal::UnknownBatch(place.batch))?;
-        if let Entrance::Attempt(lease) = place.entrance {
+            .batch(tenant, membership.batch)
+            .ok_or(Refusal::UnknownBatch(membership.batch))?;
+        if let Entrance::Attempt(lease) = membership.entrance {
             let job = spec.parent().unwrap_or(spec.id);
             let parent = self.live_number(job).map(|number| &self.jobs[number]);
             let own = parent.filter(|parent| parent.spec.tenant == spec.tenant && parent.spec.is_in_batch(row.id));
@@ -49,7 +50,7 @@ impl Core {
                 return Err(Refusal::LeaseLost { job, lease });
             }
         }
-        if place.entrance == Entrance::Outside || row.cancelled || row.ended_at != 0 {
+        if membership.entrance == Entrance::Outside || row.cancelled || row.ended_at != 0 {
             return row.check_open();
         }
         Ok(())
@@ -58,32 +59,32 @@ impl Core {
     /// Adds a job that is being accepted to the counts of its batch and the enclosing batches.
     pub(crate) fn join_batch(&mut self, tenant: TenantId, spec: &mut JobSpec) {
         let Some(extras) = &mut spec.extras else { return };
-        let Some(place) = &mut extras.batch else { return };
-        let entrance = std::mem::take(&mut place.entrance);
+        let Some(membership) = &mut extras.batch else { return };
+        let entrance = std::mem::take(&mut membership.entrance);
         if let Entrance::Revives(state) = entrance {
-            self.skip_forgotten(tenant, place);
-            if !self.has_place(tenant, place, state) {
+            self.skip_removed_batches(tenant, membership);
+            if !self.is_still_counted(tenant, membership, state) {
                 extras.batch = None;
                 return;
             }
-            for id in place.batches() {
+            for id in membership.batches() {
                 self.resume_batch(tenant, id);
             }
         }
         let (rows, now) = (&mut self.batches.rows, self.meta.now);
-        rows.change(&(tenant, place.batch), |row| {
-            place.within.clone_from(&row.within);
+        rows.change(&(tenant, membership.batch), |row| {
+            membership.within.clone_from(&row.within);
             row.count_in(entrance, now);
         });
-        for id in &place.within {
+        for id in &membership.within {
             rows.change(&(tenant, *id), |row| row.count_in(entrance, now));
         }
     }
 
     /// Moves `membership` to the innermost batch that still exists. An inner batch can be removed while the enclosing
     /// batches continue, and those still count its jobs.
-    fn skip_forgotten(&self, tenant: TenantId, place: &mut BatchJob) {
-        let chain: Vec<JobId> = place.batches().collect();
+    fn skip_removed_batches(&self, tenant: TenantId, membership: &mut BatchJob) {
+        let chain: Vec<JobId> = membership.batches().collect();
         let is_gone = |depth: &usize| {
             let row = self.batch(tenant, chain[*depth]);
             row.is_none_or(|row| row.within != chain[depth + 1..])
@@ -91,17 +92,20 @@ impl Core {
         if let Some(gone) = (0..chain.len()).rfind(is_gone)
             && let [batch, within @ ..] = &chain[gone + 1..]
         {
-            (place.batch, place.within) = (*batch, within.to_vec());
+            (membership.batch, membership.within) = (*batch, within.to_vec());
         }
     }
 
     /// Returns whether all batches of a finished job still count it. A batch may have been removed, and its id reused
     /// by another batch.
-    fn has_place(&self, tenant: TenantId, place: &BatchJob, state: JobState) -> bool {
-        place.batches().enumerate().all(|(depth, id)| {
+    fn is_still_counted(&self, tenant: TenantId, membership: &BatchJob, state: JobState) -> bool {
+        membership.batches().enumerate().all(|(depth, id)| {
             self.batch(tenant, id).is_some_and(|row| {
                 let mut counts = row.counts;
-                state.is_revivable() && !row.cancelled && row.within == place.within[depth..] && *counts.of(state) > 0
+                state.is_redrivable()
+                    && !row.cancelled
+                    && row.within == membership.within[depth..]
+                    && *counts.of(state) > 0
             })
         })
     }
@@ -114,7 +118,7 @@ impl Core {
             self.batches.change((tenant, parent), |row| row.pending_batches += 1);
         }
         self.batches.change((tenant, id), |row| row.ended_at = 0);
-        self.tell_of_batch((tenant, id), BatchChange::Resumed);
+        self.emit_batch_change((tenant, id), BatchChange::Resumed);
     }
 
     /// Removes a job from its batch, which counts it as cancelled. The job continues for the enqueue from outside that was merged into it.
@@ -130,11 +134,11 @@ impl Core {
 
     /// Counts a finished job in its batches. Batch completion and callbacks are processed at the end of the entry.
     pub(crate) fn leave_batch(&mut self, tenant: TenantId, spec: &JobSpec, state: JobState) {
-        let Some(place) = spec.batch() else { return };
-        for id in place.batches() {
+        let Some(membership) = spec.batch() else { return };
+        for id in membership.batches() {
             self.batches.rows.change(&(tenant, id), |row| {
                 row.count_out(state, self.meta.now);
-                if row.is_to_end() || row.due_callback().is_some() {
+                if row.is_ready_to_finish() || row.due_callback().is_some() {
                     self.entry.batches.insert((tenant, id));
                 }
             });

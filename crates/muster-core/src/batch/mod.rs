@@ -23,8 +23,8 @@ use crate::protocol::ids::{JobId, Millis, TenantId, Timestamp};
 use crate::storage::rows::Rows;
 
 /// The retention periods of successful and of other finished batches, which match the default retention of their jobs.
-const KEPT_SUCCEEDED: Millis = 24 * 3_600_000;
-const KEPT_OTHERS: Millis = 14 * KEPT_SUCCEEDED;
+const RETENTION_SUCCEEDED: Millis = 24 * 3_600_000;
+const RETENTION_UNSUCCESSFUL: Millis = 14 * RETENTION_SUCCEEDED;
 /// The memory that a batch uses, excluding its callbacks.
 const BATCH_MEMORY: u64 = 640;
 
@@ -40,7 +40,7 @@ pub(crate) struct Batches {
 /// Indexes derived from the batch rows.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
-    tenants: BTreeMap<TenantId, Owned>,
+    tenants: BTreeMap<TenantId, TenantBatches>,
     /// Finished batches, ordered by the time at which they expire.
     leaving: BTreeSet<(Timestamp, Key)>,
     /// Batches whose cancellation has not reached all of their jobs yet.
@@ -50,7 +50,7 @@ struct Index {
 
 /// The batches of one tenant.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Owned {
+struct TenantBatches {
     /// All batches, as pairs of the enclosing batch and the batch's id.
     tree: BTreeSet<(Option<JobId>, JobId)>,
     /// Finished batches, ordered by finish time.
@@ -93,9 +93,9 @@ fn memory(row: &BatchRow) -> u64 {
 
 fn leaves_at(row: &BatchRow) -> Timestamp {
     let kept = if row.has_succeeded() {
-        KEPT_SUCCEEDED
+        RETENTION_SUCCEEDED
     } else {
-        KEPT_OTHERS
+        RETENTION_UNSUCCESSFUL
     };
     row.ended_at.saturating_add(kept)
 }
@@ -115,7 +115,7 @@ impl Batches {
     }
 
     /// Returns whether a cancellation is in progress and needs another tick.
-    pub(crate) fn are_swept(&self) -> bool {
+    pub(crate) fn has_pending_sweep(&self) -> bool {
         !self.index.sweeping.is_empty()
     }
 

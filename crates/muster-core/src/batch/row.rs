@@ -118,7 +118,7 @@ impl BatchCounts {
     }
 
     /// Returns the number of times that a job has finished, which never decreases.
-    fn ends(&self) -> u64 {
+    fn completions(&self) -> u64 {
         self.jobs() - self.pending + self.retried
     }
 }
@@ -188,7 +188,7 @@ impl BatchRow {
     pub fn expected_end(&self, now: Timestamp) -> Option<Timestamp> {
         let (since, before) = self.pace[0];
         let time = u128::from(now.saturating_sub(since)) * u128::from(self.counts.pending);
-        let left = time.checked_div(u128::from(self.counts.ends().saturating_sub(before)))?;
+        let left = time.checked_div(u128::from(self.counts.completions().saturating_sub(before)))?;
         let left = u64::try_from(left).ok().filter(|left| *left <= ESTIMATE_MAX)?;
         (self.counts.pending > 0).then(|| now.saturating_add(left))
     }
@@ -197,7 +197,7 @@ impl BatchRow {
     pub(super) fn count_in(&mut self, entrance: Entrance, now: Timestamp) {
         if self.counts.pending == 0 && now >= self.pace[1].0.saturating_add(PACE_STEP) {
             // A period without pending jobs must not lower the completion rate.
-            self.pace = [(now, self.counts.ends()); 2];
+            self.pace = [(now, self.counts.completions()); 2];
         }
         if let Entrance::Revives(state) = entrance {
             *self.counts.of(state) -= 1;
@@ -213,12 +213,12 @@ impl BatchRow {
         *self.counts.of(state) += 1;
         self.has_failed |= self.counts.failed() > 0;
         if now >= self.pace[1].0.saturating_add(PACE_STEP) {
-            self.pace = [self.pace[1], (now, self.counts.ends())];
+            self.pace = [self.pace[1], (now, self.counts.completions())];
         }
     }
 
     /// Returns whether the batch is sealed, has nothing pending, and is not yet marked as finished.
-    pub(super) fn is_to_end(&self) -> bool {
+    pub(super) fn is_ready_to_finish(&self) -> bool {
         self.ended_at == 0 && self.sealed && self.counts.pending == 0 && self.pending_batches == 0
     }
 

@@ -9,7 +9,7 @@ const OUTER: JobId = JobId(1 << 100);
 const INNER: JobId = JobId(2 << 100);
 const ALL: [Occasion; 3] = [Failure, Complete, Success];
 
-fn described(id: JobId, parent: Option<JobId>, occasions: &[Occasion]) -> NewBatch {
+fn new_batch(id: JobId, parent: Option<JobId>, occasions: &[Occasion]) -> NewBatch {
     NewBatch {
         tenant: "default".into(),
         id,
@@ -21,7 +21,7 @@ fn described(id: JobId, parent: Option<JobId>, occasions: &[Occasion]) -> NewBat
 }
 
 fn open(id: JobId, parent: Option<JobId>, occasions: &[Occasion]) -> Command {
-    BatchCommand::Open(described(id, parent, occasions)).into()
+    BatchCommand::Open(new_batch(id, parent, occasions)).into()
 }
 
 fn seal(id: JobId) -> Command {
@@ -44,10 +44,10 @@ fn add(spec: JobSpec) -> Command {
     Command::Enqueue(spec.into())
 }
 
-fn revive(dead: &JobRow, id: JobId) -> Command {
+fn redrive(dead: &JobRow, id: JobId) -> Command {
     Command::Redrive {
         from: dead.spec.id,
-        spec: dead.revived(id, 1, u64::MAX, LEVEL_MAX).into(),
+        spec: dead.redriven(id, 1, u64::MAX, LEVEL_MAX).into(),
         by: 0,
     }
 }
@@ -88,7 +88,7 @@ fn batch_does_not_finish_until_sealed() {
     assert_eq!(called(&bed), [Complete, Success]);
     let made = &bed.made()[1];
     assert_eq!(
-        (made.origin, made.pair("muster-batch-succeeded")),
+        (made.origin, made.metadata_value("muster-batch-succeeded")),
         (Origin::Callback, Some("1"))
     );
     assert_eq!(made.payload, job(0).payload);
@@ -121,11 +121,11 @@ fn each_callback_runs_once_despite_redrives() {
     let second = bed.ended(2);
     assert_eq!(called(&bed), [Complete]);
 
-    bed.one(revive(&first, JobId(9)));
+    bed.one(redrive(&first, JobId(9)));
     assert_eq!(bed.row(9).spec.batch(), None, "under an id of its own it runs outside");
     for (dead, due) in [(first, vec![]), (second, vec![Success])] {
-        let id = dead.spec.id.revived();
-        bed.all(vec![revive(&dead, id), revive(&dead, id)]);
+        let id = dead.spec.id.redriven();
+        bed.all(vec![redrive(&dead, id), redrive(&dead, id)]);
         assert_eq!(row(&bed, OUTER).ended_at, 0);
         bed.end(id.0, succeeded());
         assert_eq!(called(&bed), due);
@@ -173,8 +173,8 @@ fn outer_batch_waits_for_inner_batch_and_its_callback() {
     bed.all(vec![add(of(INNER, 1)), seal(INNER)]);
     bed.end(1, failed(false, 0));
     assert_eq!(called(&bed), [Failure, Complete]);
-    let again = JobId(1).revived();
-    bed.one(revive(&bed.ended(1), again));
+    let again = JobId(1).redriven();
+    bed.one(redrive(&bed.ended(1), again));
     bed.end(again.0, succeeded());
     assert_eq!((called(&bed), row(&bed, OUTER).ended_at), (vec![Success], 0));
     bed.end(bed.made()[0].id.0, succeeded());
@@ -256,7 +256,7 @@ fn batch_is_scoped_to_tenant_and_purged_with_it() {
     let batch = NewBatch {
         tenant: "shop".into(),
         callbacks: vec![own(job(0))],
-        ..described(OUTER, None, &[Complete])
+        ..new_batch(OUTER, None, &[Complete])
     };
     bed.one(BatchCommand::Open(batch).into());
     bed.enqueue(own(of(OUTER, 1)));
@@ -285,14 +285,14 @@ fn redrive_runs_outside_batch_after_batch_is_removed() {
     let mut bed = running(1);
     bed.end(1, failed(false, 0));
     let dead = bed.ended(1);
-    bed.now += super::KEPT_OTHERS - 1;
+    bed.now += super::RETENTION_UNSUCCESSFUL - 1;
     bed.all(vec![]);
     assert_eq!(row(&bed, OUTER).counts.dead, 1);
     bed.now += 1;
     bed.all(vec![]);
     assert_eq!(bed.one(open(OUTER, None, &[])), Reply::Done, "its id is free");
-    bed.one(revive(&dead, JobId(1).revived()));
-    assert_eq!(bed.row(JobId(1).revived().0).spec.batch(), None);
+    bed.one(redrive(&dead, JobId(1).redriven()));
+    assert_eq!(bed.row(JobId(1).redriven().0).spec.batch(), None);
 }
 
 #[test]
@@ -303,11 +303,11 @@ fn redrive_uses_outer_batch_after_inner_is_removed() {
     bed.all([opened, [add(of(INNER, 1)), seal(INNER)]].concat());
     bed.end(1, failed(false, 0));
     let dead = bed.ended(1);
-    bed.now += super::KEPT_OTHERS;
+    bed.now += super::RETENTION_UNSUCCESSFUL;
     bed.one(seal(OUTER));
     assert_eq!(bed.core.batch(TenantId(1), INNER), None);
-    let again = JobId(1).revived();
-    bed.one(revive(&dead, again));
+    let again = JobId(1).redriven();
+    bed.one(redrive(&dead, again));
     bed.end(again.0, succeeded());
     assert_eq!(called(&bed), [Success]);
 }
@@ -348,7 +348,7 @@ fn finish_time_is_estimated_from_recent_rate() {
 #[test]
 fn retry_skips_cancelled_batches_and_cancel_stops_inner_retries() {
     // Sets up a finished outer batch whose inner batch has two jobs, the first of which is dead.
-    let begun = |cancelled: bool, retried: JobId| {
+    let setup = |cancelled: bool, retried: JobId| {
         let mut bed = Harness::new();
         bed.open(1, 9);
         bed.all(vec![open(OUTER, None, &[]), open(INNER, Some(OUTER), &[])]);
@@ -372,18 +372,18 @@ fn retry_skips_cancelled_batches_and_cancel_stops_inner_retries() {
             replay: false,
         };
         bed.one(DeadCommand::Redrive(Box::new(retry)).into());
-        let revive = Command::Redrive {
+        let redrive = Command::Redrive {
             from: JobId(1),
-            spec: dead.revived(JobId(1).revived(), 1, u64::MAX, LEVEL_MAX).into(),
+            spec: dead.redriven(JobId(1).redriven(), 1, u64::MAX, LEVEL_MAX).into(),
             by: 7,
         };
-        (bed, revive)
+        (bed, redrive)
     };
-    let (mut bed, revive) = begun(true, OUTER);
-    assert_eq!(bed.one(revive), Reply::Refused(Refusal::BatchCancelled(INNER)));
-    let (mut bed, revive) = begun(false, INNER);
+    let (mut bed, redrive) = setup(true, OUTER);
+    assert_eq!(bed.one(redrive), Reply::Refused(Refusal::BatchCancelled(INNER)));
+    let (mut bed, redrive) = setup(false, INNER);
     bed.one(cancel(OUTER));
-    assert!(matches!(bed.one(revive), Reply::Refused(_)));
+    assert!(matches!(bed.one(redrive), Reply::Refused(_)));
 }
 
 #[test]

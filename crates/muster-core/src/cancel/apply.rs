@@ -55,7 +55,7 @@ impl Core {
             let grace = grace.or_else(|| self.grace_of(tenant, number));
             let until = grace.map(|grace| self.meta.now.saturating_add(grace).max(1));
             if let Some(until) = until.into_iter().chain(latest).min() {
-                self.bound_cancel(number, until);
+                self.limit_grace_period(number, until);
             }
         }
         JobState::Running
@@ -73,7 +73,7 @@ impl Core {
 
     /// Makes a running job lose its lease at `until`, unless an earlier time is already set. A repeated cancel
     /// therefore cannot extend the grace period.
-    fn bound_cancel(&mut self, number: JobRef, until: Timestamp) {
+    fn limit_grace_period(&mut self, number: JobRef, until: Timestamp) {
         let job = &self.jobs[number];
         if job.cancel_until().is_some_and(|earlier| earlier <= until) {
             return;
@@ -92,7 +92,7 @@ impl Core {
         if let Some(timer) = self.jobs[number].timer(number) {
             self.timers.remove(&timer);
         }
-        self.change_rare(number, |rare| rare.cancel_until = until);
+        self.change_cold_fields(number, |rare| rare.cancel_until = until);
         let job = &self.jobs[number];
         if let Some(timer) = job.timer(number) {
             self.timers.insert(timer);
@@ -164,7 +164,7 @@ impl Core {
     }
 
     /// Schedules the `on_cancel` job of a cancelled job for the end of the entry. A replay that no worker received has nothing to undo.
-    pub(crate) fn follow_cancel(&mut self, job: &Job) {
+    pub(crate) fn schedule_on_cancel_job(&mut self, job: &Job) {
         let Some(next) = job.spec.extras.as_ref().and_then(|extras| extras.on_cancel.as_deref()) else {
             return;
         };
@@ -178,7 +178,7 @@ impl Core {
 
     /// Enqueues the `on_cancel` jobs of the jobs that were cancelled in this entry. Quotas do not apply, because each
     /// job was admitted together with the cancelled job.
-    pub(crate) fn enqueue_followers(&mut self) {
+    pub(crate) fn enqueue_on_cancel_jobs(&mut self) {
         let mut followers = std::mem::take(&mut self.entry.followers);
         // Sort the jobs, so that their order does not depend on the order of the cancellations.
         followers.sort_by_key(|spec| spec.id);

@@ -25,7 +25,7 @@ fn set_grace(level: LimitLevel, name: &str, grace: Option<Millis>) -> Command {
 }
 
 /// Builds a job whose `on_cancel` job has the id `by`.
-fn followed(id: u128, by: u128) -> JobSpec {
+fn with_on_cancel(id: u128, by: u128) -> JobSpec {
     let mut next = job(by);
     next.kind = "refund".into();
     next.origin = Origin::Cancel;
@@ -50,8 +50,8 @@ fn handler_that_ignores_cancel_loses_lease_after_grace_period() {
     let running = Some(JobState::Running);
     let states = vec![running, running, Some(JobState::Cancelled), None];
     assert_eq!(bed.one(cancel(&[1, 2, 4, 99], Some(500))), Reply::CancelledEach(states));
-    let told = |event: &&Event| matches!(event, Event::CancelAsked { .. });
-    assert_eq!(bed.events.iter().filter(told).count(), 2);
+    let is_cancel_event = |event: &&Event| matches!(event, Event::CancelAsked { .. });
+    assert_eq!(bed.events.iter().filter(is_cancel_event).count(), 2);
     // A repeated cancel can shorten the grace period but cannot extend it.
     bed.now += 100;
     bed.one(cancel(&[1], Some(900)));
@@ -80,7 +80,7 @@ fn handler_that_ignores_cancel_loses_lease_after_grace_period() {
 fn cancel_outcome_reflects_how_attempt_ended() {
     let mut bed = Harness::new();
     bed.open(1, 9);
-    let mut out = |id, end: &dyn Fn(&mut Harness) -> ReportReply| {
+    let mut outcome_of = |id, end: &dyn Fn(&mut Harness) -> ReportReply| {
         bed.enqueue(job(id));
         bed.one(cancel(&[id], None));
         assert_eq!(bed.row(id).cancel_until, 0, "nobody sets a grace");
@@ -88,14 +88,17 @@ fn cancel_outcome_reflects_how_attempt_ended() {
         bed.ended(id).cancel_outcome()
     };
     use CancelOutcome::*;
-    assert_eq!(out(1, &|bed| bed.end(1, AttemptOutcome::Cancelled)), Some(Cancelled));
-    assert_eq!(out(2, &|bed| bed.end(2, succeeded())), Some(Succeeded));
-    assert_eq!(out(3, &|bed| bed.end(3, failed(true, 0))), Some(Cancelled));
+    assert_eq!(
+        outcome_of(1, &|bed| bed.end(1, AttemptOutcome::Cancelled)),
+        Some(Cancelled)
+    );
+    assert_eq!(outcome_of(2, &|bed| bed.end(2, succeeded())), Some(Succeeded));
+    assert_eq!(outcome_of(3, &|bed| bed.end(3, failed(true, 0))), Some(Cancelled));
     let lose = |bed: &mut Harness| {
         bed.one(Command::LoseSession { session: SessionId(1) });
         ReportReply::LeaseLost
     };
-    assert_eq!(out(4, &lose), Some(Unknown));
+    assert_eq!(outcome_of(4, &lose), Some(Unknown));
     bed.enqueue(job(5));
     bed.one(cancel(&[5], None));
     assert_eq!(bed.ended(5).cancel_outcome(), Some(Cancelled), "it did not run");
@@ -166,9 +169,9 @@ fn on_cancel_job_is_enqueued_once_on_every_cancel_path() {
     };
     // Covers a running job whose grace period expires, a job that succeeds instead, and a running job whose session
     // closes.
-    bed.enqueue(followed(1, 11));
-    bed.enqueue(followed(2, 12));
-    bed.enqueue(followed(3, 13));
+    bed.enqueue(with_on_cancel(1, 11));
+    bed.enqueue(with_on_cancel(2, 12));
+    bed.enqueue(with_on_cancel(3, 13));
     bed.one(cancel(&[1], Some(10)));
     assert!(made(&bed).is_empty());
     bed.tick();
@@ -182,7 +185,7 @@ fn on_cancel_job_is_enqueued_once_on_every_cancel_path() {
     bed.one(Command::CloseSession { session: SessionId(1) });
     assert_eq!(made(&bed), [13]);
     // Covers a job that is enqueued and cancelled in the same entry. A repeated cancel enqueues nothing.
-    let enqueue = Command::Enqueue(Box::new(followed(4, 14)));
+    let enqueue = Command::Enqueue(Box::new(with_on_cancel(4, 14)));
     bed.all(vec![enqueue, cancel(&[4], None), cancel(&[4], None)]);
     assert_eq!(made(&bed), [14]);
     bed.one(cancel(&[4], None));
@@ -192,7 +195,7 @@ fn on_cancel_job_is_enqueued_once_on_every_cancel_path() {
 #[test]
 fn on_cancel_job_is_charged_up_front_and_bypasses_quota() {
     let mut bed = Harness::new();
-    let mut spec = followed(1, 2);
+    let mut spec = with_on_cancel(1, 2);
     if let Some(next) = spec.extras.as_mut().and_then(|extras| extras.on_cancel.as_mut()) {
         next.payload.data = Bytes::from_static(b"twenty bytes of this");
     }

@@ -23,22 +23,22 @@ use crate::storage::rows::Rows;
 /// The shortest period that a chart covers.
 pub const CHART_MIN: Millis = MINUTE;
 /// The longest period that a chart covers.
-pub const CHART_MAX: Millis = KEPT_FOR;
+pub const CHART_MAX: Millis = CHART_RETENTION;
 
 /// The length of an interval within the last hour.
 pub(crate) const MINUTE: Millis = 60_000;
 /// The length of an older interval.
 pub(crate) const TEN_MINUTES: Millis = 10 * MINUTE;
 /// The retention of one-minute intervals. They are merged in whole ten-minute blocks, so some are retained for longer.
-pub(crate) const FINE_FOR: Millis = 60 * MINUTE;
+pub(crate) const MINUTE_RETENTION: Millis = 60 * MINUTE;
 /// The retention of all intervals, which is also rounded to whole ten-minute blocks.
-pub(crate) const KEPT_FOR: Millis = 24 * 60 * MINUTE;
+pub(crate) const CHART_RETENTION: Millis = 24 * 60 * MINUTE;
 
 /// The maximum number of tenants that are counted separately in the current minute, in the order in which they become
 /// active.
-const COUNTED_MAX: usize = 10_000;
+const COUNTED_TENANTS_MAX: usize = 10_000;
 /// The maximum number of tenants that a completed interval retains. The most active tenants are retained.
-const KEPT_MAX: usize = 1_000;
+const RETAINED_TENANTS_MAX: usize = 1_000;
 
 /// The intervals of the last day.
 #[derive(Debug, Default)]
@@ -76,18 +76,18 @@ impl Charts {
         self.changed = true;
     }
 
-    fn count(&mut self, tenant: TenantId, place: &mut ChartSlot, add: impl Fn(&mut ChartCounts)) {
+    fn count(&mut self, tenant: TenantId, slot: &mut ChartSlot, add: impl Fn(&mut ChartCounts)) {
         if self.over_at == 0 {
             return;
         }
         self.changed = true;
         add(&mut self.open.all);
-        if place.round != self.round {
-            if self.open.tenants.len() >= COUNTED_MAX {
+        if slot.round != self.round {
+            if self.open.tenants.len() >= COUNTED_TENANTS_MAX {
                 self.open.left_out = true;
                 return;
             }
-            *place = ChartSlot {
+            *slot = ChartSlot {
                 round: self.round,
                 at: self.open.tenants.len() as u32,
             };
@@ -96,46 +96,49 @@ impl Charts {
                 counts: ChartCounts::default(),
             });
         }
-        if let Some(own) = self.open.tenants.get_mut(place.at as usize) {
+        if let Some(own) = self.open.tenants.get_mut(slot.at as usize) {
             add(&mut own.counts);
         }
     }
 
     /// Merges old minutes into ten-minute intervals, and drops intervals that are older than a day.
     fn age(&mut self, now: Timestamp) {
-        let begun = now - now % TEN_MINUTES;
-        let past = begun.saturating_sub(KEPT_FOR);
+        let block_start = now - now % TEN_MINUTES;
+        let past = block_start.saturating_sub(CHART_RETENTION);
         while self.rows.iter().next().is_some_and(|first| first.until <= past) {
             self.rows.remove_first();
         }
-        while let Some(first) = self.old_minute(begun.saturating_sub(FINE_FOR)) {
+        while let Some(first) = self.old_minute(block_start.saturating_sub(MINUTE_RETENTION)) {
             let from = first - first % TEN_MINUTES;
             let until = from + TEN_MINUTES;
-            let minutes = self.rows.iter().filter(|row| row.is_fine() && row.until <= until);
+            let minutes = self
+                .rows
+                .iter()
+                .filter(|row| row.is_completed_minute() && row.until <= until);
             let minutes: Vec<ChartRow> = minutes.cloned().collect();
             for minute in &minutes {
                 self.rows.remove(&minute.until);
             }
             let mut step = ChartRow::sum(&minutes);
             (step.from, step.until) = (from, until);
-            step.settle(KEPT_MAX);
+            step.settle(RETAINED_TENANTS_MAX);
             self.rows.insert(step);
         }
     }
 
     /// Returns the start of the oldest unmerged minute, if that minute ended at or before `old`.
     fn old_minute(&self, old: Timestamp) -> Option<Timestamp> {
-        let first = self.rows.iter().find(|row| row.is_fine())?;
+        let first = self.rows.iter().find(|row| row.is_completed_minute())?;
         (first.until <= old).then_some(first.from)
     }
 
     /// Returns whether the current minute has any counts, and therefore a row.
-    fn shows_open(&self) -> bool {
+    fn open_has_counts(&self) -> bool {
         self.open.all != ChartCounts::default()
     }
 
     pub(crate) fn changes_len(&self) -> usize {
-        let open = self.changed && (self.written || self.shows_open());
+        let open = self.changed && (self.written || self.open_has_counts());
         self.rows.changes_len() + usize::from(open)
     }
 
@@ -144,7 +147,7 @@ impl Charts {
         if !std::mem::take(&mut self.changed) {
             return;
         }
-        if self.shows_open() {
+        if self.open_has_counts() {
             self.written = true;
             changes.put.push(Row::Chart(self.open.clone()));
         } else if std::mem::take(&mut self.written) {
@@ -154,7 +157,7 @@ impl Charts {
 
     /// Returns all intervals in their stored form.
     pub(crate) fn stored(&self) -> impl Iterator<Item = Row> + '_ {
-        let open = self.shows_open().then(|| Row::Chart(self.open.clone()));
+        let open = self.open_has_counts().then(|| Row::Chart(self.open.clone()));
         self.rows.rows().chain(open)
     }
 
@@ -177,17 +180,17 @@ impl Core {
     }
 
     /// Completes the current minute if the entry's time has reached its end.
-    pub(crate) fn turn_charts(&mut self) {
+    pub(crate) fn advance_charts(&mut self) {
         let now = self.meta.now;
         // At lower levels, each replica would start counting at a different entry, depending on when it was upgraded.
         if now < self.charts.over_at || !self.has(Feature::Charts) {
             return;
         }
         let charts = &mut self.charts;
-        if charts.shows_open() {
+        if charts.open_has_counts() {
             let mut minute = std::mem::take(&mut charts.open);
             minute.until = charts.over_at;
-            minute.settle(KEPT_MAX);
+            minute.settle(RETAINED_TENANTS_MAX);
             self.effects.note(Effect::MinuteCounted, minute.until, digest(&minute));
             charts.rows.insert(minute);
         }
@@ -212,8 +215,8 @@ impl Core {
         let charts = &self.charts;
         for (at, counted) in charts.open.tenants.iter().enumerate() {
             let tenant = self.tenant_by_id(counted.tenant);
-            let place = tenant.map(|tenant| (tenant.chart.round, tenant.chart.at as usize));
-            crate::check::same("a tenant's position in the minute", place, Some((charts.round, at)))?;
+            let slot = tenant.map(|tenant| (tenant.chart.round, tenant.chart.at as usize));
+            crate::check::same("a tenant's position in the minute", slot, Some((charts.round, at)))?;
         }
         for row in charts.rows.iter().chain([&charts.open]) {
             crate::check::holds(row.is_sound(), || {

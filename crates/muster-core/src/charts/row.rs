@@ -83,7 +83,7 @@ pub struct ChartTenant {
 
 impl ChartRow {
     /// Returns whether this is a completed one-minute interval.
-    pub(super) fn is_fine(&self) -> bool {
+    pub(super) fn is_completed_minute(&self) -> bool {
         self.until != 0 && self.until - self.from == MINUTE
     }
 

@@ -1,4 +1,4 @@
-use super::{COUNTED_MAX, FINE_FOR, KEPT_FOR, KEPT_MAX, MINUTE, TEN_MINUTES};
+use super::{CHART_RETENTION, COUNTED_TENANTS_MAX, MINUTE, MINUTE_RETENTION, RETAINED_TENANTS_MAX, TEN_MINUTES};
 use crate::testing::*;
 use crate::*;
 
@@ -82,7 +82,7 @@ fn minutes_are_merged_and_expire_after_one_day() {
     }
     bed.one(Command::Tick);
     assert_eq!(rows(&bed), 3 + 60);
-    let day = all(&bed, KEPT_FOR);
+    let day = all(&bed, CHART_RETENTION);
     assert_eq!((day.step, sum(&day, |counts| counts.enqueued)), (TEN_MINUTES, 90));
     let busy: Vec<u64> = day
         .points
@@ -91,15 +91,15 @@ fn minutes_are_merged_and_expire_after_one_day() {
         .filter(|jobs| *jobs > 0)
         .collect();
     assert_eq!(busy, [10; 9]);
-    assert_eq!(sum(&all(&bed, FINE_FOR), |counts| counts.enqueued), 60);
+    assert_eq!(sum(&all(&bed, MINUTE_RETENTION), |counts| counts.enqueued), 60);
     // After a long idle period, all expired intervals are dropped at once.
-    bed.now = START + KEPT_FOR + TEN_MINUTES;
+    bed.now = START + CHART_RETENTION + TEN_MINUTES;
     bed.one(Command::Tick);
     assert_eq!(
-        (rows(&bed), sum(&all(&bed, KEPT_FOR), |counts| counts.enqueued)),
+        (rows(&bed), sum(&all(&bed, CHART_RETENTION), |counts| counts.enqueued)),
         (8, 80)
     );
-    bed.now += KEPT_FOR;
+    bed.now += CHART_RETENTION;
     bed.one(Command::Tick);
     assert_eq!((rows(&bed), bed.core.charts.stored().count()), (0, 0));
 }
@@ -108,14 +108,14 @@ fn minutes_are_merged_and_expire_after_one_day() {
 fn interval_keeps_most_active_tenants_and_flags_omissions() {
     let mut bed = bed();
     let name = |number: usize| Name::from(format!("t{number}").as_str());
-    let tenants = (0..=KEPT_MAX).map(|number| Command::SetTenant {
+    let tenants = (0..=RETAINED_TENANTS_MAX).map(|number| Command::SetTenant {
         name: name(number),
         settings: TenantSettings::default(),
         create_only: false,
     });
     let mut commands: Vec<Command> = tenants.collect();
     // One tenant more than the maximum is active. Each enqueues one job, and the highest-numbered tenant enqueues two.
-    let owners = (1..=KEPT_MAX).chain([KEPT_MAX, 0]);
+    let owners = (1..=RETAINED_TENANTS_MAX).chain([RETAINED_TENANTS_MAX, 0]);
     commands.extend(owners.enumerate().map(|(id, owner)| {
         Command::Enqueue(Box::new(JobSpec {
             tenant: name(owner),
@@ -127,7 +127,7 @@ fn interval_keeps_most_active_tenants_and_flags_omissions() {
         let chart = bed.core.chart_of(bed.core.tenant_id(&name(number)), bed.now, 0);
         (chart.points[0].counts.enqueued, chart.points[0].at_least)
     };
-    assert_eq!((of(&bed, 0), of(&bed, KEPT_MAX)), ((1, false), (2, false)));
+    assert_eq!((of(&bed, 0), of(&bed, RETAINED_TENANTS_MAX)), ((1, false), (2, false)));
     bed.now += MINUTE;
     bed.one(Command::Tick);
     let ended = |number| {
@@ -135,9 +135,15 @@ fn interval_keeps_most_active_tenants_and_flags_omissions() {
         let point = chart.points[chart.points.len() - 2];
         (point.counts.enqueued, point.at_least)
     };
-    assert_eq!((ended(KEPT_MAX), ended(KEPT_MAX - 1)), ((2, true), (0, true)));
-    assert_eq!(sum(&all(&bed, MINUTE), |counts| counts.enqueued), KEPT_MAX as u64 + 2);
-    const { assert!(KEPT_MAX < COUNTED_MAX) };
+    assert_eq!(
+        (ended(RETAINED_TENANTS_MAX), ended(RETAINED_TENANTS_MAX - 1)),
+        ((2, true), (0, true))
+    );
+    assert_eq!(
+        sum(&all(&bed, MINUTE), |counts| counts.enqueued),
+        RETAINED_TENANTS_MAX as u64 + 2
+    );
+    const { assert!(RETAINED_TENANTS_MAX < COUNTED_TENANTS_MAX) };
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Queries for chart data.
 
 use super::row::ChartCounts;
-use super::{FINE_FOR, MINUTE, TEN_MINUTES};
+use super::{MINUTE, MINUTE_RETENTION, TEN_MINUTES};
 use crate::core::Core;
 use crate::protocol::ids::{Millis, TenantId, Timestamp};
 
@@ -29,16 +29,16 @@ impl Core {
     /// Returns the chart of one tenant, or of all tenants, for the period `since` before `now`. The period is limited
     /// to one day.
     pub fn chart_of(&self, tenant: Option<TenantId>, now: Timestamp, since: Millis) -> Chart {
-        let step = if since <= FINE_FOR { MINUTE } else { TEN_MINUTES };
+        let step = if since <= MINUTE_RETENTION { MINUTE } else { TEN_MINUTES };
         let now = now.max(self.meta.now);
-        let back = now.saturating_sub(since.min(super::KEPT_FOR));
+        let back = now.saturating_sub(since.min(super::CHART_RETENTION));
         let first = back - back % step;
         let steps = (now - first) / step + 1;
-        let begun = (0..steps).map(|number| ChartPoint {
+        let empty_points = (0..steps).map(|number| ChartPoint {
             from: first + number * step,
             ..ChartPoint::default()
         });
-        let mut points: Vec<ChartPoint> = begun.collect();
+        let mut points: Vec<ChartPoint> = empty_points.collect();
         for row in self.charts.rows.after(Some(first)).chain([&self.charts.open]) {
             let Some(at) = row.from.checked_sub(first) else {
                 continue;

@@ -14,11 +14,11 @@ use crate::jobs::timer::Timer;
 use crate::protocol::query::LiveCounts;
 use crate::step::STEPS_MAX;
 
-pub(crate) fn same<T: PartialEq + Debug>(what: &str, kept: T, counted: T) -> Result<(), String> {
-    if kept == counted {
+pub(crate) fn same<T: PartialEq + Debug>(what: &str, stored: T, counted: T) -> Result<(), String> {
+    if stored == counted {
         Ok(())
     } else {
-        Err(format!("{what}: stored {kept:?}, but counted {counted:?}"))
+        Err(format!("{what}: stored {stored:?}, but counted {counted:?}"))
     }
 }
 
@@ -204,8 +204,8 @@ impl Core {
         same("queues", self.queues.len(), named)?;
         for (number, queue) in self.queues.iter() {
             let name = &queue.name;
-            let kept = self.tenants[queue.tenant].queues.get(name);
-            same(&format!("queue {name:?}"), kept, Some(&number))?;
+            let stored = self.tenants[queue.tenant].queues.get(name);
+            same(&format!("queue {name:?}"), stored, Some(&number))?;
             same(
                 &format!("live jobs of queue {name:?}"),
                 queue.live,

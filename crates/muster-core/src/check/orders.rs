@@ -38,27 +38,27 @@ impl Core {
             holds(!line.is_empty() || order.held.is_some(), || {
                 format!("ordering key {:?} is empty but still stored", order.key)
             })?;
-            for (place, job) in line.values().enumerate() {
+            for (position, job) in line.values().enumerate() {
                 let job = &self.jobs[*job];
                 let (id, state) = (job.spec.id, job.state);
                 let alike = job.spec.queue == self.queues[order.queue].name
                     && job.spec.ordering.as_ref().is_some_and(|own| own.key == order.key);
                 holds(alike, || format!("job {id} is under the wrong ordering key"))?;
-                let may_go = place == 0 && order.held.is_none();
-                let fine = match state {
-                    JobState::Blocked => !may_go || job.awaits_key() || job.awaits_parents() || job.awaits_event(),
-                    JobState::Available | JobState::Running | JobState::Retrying => may_go,
+                let may_run = position == 0 && order.held.is_none();
+                let is_valid = match state {
+                    JobState::Blocked => !may_run || job.awaits_key() || job.awaits_parents() || job.awaits_event(),
+                    JobState::Available | JobState::Running | JobState::Retrying => may_run,
                     _ => true,
                 };
-                holds(fine, || {
-                    format!("job {id} is {state:?} at position {place} of its ordering key")
+                holds(is_valid, || {
+                    format!("job {id} is {state:?} at position {position} of its ordering key")
                 })?;
             }
             if let Some((_, sequence)) = order.held {
                 held.entry(order.queue).or_default().insert(order.key.clone());
-                let may_stand =
+                let is_in_order =
                     |(own, job): (&u64, &JobRef)| *own > sequence || self.jobs[*job].spec.first_sequence() == *own;
-                holds(line.iter().all(may_stand), || {
+                holds(line.iter().all(is_in_order), || {
                     "a job is ahead of the dead job that holds its ordering key".to_owned()
                 })?;
             }

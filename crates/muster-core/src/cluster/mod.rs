@@ -66,19 +66,19 @@ impl Core {
     /// Records a membership that Raft committed at `index`. Every node calls this instead of `apply` for that entry.
     pub fn set_members(&mut self, index: LogIndex, members: &[Member]) -> Applied {
         self.begin_entry(index);
-        self.note_members(members, |state| state == NodeState::Member);
+        self.sync_members(members, |state| state == NodeState::Member);
         self.end_entry();
         self.applied(Vec::new(), Vec::new())
     }
 
     /// Sets the members of a new cluster that starts from this state. The join tokens and the pending membership change
     /// of the old cluster are discarded, but its node ids stay reserved.
-    pub(crate) fn found_members(&mut self, members: &[Member]) {
+    pub(crate) fn set_founding_members(&mut self, members: &[Member]) {
         self.drop_tokens(|_| true);
         if self.cluster.changes.current.is_some() {
             self.set_changes(|changes| changes.current = None);
         }
-        self.note_members(members, |state| state != NodeState::Removed);
+        self.sync_members(members, |state| state != NodeState::Removed);
         for member in members {
             self.change_node(member.node, |row| {
                 row.drained = false;
@@ -88,9 +88,9 @@ impl Core {
     }
 
     /// Records `members` as members, and marks every other node as removed if `leaves` returns true for its state.
-    fn note_members(&mut self, members: &[Member], leaves: impl Fn(NodeState) -> bool) {
+    fn sync_members(&mut self, members: &[Member], leaves: impl Fn(NodeState) -> bool) {
         for member in members {
-            self.enter(member);
+            self.upsert_member(member);
         }
         let left: Vec<NodeId> = {
             let gone = |node: &&NodeRow| leaves(node.state) && members.iter().all(|it| it.node != node.node);
@@ -106,7 +106,7 @@ impl Core {
         }
     }
 
-    fn enter(&mut self, member: &Member) {
+    fn upsert_member(&mut self, member: &Member) {
         let known = self.cluster.nodes.get(&member.node);
         let same = known.is_some_and(|row| {
             row.state == NodeState::Member

@@ -11,7 +11,7 @@ pub(crate) type FifoKey = (Timestamp, u64, JobRef);
 
 /// The maximum number of keys in a chunk, at 24 bytes each. It bounds how much an insertion or removal in the middle
 /// has to move.
-const PIECE: usize = 512;
+const CHUNK_LEN: usize = 512;
 
 /// A sorted queue that is optimised for jobs that are inserted and removed in order, but supports any order.
 ///
@@ -29,15 +29,15 @@ impl Fifo {
         usize::from(self.first.is_some()) + self.rest.as_ref().map_or(0, |rest| rest.len)
     }
 
-    pub(crate) fn insert(&mut self, place: FifoKey) {
+    pub(crate) fn insert(&mut self, key: FifoKey) {
         let Some(first) = &mut self.first else {
-            self.first = Some(place);
+            self.first = Some(key);
             return;
         };
-        let later = if place < *first {
-            std::mem::replace(first, place)
+        let later = if key < *first {
+            std::mem::replace(first, key)
         } else {
-            place
+            key
         };
         self.rest.get_or_insert_default().insert(later);
     }
@@ -47,17 +47,17 @@ impl Fifo {
     }
 
     /// Returns the number of keys that sort before `key`.
-    pub(crate) fn before(&self, place: FifoKey) -> u64 {
-        if self.first.is_none_or(|first| first >= place) {
+    pub(crate) fn before(&self, key: FifoKey) -> u64 {
+        if self.first.is_none_or(|first| first >= key) {
             return 0;
         }
-        1 + self.rest.as_ref().map_or(0, |rest| rest.before(place))
+        1 + self.rest.as_ref().map_or(0, |rest| rest.before(key))
     }
 
-    pub(crate) fn remove(&mut self, place: FifoKey) {
-        if self.first != Some(place) {
+    pub(crate) fn remove(&mut self, key: FifoKey) {
+        if self.first != Some(key) {
             if let Some(rest) = &mut self.rest {
-                rest.remove(place);
+                rest.remove(key);
             }
             return;
         }
@@ -80,83 +80,83 @@ impl Fifo {
 #[derive(Debug, Default)]
 struct Rest {
     /// The chunks before `last`, in order. None of them is empty.
-    pieces: VecDeque<VecDeque<FifoKey>>,
+    chunks: VecDeque<VecDeque<FifoKey>>,
     /// The final chunk, which in most queues contains all the keys.
     last: VecDeque<FifoKey>,
     len: usize,
 }
 
 impl Rest {
-    fn insert(&mut self, place: FifoKey) {
+    fn insert(&mut self, key: FifoKey) {
         self.len += 1;
-        let at = self.piece_for(place);
-        let Some(piece) = self.pieces.get_mut(at) else {
-            insert(&mut self.last, place);
-            if self.last.len() == PIECE {
-                let full = std::mem::replace(&mut self.last, VecDeque::with_capacity(PIECE));
-                self.pieces.push_back(full);
+        let at = self.chunk_for(key);
+        let Some(chunk) = self.chunks.get_mut(at) else {
+            insert(&mut self.last, key);
+            if self.last.len() == CHUNK_LEN {
+                let full = std::mem::replace(&mut self.last, VecDeque::with_capacity(CHUNK_LEN));
+                self.chunks.push_back(full);
             }
             return;
         };
-        insert(piece, place);
-        if piece.len() > PIECE {
-            let second = piece.split_off(PIECE / 2);
-            piece.shrink_to_fit();
-            self.pieces.insert(at + 1, second);
+        insert(chunk, key);
+        if chunk.len() > CHUNK_LEN {
+            let second = chunk.split_off(CHUNK_LEN / 2);
+            chunk.shrink_to_fit();
+            self.chunks.insert(at + 1, second);
         }
     }
 
     fn first(&self) -> Option<FifoKey> {
-        self.pieces.front().unwrap_or(&self.last).front().copied()
+        self.chunks.front().unwrap_or(&self.last).front().copied()
     }
 
     /// Returns the number of keys that sort before `key`.
-    fn before(&self, place: FifoKey) -> u64 {
-        let at = self.piece_for(place);
-        let earlier: usize = self.pieces.iter().take(at).map(VecDeque::len).sum();
-        let piece = self.pieces.get(at).unwrap_or(&self.last);
-        (earlier + piece.partition_point(|entry| *entry < place)) as u64
+    fn before(&self, key: FifoKey) -> u64 {
+        let at = self.chunk_for(key);
+        let earlier: usize = self.chunks.iter().take(at).map(VecDeque::len).sum();
+        let chunk = self.chunks.get(at).unwrap_or(&self.last);
+        (earlier + chunk.partition_point(|entry| *entry < key)) as u64
     }
 
-    fn remove(&mut self, place: FifoKey) {
-        let at = if self.first() == Some(place) {
+    fn remove(&mut self, key: FifoKey) {
+        let at = if self.first() == Some(key) {
             0
         } else {
-            self.piece_for(place)
+            self.chunk_for(key)
         };
-        let piece = self.pieces.get_mut(at).unwrap_or(&mut self.last);
-        let Ok(found) = piece.binary_search(&place) else { return };
-        piece.remove(found);
+        let chunk = self.chunks.get_mut(at).unwrap_or(&mut self.last);
+        let Ok(found) = chunk.binary_search(&key) else { return };
+        chunk.remove(found);
         self.len -= 1;
         // Release unused capacity. Keep a little, because most queues repeatedly drain and refill.
-        if piece.capacity() > PIECE / 8 && piece.len() < piece.capacity() / 4 {
-            piece.shrink_to(piece.capacity() / 2);
+        if chunk.capacity() > CHUNK_LEN / 8 && chunk.len() < chunk.capacity() / 4 {
+            chunk.shrink_to(chunk.capacity() / 2);
         }
-        if self.pieces.get(at).is_some_and(VecDeque::is_empty) {
-            self.pieces.remove(at);
+        if self.chunks.get(at).is_some_and(VecDeque::is_empty) {
+            self.chunks.remove(at);
         }
     }
 
     fn iter(&self) -> impl Iterator<Item = FifoKey> {
-        self.pieces.iter().flatten().chain(&self.last).copied()
+        self.chunks.iter().flatten().chain(&self.last).copied()
     }
 
     /// Returns the index of the chunk that contains or would contain `key`. The index of `last` is `chunks.len()`.
-    fn piece_for(&self, place: FifoKey) -> usize {
-        let ends_before = |piece: &VecDeque<FifoKey>| piece.back().is_some_and(|back| *back < place);
-        if self.pieces.back().is_none_or(ends_before) {
-            return self.pieces.len();
+    fn chunk_for(&self, key: FifoKey) -> usize {
+        let ends_before = |chunk: &VecDeque<FifoKey>| chunk.back().is_some_and(|back| *back < key);
+        if self.chunks.back().is_none_or(ends_before) {
+            return self.chunks.len();
         }
-        self.pieces.partition_point(ends_before)
+        self.chunks.partition_point(ends_before)
     }
 }
 
-fn insert(piece: &mut VecDeque<FifoKey>, place: FifoKey) {
-    let at = match piece.back() {
-        Some(back) if *back > place => piece.partition_point(|entry| *entry < place),
-        _ => piece.len(),
+fn insert(chunk: &mut VecDeque<FifoKey>, key: FifoKey) {
+    let at = match chunk.back() {
+        Some(back) if *back > key => chunk.partition_point(|entry| *entry < key),
+        _ => chunk.len(),
     };
-    piece.insert(at, place);
+    chunk.insert(at, key);
 }
 
 #[cfg(test)]
@@ -178,32 +178,32 @@ mod tests {
             let pick = (random >> 33) as usize;
             match pick % 5 {
                 0 | 1 => {
-                    let place = (step / 3, step, JobRef::from_raw(step as u32));
-                    fifo.insert(place);
-                    model.insert(place);
+                    let key = (step / 3, step, JobRef::from_raw(step as u32));
+                    fifo.insert(key);
+                    model.insert(key);
                 }
                 2 => {
-                    let place = (step / 4, step, JobRef::from_raw(step as u32));
-                    fifo.insert(place);
-                    model.insert(place);
+                    let key = (step / 4, step, JobRef::from_raw(step as u32));
+                    fifo.insert(key);
+                    model.insert(key);
                 }
                 3 if !model.is_empty() => {
-                    let place = *model.iter().nth(pick % model.len().min(50)).unwrap();
-                    fifo.remove(place);
-                    model.remove(&place);
+                    let key = *model.iter().nth(pick % model.len().min(50)).unwrap();
+                    fifo.remove(key);
+                    model.remove(&key);
                 }
                 _ => {
-                    if let Some(place) = model.pop_first() {
-                        fifo.remove(place);
+                    if let Some(key) = model.pop_first() {
+                        fifo.remove(key);
                     }
                 }
             }
             assert_eq!(fifo.first(), model.first().copied());
             assert_eq!(fifo.len(), model.len());
             if step % 64 == 0 {
-                let place = (step / 8, step / 2, JobRef::FIRST);
-                let before = model.range(..place).count() as u64;
-                assert_eq!(fifo.before(place), before);
+                let key = (step / 8, step / 2, JobRef::FIRST);
+                let before = model.range(..key).count() as u64;
+                assert_eq!(fifo.before(key), before);
                 assert!(fifo.iter().eq(model.iter().copied()));
             }
         }
@@ -211,43 +211,43 @@ mod tests {
 
     #[test]
     fn capacity_is_proportional_to_length() {
-        let pieces = |fifo: &Fifo| -> Vec<(usize, usize)> {
+        let chunks = |fifo: &Fifo| -> Vec<(usize, usize)> {
             let rest = fifo.rest.as_ref().unwrap();
-            let all = rest.pieces.iter().chain([&rest.last]);
-            all.map(|piece| (piece.len(), piece.capacity())).collect()
+            let all = rest.chunks.iter().chain([&rest.last]);
+            all.map(|chunk| (chunk.len(), chunk.capacity())).collect()
         };
         let mut fifo = Fifo::default();
-        let place = |i: u32| (0, i.into(), JobRef::from_raw(i));
+        let key = |i: u32| (0, i.into(), JobRef::from_raw(i));
         for i in (0..10_000).step_by(2).chain((1..10_000).step_by(2)) {
-            fifo.insert(place(i));
+            fifo.insert(key(i));
         }
-        let held = pieces(&fifo);
+        let held = chunks(&fifo);
         assert!(
-            held.len() <= 42 && held.iter().all(|(len, _)| *len <= PIECE),
+            held.len() <= 42 && held.iter().all(|(len, _)| *len <= CHUNK_LEN),
             "{held:?}"
         );
         for i in (0..10_000).filter(|i| i % 10 != 0) {
-            fifo.remove(place(i));
+            fifo.remove(key(i));
         }
-        let room: usize = pieces(&fifo).iter().map(|(_, room)| room).sum();
-        assert!(room < 4_000, "{room} for {}", fifo.len());
+        let capacity: usize = chunks(&fifo).iter().map(|(_, capacity)| capacity).sum();
+        assert!(capacity < 4_000, "{capacity} for {}", fifo.len());
     }
 
     #[test]
     fn removing_from_back_preserves_front() {
         let mut fifo = Fifo::default();
-        let place = |i: u32| (5, i.into(), JobRef::from_raw(i));
+        let key = |i: u32| (5, i.into(), JobRef::from_raw(i));
         for i in 0..1000_u32 {
-            fifo.insert(place(i));
+            fifo.insert(key(i));
         }
         for i in (1..1000).rev() {
-            fifo.remove(place(i));
+            fifo.remove(key(i));
         }
         assert_eq!(fifo.len(), 1);
         assert_eq!(fifo.iter().count(), 1);
-        fifo.insert(place(3));
-        assert_eq!(fifo.first(), Some(place(0)));
-        fifo.remove(place(0));
-        assert_eq!(fifo.first(), Some(place(3)));
+        fifo.insert(key(3));
+        assert_eq!(fifo.first(), Some(key(0)));
+        fifo.remove(key(0));
+        assert_eq!(fifo.first(), Some(key(3)));
     }
 }

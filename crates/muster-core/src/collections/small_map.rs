@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn behaves_like_btree_map() {
-        let (mut few, mut model) = (SmallMap::default(), BTreeMap::new());
+        let (mut map, mut model) = (SmallMap::default(), BTreeMap::new());
         let mut random = 1_u64;
         for step in 0..20_000_u64 {
             random = random
@@ -128,22 +128,22 @@ mod tests {
             let key = (random >> 33) % 5;
             // The map usually has fewer than two entries, and occasionally has all five.
             if random >> 62 == 0 || step % 500 < 20 {
-                few.insert(key, step);
+                map.insert(key, step);
                 model.insert(key, step);
             } else {
-                few.remove(&key);
+                map.remove(&key);
                 model.remove(&key);
             }
-            assert_eq!((few.len(), few.is_empty()), (model.len(), model.is_empty()));
-            assert_eq!((few.get(&key), few.first()), (model.get(&key), model.first_key_value()));
-            assert!(few.iter().eq(&model) && few.iter().rev().eq(model.iter().rev()));
-            assert!(few.keys().eq(model.keys()) && few.values().eq(model.values()));
+            assert_eq!((map.len(), map.is_empty()), (model.len(), model.is_empty()));
+            assert_eq!((map.get(&key), map.first()), (model.get(&key), model.first_key_value()));
+            assert!(map.iter().eq(&model) && map.iter().rev().eq(model.iter().rev()));
+            assert!(map.keys().eq(model.keys()) && map.values().eq(model.values()));
             for range in [
                 (Excluded(key), Unbounded),
                 (Included(1), Excluded(1 + key)),
                 (Unbounded, Included(key)),
             ] {
-                assert!(few.range(range).eq(model.range(range)));
+                assert!(map.range(range).eq(model.range(range)));
             }
         }
     }

@@ -11,12 +11,12 @@ use hashbrown::HashTable;
 
 use crate::protocol::hash::FixedState;
 
-const PARTS: usize = 256;
+const SHARDS: usize = 256;
 
 /// A sharded hash table that can be searched by key or by hash alone.
 #[derive(Debug)]
 pub(crate) struct Table<K, V> {
-    parts: Vec<HashTable<Slot<K, V>>>,
+    shards: Vec<HashTable<Slot<K, V>>>,
 }
 
 #[derive(Debug)]
@@ -37,52 +37,54 @@ fn spread(tag: u32) -> u64 {
 /// The shards' shares of the entries increase steadily, and the last shard gets twice as many as the first, so that the
 /// shards resize at different times. For `u` from 0 to 1, the shard is at `log2(1 + u)`, approximated as
 /// `u × (4 − u) ÷ 3`.
-fn part_and_tag(hash: u64) -> (usize, u32) {
+fn shard_and_tag(hash: u64) -> (usize, u32) {
     let u = hash >> 48;
-    let part = u * ((4 << 16) - u) * PARTS as u64 / (3 << 32);
-    (part as usize, hash as u32)
+    let shard = u * ((4 << 16) - u) * SHARDS as u64 / (3 << 32);
+    (shard as usize, hash as u32)
 }
 
 impl<K, V> Default for Table<K, V> {
     fn default() -> Self {
         Self {
-            parts: (0..PARTS).map(|_| HashTable::new()).collect(),
+            shards: (0..SHARDS).map(|_| HashTable::new()).collect(),
         }
     }
 }
 
 impl<K, V> Table<K, V> {
     /// Returns the value with this hash for which `matches` returns true. `matches` is rarely called for other entries.
-    pub(crate) fn find(&self, hash: u64, is: impl Fn(&K, &V) -> bool) -> Option<&V> {
-        let (part, tag) = part_and_tag(hash);
-        let slot = self.parts[part].find(spread(tag), |slot| slot.tag == tag && is(&slot.key, &slot.value))?;
+    pub(crate) fn find(&self, hash: u64, matches: impl Fn(&K, &V) -> bool) -> Option<&V> {
+        let (shard, tag) = shard_and_tag(hash);
+        let slot = self.shards[shard].find(spread(tag), |slot| slot.tag == tag && matches(&slot.key, &slot.value))?;
         Some(&slot.value)
     }
 
-    pub(crate) fn find_mut(&mut self, hash: u64, is: impl Fn(&K, &V) -> bool) -> Option<&mut V> {
-        let (part, tag) = part_and_tag(hash);
-        let slot = self.parts[part].find_mut(spread(tag), |slot| slot.tag == tag && is(&slot.key, &slot.value))?;
+    pub(crate) fn find_mut(&mut self, hash: u64, matches: impl Fn(&K, &V) -> bool) -> Option<&mut V> {
+        let (shard, tag) = shard_and_tag(hash);
+        let slot =
+            self.shards[shard].find_mut(spread(tag), |slot| slot.tag == tag && matches(&slot.key, &slot.value))?;
         Some(&mut slot.value)
     }
 
     /// Adds an entry, which must not be in the table already.
     pub(crate) fn add(&mut self, hash: u64, key: K, value: V) {
-        let (part, tag) = part_and_tag(hash);
-        self.parts[part].insert_unique(spread(tag), Slot { tag, key, value }, |slot| spread(slot.tag));
+        let (shard, tag) = shard_and_tag(hash);
+        self.shards[shard].insert_unique(spread(tag), Slot { tag, key, value }, |slot| spread(slot.tag));
     }
 
-    pub(crate) fn take(&mut self, hash: u64, is: impl Fn(&K, &V) -> bool) -> Option<V> {
-        let (part, tag) = part_and_tag(hash);
-        let slot = self.parts[part].find_entry(spread(tag), |slot| slot.tag == tag && is(&slot.key, &slot.value));
+    pub(crate) fn take(&mut self, hash: u64, matches: impl Fn(&K, &V) -> bool) -> Option<V> {
+        let (shard, tag) = shard_and_tag(hash);
+        let slot =
+            self.shards[shard].find_entry(spread(tag), |slot| slot.tag == tag && matches(&slot.key, &slot.value));
         Some(slot.ok()?.remove().0.value)
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.parts.iter().map(HashTable::len).sum()
+        self.shards.iter().map(HashTable::len).sum()
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
-        self.parts.iter().flatten().map(|slot| &slot.key)
+        self.shards.iter().flatten().map(|slot| &slot.key)
     }
 }
 
@@ -131,12 +133,12 @@ mod tests {
 
     #[test]
     fn last_shard_is_twice_as_large_as_first() {
-        let mut sizes = [0_u32; PARTS];
+        let mut sizes = [0_u32; SHARDS];
         for u in 0..1_u64 << 16 {
-            sizes[part_and_tag(u << 48).0] += 1;
+            sizes[shard_and_tag(u << 48).0] += 1;
         }
         assert!(
-            (185..=195).contains(&sizes[0]) && (375..=390).contains(&sizes[PARTS - 1]),
+            (185..=195).contains(&sizes[0]) && (375..=390).contains(&sizes[SHARDS - 1]),
             "{sizes:?}"
         );
         assert!(sizes.windows(2).all(|pair| pair[0] <= pair[1] + 1));

@@ -55,7 +55,7 @@ impl Redrive {
         if self.replay {
             original.replayed(self.id)
         } else {
-            original.revived()
+            original.redriven()
         }
     }
 }

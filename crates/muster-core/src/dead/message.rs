@@ -4,9 +4,9 @@
 //! affects replicated state.
 
 /// Prefix of a message that a client encrypted. It is followed by the key id, `;` and base64 data.
-const ENCRYPTED: &str = "encrypted;key=";
+const ENCRYPTED_PREFIX: &str = "encrypted;key=";
 /// The number of leading base64 characters that hold a digest of the plaintext. The digest does not depend on the key.
-const DIGEST: usize = 16;
+const DIGEST_LEN: usize = 16;
 
 /// Placeholders for quoted text, for a path or URL, and for a number or id.
 const QUOTED: &str = "\"…\"";
@@ -16,10 +16,13 @@ const NUMBER: char = '#';
 /// Normalises a message by replacing the parts that vary between jobs: numbers, ids, hexadecimal strings, quoted text,
 /// paths and addresses.
 pub fn common_message(message: &str) -> String {
-    if let Some((_, content)) = message.strip_prefix(ENCRYPTED).and_then(|rest| rest.split_once(';')) {
-        return format!("encrypted {}", content.get(..DIGEST).unwrap_or(content));
+    if let Some((_, content)) = message
+        .strip_prefix(ENCRYPTED_PREFIX)
+        .and_then(|rest| rest.split_once(';'))
+    {
+        return format!("encrypted {}", content.get(..DIGEST_LEN).unwrap_or(content));
     }
-    let mut common = Common(String::with_capacity(message.len()));
+    let mut common = Normaliser(String::with_capacity(message.len()));
     let mut rest = message;
     while let Some(first) = rest.chars().next() {
         let taken = if let Some(length) = quoted(rest) {
@@ -63,9 +66,9 @@ fn word(text: &str) -> &str {
     if bare.is_empty() { word } else { bare }
 }
 
-struct Common(String);
+struct Normaliser(String);
 
-impl Common {
+impl Normaliser {
     fn other(&mut self, char: char) {
         if !char.is_ascii_whitespace() {
             self.0.push(char);
@@ -82,9 +85,9 @@ impl Common {
         } else {
             for piece in word.split_inclusive(|char: char| !char.is_ascii_alphanumeric()) {
                 let end = piece.find(|char: char| !char.is_ascii_alphanumeric());
-                let (piece, behind) = piece.split_at(end.unwrap_or(piece.len()));
+                let (piece, separator) = piece.split_at(end.unwrap_or(piece.len()));
                 self.piece(piece);
-                self.0.push_str(behind);
+                self.0.push_str(separator);
             }
         }
     }
@@ -114,13 +117,13 @@ impl Common {
     /// Appends a number placeholder. Consecutive numbers collapse into one, so that neither the length of a list nor
     /// the format of a time affects the result.
     fn number(&mut self) {
-        let joints = [", ", ",", ".", ":", "-", ""];
-        let joint = joints.iter().find(|joint| {
-            let before = self.0.strip_suffix(**joint);
+        let separators = [", ", ",", ".", ":", "-", ""];
+        let separator = separators.iter().find(|separator| {
+            let before = self.0.strip_suffix(**separator);
             before.is_some_and(|before| before.ends_with(NUMBER))
         });
-        match joint {
-            Some(joint) => self.0.truncate(self.0.len() - joint.len()),
+        match separator {
+            Some(separator) => self.0.truncate(self.0.len() - separator.len()),
             None => self.0.push(NUMBER),
         }
     }
@@ -134,12 +137,12 @@ fn is_path(word: &str) -> bool {
 
 /// Returns whether `word` is an email address, or hexadecimal digits and hyphens as in a UUID.
 fn is_id(word: &str) -> bool {
-    let mailbox = word
+    let is_email = word
         .split_once('@')
         .is_some_and(|(name, host)| !name.is_empty() && host.contains('.'));
     let has_digit = word.bytes().any(|byte| byte.is_ascii_digit());
     let uuid = word.len() >= 8 && word.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit());
-    mailbox || (uuid && has_digit)
+    is_email || (uuid && has_digit)
 }
 
 /// Returns whether `piece` consists of at least six hexadecimal digits, or of hexadecimal digits after `0x`.
@@ -188,7 +191,7 @@ mod tests {
             "2;AAAABBBBCCCCDDDDabcd",
             "1;AAAABBBBCCCCEEEExyz",
         ]
-        .map(|rest| common_message(&format!("{ENCRYPTED}{rest}")));
+        .map(|rest| common_message(&format!("{ENCRYPTED_PREFIX}{rest}")));
         assert_eq!(a, b);
         assert_ne!(a, c);
     }

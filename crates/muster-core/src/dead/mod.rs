@@ -36,7 +36,7 @@ const GROUPS_MAX: usize = 1_000;
 const DAY: Timestamp = 24 * 3_600_000;
 /// Version of the grouping rules, used as the hash seed. Different rules produce different groups, so a change requires
 /// a new feature level.
-const RULES: u64 = 1;
+const GROUPING_VERSION: u64 = 1;
 
 /// The replicated state for dead jobs.
 #[derive(Debug, Default)]
@@ -51,7 +51,7 @@ fn group_of(kind: &str, error: &JobError) -> GroupId {
     let parts = [kind, &error.class, &common_message(&error.message)];
     let hash = parts
         .iter()
-        .fold(RULES, |seed, part| xxh3_64_with_seed(part.as_bytes(), seed));
+        .fold(GROUPING_VERSION, |seed, part| xxh3_64_with_seed(part.as_bytes(), seed));
     hash.max(OTHER_GROUP + 1)
 }
 
@@ -65,9 +65,9 @@ impl Core {
         match known.binary_search(&group) {
             Ok(_) => group,
             Err(_) if known.len() >= GROUPS_MAX => OTHER_GROUP,
-            Err(place) => {
+            Err(position) => {
                 let mut groups = known.to_vec();
-                groups.insert(place, group);
+                groups.insert(position, group);
                 self.dead.groups.insert(DeadGroupsRow { tenant, day, groups });
                 group
             }
@@ -75,7 +75,7 @@ impl Core {
     }
 
     /// Notifies the history of the jobs that were redriven in this entry.
-    pub(crate) fn note_revived(&mut self) {
+    pub(crate) fn flush_redriven(&mut self) {
         let mut revived = std::mem::take(&mut self.entry.revived);
         if !revived.is_empty() {
             revived.sort_unstable_by_key(|revived| revived.job);
@@ -84,7 +84,7 @@ impl Core {
     }
 
     /// Records that the finished job `job` was redriven as the new job `by`.
-    pub(crate) fn revive(&mut self, job: JobId, by: JobId) {
+    pub(crate) fn record_redriven(&mut self, job: JobId, by: JobId) {
         self.entry.revived.push(Revived { job, by });
     }
 
@@ -123,7 +123,7 @@ mod tests {
     use crate::protocol::reply::{Event, Reply};
     use crate::testing::*;
 
-    fn died(bed: &mut Harness, id: u128, message: &str) -> GroupId {
+    fn fail_permanently(bed: &mut Harness, id: u128, message: &str) -> GroupId {
         bed.enqueue(job(id));
         let error = JobError {
             class: "Refused".into(),
@@ -145,9 +145,9 @@ mod tests {
     fn jobs_with_same_error_share_group() {
         let mut bed = Harness::new();
         bed.open(1, 9);
-        let first = died(&mut bed, 1, "order 17 is unknown");
-        assert_eq!(died(&mut bed, 2, "order 4711 is unknown"), first);
-        assert_ne!(died(&mut bed, 3, "order 4711 is closed"), first);
+        let first = fail_permanently(&mut bed, 1, "order 17 is unknown");
+        assert_eq!(fail_permanently(&mut bed, 2, "order 4711 is unknown"), first);
+        assert_ne!(fail_permanently(&mut bed, 3, "order 4711 is closed"), first);
         assert!(first > OTHER_GROUP);
         bed.enqueue(job(4));
         bed.end(4, succeeded());
@@ -159,15 +159,15 @@ mod tests {
         let mut bed = Harness::new();
         bed.open(1, 9);
         let tenant = crate::protocol::ids::TenantId(1);
-        let first = died(&mut bed, 1, "a");
+        let first = fail_permanently(&mut bed, 1, "a");
         let day = bed.now / DAY;
         let mut groups: Vec<GroupId> = (2..=GROUPS_MAX as u64).chain([first]).collect();
         groups.sort_unstable();
         bed.core.dead.groups.insert(DeadGroupsRow { tenant, day, groups });
-        assert_eq!(died(&mut bed, 2, "a"), first);
-        assert_eq!(died(&mut bed, 3, "b"), OTHER_GROUP);
+        assert_eq!(fail_permanently(&mut bed, 2, "a"), first);
+        assert_eq!(fail_permanently(&mut bed, 3, "b"), OTHER_GROUP);
         bed.now += DAY;
-        assert!(died(&mut bed, 4, "b") > OTHER_GROUP);
+        assert!(fail_permanently(&mut bed, 4, "b") > OTHER_GROUP);
         assert_eq!(bed.core.dead.groups.get(&tenant).unwrap().groups.len(), 1);
     }
 
@@ -175,7 +175,7 @@ mod tests {
     fn history_is_notified_of_redrive_once() {
         let mut bed = Harness::new();
         bed.open(1, 9);
-        died(&mut bed, 1, "a");
+        fail_permanently(&mut bed, 1, "a");
         let spec = JobSpec {
             origin: Origin::Redrive,
             ..job(2)
@@ -186,7 +186,7 @@ mod tests {
             by: 0,
         };
         assert!(matches!(bed.one(redrive.clone()), Reply::Enqueued(_)));
-        let told = |bed: &Harness| {
+        let history_removals = |bed: &Harness| {
             let removals = bed.events.iter().filter_map(|event| match event {
                 Event::HistoryRemoved(removal) => Some(removal.jobs.clone()),
                 _ => None,
@@ -194,8 +194,8 @@ mod tests {
             removals.collect::<Vec<_>>()
         };
         let (job, by) = (JobId(1), JobId(2));
-        assert_eq!(told(&bed), [Removed::Revived(vec![Revived { job, by }])]);
+        assert_eq!(history_removals(&bed), [Removed::Revived(vec![Revived { job, by }])]);
         bed.one(redrive);
-        assert_eq!(told(&bed), [], "a repeat revives nothing");
+        assert_eq!(history_removals(&bed), [], "a repeat revives nothing");
     }
 }

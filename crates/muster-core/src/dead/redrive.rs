@@ -14,10 +14,10 @@ use crate::storage::stored_text::worded;
 use crate::tenants::gcra;
 
 /// The maximum number of redrives in progress per tenant.
-const OWN_MAX: usize = 16;
+const TENANT_REDRIVES_MAX: usize = 16;
 /// The maximum number of redrives in progress in the cluster, and also the number of finished redrives that are
 /// retained.
-const ALL_MAX: usize = 1_000;
+const CLUSTER_REDRIVES_MAX: usize = 1_000;
 
 impl Core {
     /// Returns the bulk redrives that are in progress or finished recently.
@@ -72,17 +72,17 @@ impl Core {
         if let Some(rate) = &what.rate {
             rate.check()?;
         }
-        let (ended, under_way): (Vec<_>, Vec<_>) = self.redrives().partition(|row| row.ended_at != 0);
-        let own = under_way.iter().filter(|row| row.tenant == tenant).count();
-        if own >= OWN_MAX || under_way.len() >= ALL_MAX {
+        let (ended, in_progress): (Vec<_>, Vec<_>) = self.redrives().partition(|row| row.ended_at != 0);
+        let own = in_progress.iter().filter(|row| row.tenant == tenant).count();
+        if own >= TENANT_REDRIVES_MAX || in_progress.len() >= CLUSTER_REDRIVES_MAX {
             let allowed = worded!(
                 self,
-                "{OWN_MAX} of a tenant and {ALL_MAX} in all; stop one, or wait for its end",
-                "at most {OWN_MAX} per tenant and {ALL_MAX} per cluster; stop a redrive or wait for one to finish"
+                "{TENANT_REDRIVES_MAX} of a tenant and {CLUSTER_REDRIVES_MAX} in all; stop one, or wait for its end",
+                "at most {TENANT_REDRIVES_MAX} per tenant and {CLUSTER_REDRIVES_MAX} per cluster; stop a redrive or wait for one to finish"
             );
             return Err(out_of_range("redrives", own + 1, &allowed));
         }
-        if ended.len() >= ALL_MAX
+        if ended.len() >= CLUSTER_REDRIVES_MAX
             && let Some(oldest) = ended.iter().min_by_key(|row| (row.ended_at, row.what.id))
         {
             let oldest = oldest.what.id;
@@ -142,8 +142,8 @@ impl Core {
     }
 
     fn advance(&mut self, advance: &RedriveStep) -> Result<(), Refusal> {
-        let stands = |row: &RedriveRow| row.ended_at == 0 && row.seen == advance.from;
-        if !self.dead.redrives.get(&advance.id).is_some_and(stands) {
+        let current = |row: &RedriveRow| row.ended_at == 0 && row.seen == advance.from;
+        if !self.dead.redrives.get(&advance.id).is_some_and(current) {
             return Err(out_of_range(
                 "from",
                 advance.from.ended_index,
@@ -174,16 +174,16 @@ impl Core {
         if by == 0 {
             return Ok(());
         }
-        let under_way = |row: &&RedriveRow| row.tenant == tenant && row.ended_at == 0;
-        let Some(row) = self.dead.redrives.get(&by).filter(under_way) else {
+        let in_progress = |row: &&RedriveRow| row.tenant == tenant && row.ended_at == 0;
+        let Some(row) = self.dead.redrives.get(&by).filter(in_progress) else {
             return Err(out_of_range(
                 "redrive",
                 format!("{by:016x}"),
                 &worded!(self, "one that is under way", "a redrive that is in progress"),
             ));
         };
-        let place = spec.batch().filter(|_| row.what.jobs.batch.is_some());
-        let mut batches = place.into_iter().flat_map(BatchJob::batches);
+        let membership = spec.batch().filter(|_| row.what.jobs.batch.is_some());
+        let mut batches = membership.into_iter().flat_map(BatchJob::batches);
         match batches.find(|id| self.batch(tenant, *id).is_some_and(|batch| batch.cancelled)) {
             Some(cancelled) => Err(Refusal::BatchCancelled(cancelled)),
             None => Ok(()),
@@ -206,7 +206,7 @@ mod tests {
     use crate::tenants::limit::RateLimit;
     use crate::testing::*;
 
-    fn begun(bed: &mut Harness, rate: Option<RateLimit>, limit: u64) -> Reply {
+    fn start_redrive(bed: &mut Harness, rate: Option<RateLimit>, limit: u64) -> Reply {
         let redrive = Redrive {
             id: 7,
             tenant: "default".into(),
@@ -223,7 +223,7 @@ mod tests {
         bed.core.redrives().next().unwrap().clone()
     }
 
-    fn revive(bed: &mut Harness, from: u128, id: u128) -> Reply {
+    fn redrive_job(bed: &mut Harness, from: u128, id: u128) -> Reply {
         bed.one(Command::Redrive {
             from: JobId(from),
             spec: Box::new(job(id)),
@@ -239,13 +239,16 @@ mod tests {
             period: 1_000,
             burst: 4,
         };
-        assert_eq!(begun(&mut bed, Some(rate), 6), Reply::Done);
-        assert_eq!(begun(&mut bed, Some(rate), 6), Reply::Done, "a repeat");
-        assert!(matches!(begun(&mut bed, None, 0), Reply::Refused(_)), "another one");
+        assert_eq!(start_redrive(&mut bed, Some(rate), 6), Reply::Done);
+        assert_eq!(start_redrive(&mut bed, Some(rate), 6), Reply::Done, "a repeat");
+        assert!(
+            matches!(start_redrive(&mut bed, None, 0), Reply::Refused(_)),
+            "another one"
+        );
         assert_eq!(row(&bed).allowance(bed.now, 100), 4);
         bed.open(1, 9);
         for (from, id) in [(1, 2), (3, 4), (3, 4)] {
-            assert!(matches!(revive(&mut bed, from, id), Reply::Enqueued(_)));
+            assert!(matches!(redrive_job(&mut bed, from, id), Reply::Enqueued(_)));
         }
         let from = row(&bed).seen;
         let seen = |ended_index| {
@@ -269,20 +272,23 @@ mod tests {
             matches!(bed.one(next(&advance)), Reply::Refused(_)),
             "another leader did it"
         );
-        let stands = row(&bed);
-        assert_eq!((stands.revived, stands.left, stands.allowance(bed.now, 100)), (2, 1, 1));
-        assert_eq!(stands.allowance(bed.now + 10_000, 100), 4);
-        assert_eq!(stands.allowance(bed.now + 10_000, 3), 3);
-        (advance.from, advance.to) = (stands.seen, None);
+        let current = row(&bed);
+        assert_eq!(
+            (current.revived, current.left, current.allowance(bed.now, 100)),
+            (2, 1, 1)
+        );
+        assert_eq!(current.allowance(bed.now + 10_000, 100), 4);
+        assert_eq!(current.allowance(bed.now + 10_000, 3), 3);
+        (advance.from, advance.to) = (current.seen, None);
         assert_eq!(bed.one(next(&advance)), Reply::Done);
         assert_ne!(row(&bed).ended_at, 0);
-        assert!(matches!(revive(&mut bed, 5, 6), Reply::Refused(_)), "it has ended");
+        assert!(matches!(redrive_job(&mut bed, 5, 6), Reply::Refused(_)), "it has ended");
     }
 
     #[test]
     fn stopped_redrive_rejects_further_jobs() {
         let mut bed = Harness::new();
-        begun(&mut bed, None, 0);
+        start_redrive(&mut bed, None, 0);
         let stop = |tenant: &str| DeadCommand::StopRedrive {
             tenant: tenant.into(),
             id: 7,
@@ -291,6 +297,6 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(bed.one(stop("default").into()), Reply::Done);
         }
-        assert!(row(&bed).stopped && matches!(revive(&mut bed, 1, 2), Reply::Refused(_)));
+        assert!(row(&bed).stopped && matches!(redrive_job(&mut bed, 1, 2), Reply::Refused(_)));
     }
 }

@@ -16,7 +16,7 @@ impl JobSpec {
             self.origin,
             Origin::Replay | Origin::Parent | Origin::Redrive | Origin::Cancel
         );
-        is_derived && self.pair(REPLAY_KEY).is_some()
+        is_derived && self.metadata_value(REPLAY_KEY).is_some()
     }
 }
 
@@ -38,7 +38,7 @@ impl Core {
     pub(crate) fn inherit_replay_mark(&self, from: &JobSpec, job: &mut JobSpec) {
         if self.treats_as_replay(from) {
             job.add_metadata(
-                from.pair(REPLAY_KEY)
+                from.metadata_value(REPLAY_KEY)
                     .map(|original| (REPLAY_KEY.into(), original.into())),
             );
         }

@@ -63,7 +63,7 @@ fn enqueue(bed: &mut Harness, spec: JobSpec) -> Result<u128, u128> {
 fn marks(bed: &Harness) -> Vec<bool> {
     let original = JobId(ORIGINAL).to_string();
     (bed.made().iter())
-        .map(|spec| spec.pair(REPLAY_KEY) == Some(&original))
+        .map(|spec| spec.metadata_value(REPLAY_KEY) == Some(&original))
         .collect()
 }
 
@@ -73,7 +73,7 @@ fn replay_records_original_and_is_rejected_while_key_is_held() {
     let original = waiting_replay(&mut bed, keyed(ORIGINAL, OnConflict::Replace));
     let spec = bed.row(REPLAY).spec;
     assert_eq!(
-        (spec.origin, spec.pair(REPLAY_KEY)),
+        (spec.origin, spec.metadata_value(REPLAY_KEY)),
         (Origin::Replay, Some(&*JobId(ORIGINAL).to_string()))
     );
     let is_rejected = |bed: &mut Harness| {

@@ -43,7 +43,7 @@ impl Core {
     }
 
     /// Fills in the options that a job leaves unspecified from the defaults of its kind and queue. Idempotent.
-    pub(crate) fn fill_in(&self, spec: &mut JobSpec) {
+    pub(crate) fn apply_defaults(&self, spec: &mut JobSpec) {
         if self.defaults.len() == 0 {
             return;
         }
@@ -54,8 +54,8 @@ impl Core {
         let of_queue = self.defaults(tenant, LimitLevel::Queue, &spec.queue);
         match (of_kind, of_queue) {
             (None, None) => {}
-            (Some(own), None) | (None, Some(own)) => own.give(spec),
-            (Some(kind), Some(queue)) => kind.clone().or(queue.clone()).give(spec),
+            (Some(own), None) | (None, Some(own)) => own.apply_to(spec),
+            (Some(kind), Some(queue)) => kind.clone().or(queue.clone()).apply_to(spec),
         }
     }
 }

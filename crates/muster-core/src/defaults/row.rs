@@ -104,7 +104,7 @@ impl OptionSet {
 impl JobSpec {
     /// Records which options the caller specified explicitly. Only options with the built-in value are recorded,
     /// because any other value must be explicit.
-    pub fn name_options(&mut self, given: OptionSet) {
+    pub fn mark_explicit_options(&mut self, given: OptionSet) {
         let named = OptionSet(OptionSet::built_in(self).0 & given.0);
         if named != OptionSet::NONE {
             self.extras.get_or_insert_default().named = named;
@@ -113,7 +113,7 @@ impl JobSpec {
 
     /// Returns the options that the job leaves unspecified, and that therefore come from the defaults of its kind and
     /// queue.
-    pub fn open_options(&self) -> OptionSet {
+    pub fn unspecified_options(&self) -> OptionSet {
         let named = self.extras.as_ref().map_or(OptionSet::NONE, |extras| extras.named);
         OptionSet(OptionSet::built_in(self).0 & !named.0)
     }
@@ -153,13 +153,13 @@ pub struct JobDefaults {
 
 impl JobDefaults {
     /// Applies these defaults to the options that `spec` leaves unspecified.
-    pub(super) fn give(&self, spec: &mut JobSpec) {
+    pub(super) fn apply_to(&self, spec: &mut JobSpec) {
         fn put<T: Clone>(is_open: bool, default: Option<&T>, option: &mut T) {
             if let Some(default) = default.filter(|_| is_open) {
                 option.clone_from(default);
             }
         }
-        let open = spec.open_options();
+        let open = spec.unspecified_options();
         let is_open = |option| open.has(option);
         let mut options = (*spec.options).clone();
         put(

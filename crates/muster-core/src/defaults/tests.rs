@@ -15,14 +15,14 @@ fn set(level: LimitLevel, name: &str, set: JobDefaults, clear: OptionSet) -> Com
 }
 
 /// Sets the defaults of queue `q` or kind `mail`.
-fn give(bed: &mut Harness, level: LimitLevel, defaults: &JobDefaults) {
+fn store_defaults(bed: &mut Harness, level: LimitLevel, defaults: &JobDefaults) {
     let name = if level == LimitLevel::Kind { "mail" } else { "q" };
     let reply = bed.one(set(level, name, defaults.clone(), OptionSet::NONE));
     assert!(matches!(reply, Reply::DefaultsSet(_)), "{reply:?}");
 }
 
 /// Returns a job that specifies no options.
-fn silent(id: u128) -> JobSpec {
+fn job_without_options(id: u128) -> JobSpec {
     JobSpec {
         options: JobOptions::default().into(),
         ..job(id)
@@ -44,15 +44,15 @@ fn heartbeat_timeout_and_deadline_come_from_defaults() {
         deadline: Some(60_000),
         ..JobDefaults::default()
     };
-    give(&mut bed, LimitLevel::Kind, &defaults);
-    let mut spec = silent(1);
+    store_defaults(&mut bed, LimitLevel::Kind, &defaults);
+    let mut spec = job_without_options(1);
     spec.extras.get_or_insert_default().deadline = 9_000;
     bed.enqueue(spec);
     let spec = bed.row(1).spec;
     assert_eq!((spec.heartbeat_timeout(), spec.deadline()), (5_000, 9_000));
     let late = JobSpec {
         start: Start::After(60_000),
-        ..silent(2)
+        ..job_without_options(2)
     };
     let late = bed.one(Command::Enqueue(late.into()));
     assert!(
@@ -77,9 +77,9 @@ fn job_overrides_kind_and_kind_overrides_queue() {
         required_labels: labels(&[("zone", "2")]),
         ..JobDefaults::default()
     };
-    give(&mut bed, LimitLevel::Queue, &of_queue);
-    give(&mut bed, LimitLevel::Kind, &of_kind);
-    bed.enqueue(silent(1));
+    store_defaults(&mut bed, LimitLevel::Queue, &of_queue);
+    store_defaults(&mut bed, LimitLevel::Kind, &of_kind);
+    bed.enqueue(job_without_options(1));
     let row = bed.row(1);
     let options = &row.spec.options;
     assert_eq!((options.max_attempts, options.max_crashes, options.slots), (5, 2, 1));
@@ -89,11 +89,11 @@ fn job_overrides_kind_and_kind_overrides_queue() {
     );
     assert_eq!(options.required_labels, labels(&[("gpu", "a100"), ("zone", "2")]));
     // An explicit option takes precedence, even if its value equals the built-in one.
-    let mut says = silent(2);
-    says.options.max_crashes = 9;
-    says.options.required_labels = labels(&[("gpu", "h100")]);
-    says.name_options(OptionSet::MAX_ATTEMPTS.with(OptionSet::PRIORITY, true));
-    bed.enqueue(says);
+    let mut explicit = job_without_options(2);
+    explicit.options.max_crashes = 9;
+    explicit.options.required_labels = labels(&[("gpu", "h100")]);
+    explicit.mark_explicit_options(OptionSet::MAX_ATTEMPTS.with(OptionSet::PRIORITY, true));
+    bed.enqueue(explicit);
     let row = bed.row(2);
     let options = &row.spec.options;
     assert_eq!((options.max_attempts, options.max_crashes), (20, 9));
@@ -112,13 +112,13 @@ fn duplicate_is_recognised_after_defaults_change() {
         max_attempts: Some(count),
         ..JobDefaults::default()
     };
-    give(&mut bed, LimitLevel::Kind, &attempts(5));
+    store_defaults(&mut bed, LimitLevel::Kind, &attempts(5));
     let call = JobSpec {
         idempotency_key: Some("order-17".into()),
-        ..silent(1)
+        ..job_without_options(1)
     };
     bed.enqueue(call.clone());
-    give(&mut bed, LimitLevel::Kind, &attempts(6));
+    store_defaults(&mut bed, LimitLevel::Kind, &attempts(6));
     for repeat in [call.clone(), JobSpec { id: JobId(2), ..call }] {
         let reply = bed.one(Command::Enqueue(Box::new(repeat)));
         assert!(matches!(
@@ -141,7 +141,7 @@ fn unique_job_inherits_policy_of_its_kind() {
         on_conflict: Some(OnConflict::ReturnExisting),
         ..JobDefaults::default()
     };
-    give(&mut bed, LimitLevel::Kind, &defaults);
+    store_defaults(&mut bed, LimitLevel::Kind, &defaults);
     let call = |id| unique(id, "k", Until::Finished, OnConflict::Reject);
     bed.enqueue(call(1));
     assert_eq!(bed.row(1).spec.unique().map(|own| own.until), Some(Until::Started));
@@ -154,7 +154,7 @@ fn unique_job_inherits_policy_of_its_kind() {
         assert!(jobs[0].as_ref().is_ok_and(|job| job.job == JobId(1) && job.existed));
     }
     let mut strict = call(4);
-    strict.name_options(OptionSet::ON_CONFLICT);
+    strict.mark_explicit_options(OptionSet::ON_CONFLICT);
     let refused = bed.one(Command::Enqueue(Box::new(strict)));
     assert!(
         matches!(refused, Reply::Refused(Refusal::UniqueConflict { .. })),
@@ -166,15 +166,15 @@ fn unique_job_inherits_policy_of_its_kind() {
 fn defaults_apply_to_on_cancel_job_but_not_redrive() {
     let mut bed = Harness::new();
     bed.open(1, 1);
-    bed.enqueue(silent(1));
+    bed.enqueue(job_without_options(1));
     bed.end(1, failed(false, 0));
     let dead = bed.ended(1);
     let defaults = JobDefaults {
         max_attempts: Some(5),
         ..JobDefaults::default()
     };
-    give(&mut bed, LimitLevel::Queue, &defaults);
-    let spec = Box::new(dead.revived(JobId(2), 7, u64::MAX, LEVEL_MAX));
+    store_defaults(&mut bed, LimitLevel::Queue, &defaults);
+    let spec = Box::new(dead.redriven(JobId(2), 7, u64::MAX, LEVEL_MAX));
     let redriven = bed.one(Command::Redrive {
         from: JobId(1),
         spec,
@@ -182,12 +182,12 @@ fn defaults_apply_to_on_cancel_job_but_not_redrive() {
     });
     assert!(matches!(redriven, Reply::Enqueued(_)), "{redriven:?}");
     assert_eq!(bed.row(2).spec.options.max_attempts, 20);
-    let mut followed = silent(3);
-    followed.extras = Some(Box::new(JobExtras {
-        on_cancel: Some(Box::new(silent(4))),
+    let mut with_on_cancel = job_without_options(3);
+    with_on_cancel.extras = Some(Box::new(JobExtras {
+        on_cancel: Some(Box::new(job_without_options(4))),
         ..JobExtras::default()
     }));
-    bed.enqueue(followed);
+    bed.enqueue(with_on_cancel);
     bed.one(Command::Cancel {
         tenant: "default".into(),
         job: JobId(3),

@@ -12,7 +12,7 @@ use crate::collections::refs::{ClassRef, JobRef, LaneRef, SessionRef, TenantRef}
 use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::jobs::live::Run;
-use crate::jobs::prefetch::GROUP;
+use crate::jobs::prefetch::PREFETCH_GROUP;
 use crate::protocol::command::WorkerClass;
 use crate::protocol::ids::LeaseId;
 use crate::protocol::reply::{Assignment, Event};
@@ -27,11 +27,11 @@ impl Core {
     pub(crate) fn assign(&mut self) {
         self.mark_for_rollouts();
         loop {
-            self.look_at_gathers();
-            if self.dispatch.hot.is_empty() || self.entry.granted >= GRANTS_MAX {
+            self.recheck_gathers();
+            if self.dispatch.pending.is_empty() || self.entry.granted >= GRANTS_MAX {
                 return;
             }
-            let mut hot = std::mem::take(&mut self.dispatch.hot);
+            let mut hot = std::mem::take(&mut self.dispatch.pending);
             // Sort by subscription, because class numbers can differ after a restore.
             hot.sort_by(|a, b| self.dispatch.classes[*a].what.cmp(&self.dispatch.classes[*b].what));
             let mut waiting = hot.clone();
@@ -39,9 +39,9 @@ impl Core {
                 waiting.retain(|class| self.entry.granted >= GRANTS_MAX || self.grant_one(*class));
             }
             for class in hot {
-                self.dispatch.classes[class].hot = false;
+                self.dispatch.classes[class].pending = false;
                 // The class can still have work only if the entry has reached `GRANTS_MAX`.
-                self.heat(class);
+                self.mark_pending(class);
             }
         }
     }
@@ -51,21 +51,21 @@ impl Core {
     fn grant_one(&mut self, class: ClassRef) -> bool {
         if self.entry.granted >= self.entry.prefetched {
             self.prefetch_starts(class);
-            self.entry.prefetched = self.entry.granted + GROUP as u32;
+            self.entry.prefetched = self.entry.granted + PREFETCH_GROUP as u32;
         }
         loop {
-            self.look_at_gather(class);
+            self.recheck_gather(class);
             if !self.is_assignable(class) || (self.dispatch.gates.may_refuse() && self.is_closed(CLUSTER)) {
                 return false;
             }
             let gathers = self.dispatch.classes[class].gather;
             // Gathered slots go to the tenant for which they were gathered.
-            if let Some((session, tenant)) = self.gathered(class) {
+            if let Some((session, tenant)) = self.advance_gather(class) {
                 let free = self.sessions[session].free();
                 let Some(lane) = self.next_lane(class, tenant, free) else {
                     return false;
                 };
-                if self.is_held_up(lane) {
+                if self.park_if_blocked(lane) {
                     continue;
                 }
                 let Some(job) = self.first_of(tenant, lane) else {
@@ -114,7 +114,7 @@ impl Core {
             }
             let tenant = self.dispatch.classes[class].next_tenant(slots)?;
             let lane = self.next_lane(class, tenant, slots)?;
-            if !self.is_held_up(lane) {
+            if !self.park_if_blocked(lane) {
                 return Some((tenant, lane));
             }
         }
@@ -122,9 +122,9 @@ impl Core {
 
     /// Returns whether a gate prevents the lane from starting a job now. If so, parks the lane or closes the gate, so
     /// that no class selects the lane again.
-    fn is_held_up(&mut self, lane: LaneRef) -> bool {
-        if let Some(stand) = self.closed_gate(lane) {
-            self.park(lane, stand);
+    fn park_if_blocked(&mut self, lane: LaneRef) -> bool {
+        if let Some(lane_state) = self.closed_gate(lane) {
+            self.park(lane, lane_state);
             return true;
         }
         let Some((gate, at)) = self.refusing_rate(lane) else {
@@ -231,7 +231,7 @@ impl Core {
         });
         self.begin_lease(number);
         if self.jobs[number].spec.unique().is_some() {
-            self.start_frees_key(tenant, number);
+            self.release_key_on_start(tenant, number);
             self.mark_for_rollouts();
         }
         let job = &self.jobs[number];

@@ -155,8 +155,8 @@ impl Core {
         for (class, number) in leaving {
             self.leave_lane(class, number);
             // The lane may have represented the lanes that are parked at its gates for this class.
-            self.refill_rooms_of(number);
-            self.entry.may_stick = true;
+            self.wake_wait_lists_of(number);
+            self.entry.recheck_shut_gates = true;
         }
     }
 

@@ -19,7 +19,7 @@ impl Core {
     pub(crate) fn check_dispatch(&self) -> Result<(), String> {
         self.check_lanes()?;
         self.check_gates()?;
-        self.check_rooms()?;
+        self.check_wait_lists()?;
         self.check_sessions()?;
         self.check_classes()?;
         self.dispatch
@@ -154,30 +154,30 @@ impl Core {
                 let serves = matches(&class.what, route) && class.accepts(&self.tenants[lane.tenant].row.name);
                 let serves = serves && (lane.rollout.is_none() || self.classes_for(lane).contains(&number));
                 same("a lane's class", lane.classes.contains(&number), serves)?;
-                if let (Some(turn), true, LaneState::Ready) = (lane.head, serves, lane.stand) {
-                    let shelf = heads.entry(lane.slots).or_default();
-                    shelf.entry((lane.tenant, lane.line)).or_default().insert((turn, at));
+                if let (Some(turn), true, LaneState::Ready) = (lane.head, serves, lane.state) {
+                    let group = heads.entry(lane.slots).or_default();
+                    group.entry((lane.tenant, lane.line)).or_default().insert((turn, at));
                 }
             }
-            for shelf in &class.shelves {
-                let heads = heads.remove(&shelf.slots).unwrap_or_default();
-                holds(shelf.slots == 1 || !heads.is_empty(), || {
+            for group in &class.width_groups {
+                let heads = heads.remove(&group.slots).unwrap_or_default();
+                holds(group.slots == 1 || !heads.is_empty(), || {
                     "a bucket is empty but still stored".to_owned()
                 })?;
                 let runnable: BTreeSet<TenantRank> = heads
                     .keys()
                     .map(|(tenant, _)| tenant)
                     .filter(|tenant| self.tenant_is_open(**tenant))
-                    .map(|tenant| self.standing(*tenant, class.fleet))
+                    .map(|tenant| self.tenant_rank(*tenant, class.fleet))
                     .collect();
-                same("runnable tenants", &shelf.runnable, &runnable)?;
-                same("positions in a bucket", shelf.places as usize, heads.len())?;
+                same("runnable tenants", &group.runnable, &runnable)?;
+                same("positions in a bucket", group.places as usize, heads.len())?;
                 for ((tenant, line), lanes) in heads {
-                    let place = (number, shelf.slots, line);
+                    let place = (number, group.slots, line);
                     let places = &self.tenants[tenant].places;
-                    let shown = places.iter().find(|shown| shown.place == place);
-                    let kept = shown.map(|shown| shown.lanes.keys().copied().collect());
-                    same("lanes listed at a position", kept, Some(lanes))?;
+                    let ready_lanes = places.iter().find(|ready_lanes| ready_lanes.place == place);
+                    let stored = ready_lanes.map(|ready_lanes| ready_lanes.lanes.keys().copied().collect());
+                    same("lanes listed at a position", stored, Some(lanes))?;
                 }
             }
             holds(heads.is_empty(), || "a bucket is missing".to_owned())?;
@@ -190,15 +190,15 @@ impl Core {
                 })
             };
             let gather: Vec<_> = sessions().filter_map(gathers).collect();
-            let kept: Vec<_> = class.gather.into_iter().collect();
-            same("the session that reserves slots", kept, gather)?;
+            let stored: Vec<_> = class.gather.into_iter().collect();
+            same("the session that reserves slots", stored, gather)?;
             same(
                 "classes that reserve slots",
                 self.dispatch.gathering.contains(&number),
                 class.gather.is_some(),
             )?;
-            let hot = self.dispatch.hot.contains(&number);
-            same("a class's mark", class.hot, hot)?;
+            let hot = self.dispatch.pending.contains(&number);
+            same("a class's mark", class.pending, hot)?;
             holds(!self.is_assignable(number) || hot || self.is_closed(CLUSTER), || {
                 "a class with work and capacity is not listed".to_owned()
             })?;
@@ -210,8 +210,8 @@ impl Core {
             self.dispatch
                 .classes
                 .iter()
-                .flat_map(|(_, class)| &class.shelves)
-                .map(|shelf| shelf.places as usize)
+                .flat_map(|(_, class)| &class.width_groups)
+                .map(|group| group.places as usize)
                 .sum(),
         )
     }

@@ -34,14 +34,14 @@ pub(crate) struct Class {
     pub(super) polling: BTreeMap<Name, u32>,
     /// The width groups, in ascending order of slots per job. The group for one slot always exists; the others exist
     /// only while they have ready lanes.
-    pub(crate) shelves: Vec<WidthGroup>,
+    pub(crate) width_groups: Vec<WidthGroup>,
     /// The sessions with free slots, excluding the gathering session.
     pub(crate) ready: BTreeSet<Ready>,
     /// The session, if any, that is accumulating free slots for a job that is too wide for the free slots of any
     /// session.
     pub(crate) gather: Option<Gather>,
     /// Whether the class is in the list of classes that may have a job to assign.
-    pub(crate) hot: bool,
+    pub(crate) pending: bool,
 }
 
 /// The sort key of a runnable tenant: whether its guarantee is met, then its tag (the guarantee tag while it is below
@@ -85,10 +85,10 @@ impl Class {
             detached: 0,
             draining: 0,
             polling: BTreeMap::new(),
-            shelves: vec![WidthGroup::new(1)],
+            width_groups: vec![WidthGroup::new(1)],
             ready: BTreeSet::new(),
             gather: None,
-            hot: false,
+            pending: false,
         }
     }
 
@@ -107,27 +107,31 @@ impl Class {
         self.what.accepts(tenant)
     }
 
-    pub(crate) fn shelf(&self, slots: u32) -> Option<&WidthGroup> {
-        let at = self.shelves.binary_search_by_key(&slots, |shelf| shelf.slots).ok()?;
-        Some(&self.shelves[at])
+    pub(crate) fn width_group(&self, slots: u32) -> Option<&WidthGroup> {
+        let at = self
+            .width_groups
+            .binary_search_by_key(&slots, |group| group.slots)
+            .ok()?;
+        Some(&self.width_groups[at])
     }
 
     /// Returns the width group for `slots`, creating it if necessary.
-    pub(super) fn shelf_mut(&mut self, slots: u32) -> &mut WidthGroup {
-        let at = match self.shelves.binary_search_by_key(&slots, |shelf| shelf.slots) {
+    pub(super) fn width_group_mut(&mut self, slots: u32) -> &mut WidthGroup {
+        let at = match self.width_groups.binary_search_by_key(&slots, |group| group.slots) {
             Ok(at) => at,
             Err(at) => {
-                self.shelves.insert(at, WidthGroup::new(slots));
+                self.width_groups.insert(at, WidthGroup::new(slots));
                 at
             }
         };
-        &mut self.shelves[at]
+        &mut self.width_groups[at]
     }
 
     /// Removes the width group for `slots` if it has no ready lanes. The group for one slot is never removed.
-    pub(super) fn drop_shelf_if_empty(&mut self, slots: u32) {
+    pub(super) fn drop_width_group_if_empty(&mut self, slots: u32) {
         if slots > 1 {
-            self.shelves.retain(|shelf| shelf.slots != slots || shelf.places > 0);
+            self.width_groups
+                .retain(|group| group.slots != slots || group.places > 0);
         }
     }
 
@@ -138,19 +142,19 @@ impl Class {
 
     /// Returns the width groups of jobs that take at most `slots` slots.
     fn within(&self, slots: u64) -> impl Iterator<Item = &WidthGroup> {
-        self.shelves
+        self.width_groups
             .iter()
-            .take_while(move |shelf| u64::from(shelf.slots) <= slots)
+            .take_while(move |group| u64::from(group.slots) <= slots)
     }
 
     /// Returns whether any tenant is runnable with jobs that take at most `slots` slots.
     pub(super) fn has_runnable(&self, slots: u64) -> bool {
-        self.within(slots).any(|shelf| !shelf.runnable.is_empty())
+        self.within(slots).any(|group| !group.runnable.is_empty())
     }
 
     /// Returns the next tenant to serve, considering only jobs that take at most `slots` slots.
     pub(crate) fn next_tenant(&self, slots: u64) -> Option<TenantRef> {
-        let firsts = self.within(slots).filter_map(|shelf| shelf.runnable.first());
+        let firsts = self.within(slots).filter_map(|group| group.runnable.first());
         firsts.min().map(|(.., tenant)| *tenant)
     }
 }

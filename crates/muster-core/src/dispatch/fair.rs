@@ -18,7 +18,7 @@ use crate::core::Core;
 use crate::jobs::live::Run;
 use crate::protocol::ids::{Millis, Timestamp};
 use crate::storage::row::ShareRow;
-use crate::tenants::kind::PARTS;
+use crate::tenants::kind::MEAN_UNITS_PER_MS;
 use crate::tenants::tenant::Share;
 
 /// The virtual time that one millisecond of run time costs at weight 1.
@@ -72,7 +72,7 @@ impl Core {
         // would lose their deficits.
         if start > now && !below {
             self.dispatch.fleets.set_virtual_time(fleet, start);
-            self.owe_gathering(tenant, fleet, start - now);
+            self.credit_gathering_tenants(tenant, fleet, start - now);
         }
         below
     }
@@ -92,7 +92,7 @@ impl Core {
 
     /// Credits the tenants for which a session of the fleet is gathering slots, after the virtual time has advanced by
     /// `by`. It was their turn, so they may catch up later.
-    fn owe_gathering(&mut self, served: TenantRef, fleet: FleetId, by: u64) {
+    fn credit_gathering_tenants(&mut self, served: TenantRef, fleet: FleetId, by: u64) {
         for tenant in self.gathering_tenants(fleet) {
             let shares = &mut self.tenants[tenant].shares;
             let share = shares.iter_mut().find(|share| share.row.fleet == fleet);
@@ -104,7 +104,7 @@ impl Core {
         }
     }
 
-    /// Replaces the estimated charge for an attempt with its actual usage. If `learn` is true, also updates the kind's
+    /// Replaces the estimated charge for an attempt with its actual usage. If `update_mean_run_time` is true, also updates the kind's
     /// mean run time.
     pub(super) fn settle(&mut self, fleet: FleetId, lane: LaneRef, run: &Run, started_at: Timestamp, learn: bool) {
         let charged = run.charged;
@@ -122,31 +122,31 @@ impl Core {
         let weight = row.settings.weight;
         // Charge at least 1 ms, so that jobs that finish instantly are not free.
         let used = used.max(1);
-        let (charge, use_) = (share_of(charged, weight), share_of(slot_time(used, slots), weight));
+        let (charge, usage) = (share_of(charged, weight), share_of(slot_time(used, slots), weight));
         let owner = &self.tenants[tenant];
         let competes = owner.shares[at].active > 0;
         let guaranteed = run.guaranteed && owner.row.settings.guaranteed_slots > 0;
         // Reserve the part of `paid` that covers the excess usage of the attempts that are still running.
-        let theirs = share_of(beyond, weight);
+        let reserved = share_of(beyond, weight);
         self.change_share(tenant, at, |share| {
-            let paid = use_.saturating_sub(charge).min(share.paid.saturating_sub(theirs));
+            let paid = usage.saturating_sub(charge).min(share.paid.saturating_sub(reserved));
             share.paid = if last { 0 } else { share.paid - paid };
-            share.tags().settle(charge, use_ - paid, competes);
+            share.tags().settle(charge, usage - paid, competes);
             if guaranteed {
-                share.guarantee_tags().settle(charge, use_, competes);
+                share.guarantee_tags().settle(charge, usage, competes);
             }
         });
         self.prune_shares(tenant);
         if learn {
-            self.learn(tenant, kind, used);
+            self.update_mean_run_time(tenant, kind, used);
         }
     }
 
     /// Updates the kind's mean run time, an exponential moving average in which a new sample has a weight of 1/8.
-    fn learn(&mut self, tenant: TenantRef, number: KindRef, used: Millis) {
+    fn update_mean_run_time(&mut self, tenant: TenantRef, number: KindRef, used: Millis) {
         let kinds = &mut self.tenants[tenant].kinds;
         let before = kinds[number].mean;
-        let sample = used.saturating_mul(PARTS);
+        let sample = used.saturating_mul(MEAN_UNITS_PER_MS);
         let mean = if before == 0 {
             sample
         } else {
@@ -178,7 +178,7 @@ impl Core {
     }
 
     /// Reverses `compete` when the lane has no more available jobs or the class no longer serves it.
-    pub(super) fn retire(&mut self, tenant: TenantRef, class: ClassRef) {
+    pub(super) fn stop_competing(&mut self, tenant: TenantRef, class: ClassRef) {
         let fleet = self.dispatch.classes[class].fleet;
         let at = self.share_at(tenant, fleet);
         let share = &mut self.tenants[tenant].shares[at];
@@ -217,7 +217,7 @@ impl Core {
     /// tenant is not competing, has no running jobs, and is not ahead of the fleet.
     fn prune_shares(&mut self, tenant: TenantRef) {
         let fleets = &self.dispatch.fleets;
-        let told = |share: &Share| {
+        let is_needed = |share: &Share| {
             let fleet = fleets.get(share.row.fleet);
             fleet.is_some_and(|fleet| {
                 share.active > 0
@@ -226,22 +226,22 @@ impl Core {
                     || share.row.guarantee_tag > fleet.guarantee_time
             })
         };
-        self.tenants[tenant].shares.retain(|share| told(share));
+        self.tenants[tenant].shares.retain(|share| is_needed(share));
     }
 
     /// Modifies a share, and updates the tenant's rank in the classes of that fleet.
     pub(super) fn change_share(&mut self, number: TenantRef, at: usize, change: impl FnOnce(&mut ShareRow)) {
-        let before = self.standing_of(number, &self.tenants[number].shares[at].row);
+        let before = self.rank_of_share(number, &self.tenants[number].shares[at].row);
         let share = &mut self.tenants[number].shares[at].row;
         change(share);
         let fleet = share.fleet;
-        let after = self.standing_of(number, &self.tenants[number].shares[at].row);
+        let after = self.rank_of_share(number, &self.tenants[number].shares[at].row);
         if before != after {
-            for shown in &self.tenants[number].places {
-                let (class, slots, _) = &shown.place;
+            for ready_lanes in &self.tenants[number].places {
+                let (class, slots, _) = &ready_lanes.place;
                 let class = &mut self.dispatch.classes[*class];
                 if class.fleet == fleet {
-                    let runnable = &mut class.shelf_mut(*slots).runnable;
+                    let runnable = &mut class.width_group_mut(*slots).runnable;
                     if runnable.remove(&before) {
                         runnable.insert(after);
                     }

@@ -16,19 +16,19 @@ use crate::storage::row::GatherRow;
 
 /// The maximum number of sessions that are considered for gathering, in order of most free slots. More would be needed
 /// only if workers offered fewer slots than they declared.
-const LOOK_MAX: usize = 32;
+const CANDIDATES_MAX: usize = 32;
 
 /// The state of a gathering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
     /// The session does not have enough free slots yet.
-    Waits,
+    Waiting,
     /// The session has enough free slots.
     Full,
     /// The tenant no longer has a runnable job of this width, or the session can never free enough slots.
-    Vain,
+    Futile,
     /// Another session has more free slots and should take over.
-    Behind,
+    Overtaken,
 }
 
 impl Core {
@@ -37,7 +37,7 @@ impl Core {
     pub(super) fn is_assignable(&self, number: ClassRef) -> bool {
         let class = &self.dispatch.classes[number];
         match &class.gather {
-            Some(gather) => self.progress(number, gather) != Progress::Waits || class.has_runnable(class.most_free()),
+            Some(gather) => self.progress(number, gather) != Progress::Waiting || class.has_runnable(class.most_free()),
             None => !class.ready.is_empty() && class.has_runnable(self.reach(number)),
         }
     }
@@ -47,11 +47,14 @@ impl Core {
     pub(crate) fn reach(&self, number: ClassRef) -> u64 {
         let class = &self.dispatch.classes[number];
         let free = class.most_free();
-        let wider = class.shelves.last().is_some_and(|shelf| u64::from(shelf.slots) > free);
+        let wider = class
+            .width_groups
+            .last()
+            .is_some_and(|group| u64::from(group.slots) > free);
         if !wider || class.gather.is_some() {
             return free;
         }
-        let sessions = class.ready.iter().take(LOOK_MAX);
+        let sessions = class.ready.iter().take(CANDIDATES_MAX);
         sessions
             .map(|(.., session)| self.sessions[*session].reach())
             .max()
@@ -60,25 +63,27 @@ impl Core {
 
     fn progress(&self, class: ClassRef, gather: &Gather) -> Progress {
         let session = &self.sessions[gather.session];
-        let waits = self.dispatch.classes[class].shelf(gather.slots).is_some_and(|shelf| {
-            let standing = self.standing(gather.tenant, self.dispatch.classes[class].fleet);
-            shelf.runnable.contains(&standing)
-        });
+        let waits = self.dispatch.classes[class]
+            .width_group(gather.slots)
+            .is_some_and(|group| {
+                let rank = self.tenant_rank(gather.tenant, self.dispatch.classes[class].fleet);
+                group.runnable.contains(&rank)
+            });
         if !waits || session.reach() < u64::from(gather.slots) {
-            return Progress::Vain;
+            return Progress::Futile;
         }
         if session.free() >= u64::from(gather.slots) {
             return Progress::Full;
         }
         match self.gatherer(class, gather.slots) {
-            Some(other) if self.sessions[other].free() > session.free() => Progress::Behind,
-            _ => Progress::Waits,
+            Some(other) if self.sessions[other].free() > session.free() => Progress::Overtaken,
+            _ => Progress::Waiting,
         }
     }
 
     /// Returns the session with the most free slots among those that could gather `slots` slots.
     fn gatherer(&self, class: ClassRef, slots: u32) -> Option<SessionRef> {
-        let sessions = self.dispatch.classes[class].ready.iter().take(LOOK_MAX);
+        let sessions = self.dispatch.classes[class].ready.iter().take(CANDIDATES_MAX);
         sessions
             .map(|(.., session)| *session)
             .find(|session| self.sessions[*session].reach() >= u64::from(slots))
@@ -118,11 +123,11 @@ impl Core {
     }
 
     /// Rechecks every gathering, and marks its class as pending if the class can make progress.
-    pub(super) fn look_at_gathers(&mut self) {
+    pub(super) fn recheck_gathers(&mut self) {
         for i in 0..self.dispatch.gathering.len() {
             let class = self.dispatch.gathering[i];
-            self.look_at_gather(class);
-            self.heat(class);
+            self.recheck_gather(class);
+            self.mark_pending(class);
         }
     }
 
@@ -132,36 +137,36 @@ impl Core {
     /// Which lanes are already parked depends on which ones have been tried, whereas a node that was just restored has
     /// parked all blocked lanes. This function removes that difference, so it must be called before the state of a
     /// gathering is evaluated.
-    pub(super) fn look_at_gather(&mut self, class: ClassRef) {
-        while let Some((lane, stand)) = self.stopped_lane(class) {
-            self.park(lane, stand);
+    pub(super) fn recheck_gather(&mut self, class: ClassRef) {
+        while let Some((lane, lane_state)) = self.blocked_gather_lane(class) {
+            self.park(lane, lane_state);
         }
     }
 
     /// Returns a lane for which the class is gathering but that a gate blocks, and the state in which to park it. Only
     /// the first lane of each line is considered.
-    fn stopped_lane(&self, class: ClassRef) -> Option<(LaneRef, LaneState)> {
+    fn blocked_gather_lane(&self, class: ClassRef) -> Option<(LaneRef, LaneState)> {
         let gather = self.dispatch.classes[class].gather?;
         let places = &self.tenants[gather.tenant].places;
         let own = places
             .iter()
-            .filter(|shown| (shown.place.0, shown.place.1) == (class, gather.slots));
-        let mut lanes = own.filter_map(|shown| shown.lanes.first());
+            .filter(|ready_lanes| (ready_lanes.place.0, ready_lanes.place.1) == (class, gather.slots));
+        let mut lanes = own.filter_map(|ready_lanes| ready_lanes.lanes.first());
         lanes.find_map(|((_, lane), ())| Some((*lane, self.closed_gate(*lane)?)))
     }
 
     /// Returns the gathering session and its tenant if the session has enough free slots. Otherwise ends the gathering
     /// if it is futile, or moves it to a session with more free slots.
-    pub(crate) fn gathered(&mut self, class: ClassRef) -> Option<(SessionRef, TenantRef)> {
+    pub(crate) fn advance_gather(&mut self, class: ClassRef) -> Option<(SessionRef, TenantRef)> {
         let gather = self.dispatch.classes[class].gather?;
         match self.progress(class, &gather) {
-            Progress::Waits => None,
+            Progress::Waiting => None,
             Progress::Full => Some((gather.session, gather.tenant)),
-            Progress::Vain => {
+            Progress::Futile => {
                 self.end_gather(class);
                 None
             }
-            Progress::Behind => {
+            Progress::Overtaken => {
                 self.end_gather(class);
                 self.begin_gather(class, gather.tenant, gather.slots);
                 None

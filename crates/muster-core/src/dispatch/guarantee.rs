@@ -32,16 +32,16 @@ impl Core {
     }
 
     /// Returns the tenant's rank in a fleet.
-    pub(crate) fn standing(&self, number: TenantRef, fleet: FleetId) -> TenantRank {
+    pub(crate) fn tenant_rank(&self, number: TenantRef, fleet: FleetId) -> TenantRank {
         let shares = &self.tenants[number].shares;
         match shares.iter().find(|share| share.row.fleet == fleet) {
-            Some(share) => self.standing_of(number, &share.row),
-            None => standing(number, self.is_below_guarantee(number), &ShareRow::default()),
+            Some(share) => self.rank_of_share(number, &share.row),
+            None => tenant_rank(number, self.is_below_guarantee(number), &ShareRow::default()),
         }
     }
 
-    pub(super) fn standing_of(&self, number: TenantRef, share: &ShareRow) -> TenantRank {
-        standing(number, self.is_below_guarantee(number), share)
+    pub(super) fn rank_of_share(&self, number: TenantRef, share: &ShareRow) -> TenantRank {
+        tenant_rank(number, self.is_below_guarantee(number), share)
     }
 
     /// Adjusts the number of slots that the tenant is using when one of its jobs starts or stops running.
@@ -59,15 +59,15 @@ impl Core {
             return;
         }
         let tenant = &self.tenants[number];
-        for shown in &tenant.places {
-            let (class, slots, _) = &shown.place;
+        for ready_lanes in &tenant.places {
+            let (class, slots, _) = &ready_lanes.place;
             let class = &mut self.dispatch.classes[*class];
             let own = |share: &&Share| share.row.fleet == class.fleet;
             let Some(share) = tenant.shares.iter().find(own) else {
                 continue;
             };
-            let [before, after] = [was_below, !was_below].map(|below| standing(number, below, &share.row));
-            let runnable = &mut class.shelf_mut(*slots).runnable;
+            let [before, after] = [was_below, !was_below].map(|below| tenant_rank(number, below, &share.row));
+            let runnable = &mut class.width_group_mut(*slots).runnable;
             if runnable.remove(&before) {
                 runnable.insert(after);
             }
@@ -114,7 +114,7 @@ impl Core {
     }
 }
 
-fn standing(number: TenantRef, below: bool, share: &ShareRow) -> TenantRank {
+fn tenant_rank(number: TenantRef, below: bool, share: &ShareRow) -> TenantRank {
     let tag = if below { share.guarantee_tag } else { share.tag };
     (!below, tag, number)
 }

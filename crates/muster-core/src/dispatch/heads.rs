@@ -32,38 +32,38 @@ impl Core {
         if before == head {
             return;
         }
-        let (tenant, stand) = (lane.tenant, lane.stand);
+        let (tenant, lane_state) = (lane.tenant, lane.state);
         let classes = lane.classes.len();
         if before.is_none() {
             for i in 0..classes {
                 self.compete(tenant, self.dispatch.lanes[number].classes[i], join);
             }
         }
-        match stand {
-            LaneState::Ready => self.move_shown(number, before, head),
+        match lane_state {
+            LaneState::Ready => self.move_ready(number, before, head),
             LaneState::Parked(gate) => self.move_parked(number, gate, before, head),
-            LaneState::Never(gate) => {
+            LaneState::ExceedsBurst(gate) => {
                 if head.is_none() {
-                    self.dispatch.gates[gate].room.never.remove(&number);
-                    self.set_stand(number, LaneState::Ready);
+                    self.dispatch.gates[gate].wait_list.over_burst.remove(&number);
+                    self.set_lane_state(number, LaneState::Ready);
                 }
             }
         }
         if head.is_none() {
             for i in 0..classes {
-                self.retire(tenant, self.dispatch.lanes[number].classes[i]);
+                self.stop_competing(tenant, self.dispatch.lanes[number].classes[i]);
             }
         }
     }
 
-    fn move_shown(&mut self, number: LaneRef, before: Option<Turn>, head: Option<Turn>) {
+    fn move_ready(&mut self, number: LaneRef, before: Option<Turn>, head: Option<Turn>) {
         if before.is_none()
             && head.is_some()
             && let Some(closed) = self.closed_gate(number)
             && !self.dispatch.lanes[number].classes.is_empty()
         {
             // Park the lane directly instead of making it ready only to be rejected.
-            self.enter_room(number, closed);
+            self.add_to_wait_list(number, closed);
             return;
         }
         for i in 0..self.dispatch.lanes[number].classes.len() {
@@ -72,7 +72,7 @@ impl Core {
         }
         if before.is_some() {
             // The lane may have represented lanes that are parked at open gates, and it may now come after them.
-            self.refill_rooms_of(number);
+            self.wake_wait_lists_of(number);
         }
     }
 
@@ -80,19 +80,19 @@ impl Core {
         for i in 0..self.dispatch.lanes[number].classes.len() {
             let lane = &self.dispatch.lanes[number];
             let place = (lane.classes[i], lane.slots, lane.line);
-            let room = &mut self.dispatch.gates[gate].room;
+            let wait_list = &mut self.dispatch.gates[gate].wait_list;
             if let Some(turn) = before {
-                room.remove(place, turn, number);
+                wait_list.remove(place, turn, number);
             }
             if let Some(turn) = head {
-                room.insert(place, turn, number);
+                wait_list.insert(place, turn, number);
             }
         }
         if head.is_none() {
-            self.set_stand(number, LaneState::Ready);
+            self.set_lane_state(number, LaneState::Ready);
         } else if head < before && !self.is_closed(gate) {
             // The lane may now come before the ready lane that represents the wait list.
-            self.show(number);
+            self.unpark(number);
         }
     }
 
@@ -103,8 +103,10 @@ impl Core {
         let (number, slots, line) = (state.tenant, state.slots, state.line);
         let place = (class, slots, line);
         let tenant = &mut self.tenants[number];
-        let found = tenant.places.binary_search_by_key(&place, |shown| shown.place);
-        let was = found.is_ok();
+        let found = tenant
+            .places
+            .binary_search_by_key(&place, |ready_lanes| ready_lanes.place);
+        let was_listed = found.is_ok();
         let at = found.unwrap_or_else(|at| {
             let lanes = SmallMap::default();
             tenant.places.insert(at, ReadyLanes { place, lanes });
@@ -117,36 +119,36 @@ impl Core {
         if let Some(turn) = after {
             lanes.insert((turn, lane), ());
         }
-        let is = !lanes.is_empty();
-        if !is {
+        let is_listed = !lanes.is_empty();
+        if !is_listed {
             tenant.places.remove(at);
         }
-        if is == was {
+        if is_listed == was_listed {
             return;
         }
-        let key = self.standing(number, self.dispatch.classes[class].fleet);
+        let key = self.tenant_rank(number, self.dispatch.classes[class].fleet);
         let open = self.tenant_is_open(number);
         let places = &self.tenants[number].places;
         let others = places
             .iter()
-            .any(|shown| (shown.place.0, shown.place.1) == (class, slots));
+            .any(|ready_lanes| (ready_lanes.place.0, ready_lanes.place.1) == (class, slots));
         let state = &mut self.dispatch.classes[class];
-        let shelf = state.shelf_mut(slots);
-        if is {
-            shelf.places += 1;
+        let group = state.width_group_mut(slots);
+        if is_listed {
+            group.places += 1;
             if open {
-                shelf.runnable.insert(key);
+                group.runnable.insert(key);
             }
         } else {
-            shelf.places -= 1;
+            group.places -= 1;
             if !others {
-                shelf.runnable.remove(&key);
+                group.runnable.remove(&key);
             }
-            state.drop_shelf_if_empty(slots);
+            state.drop_width_group_if_empty(slots);
         }
         // Also mark the class when lanes were removed, because a session may have been gathering slots for them.
-        if open || !is {
-            self.heat(class);
+        if open || !is_listed {
+            self.mark_pending(class);
         }
     }
 
@@ -159,39 +161,39 @@ impl Core {
         }
         for i in 0..self.tenants[number].places.len() {
             let (class, slots, _) = self.tenants[number].places[i].place;
-            let key = self.standing(number, self.dispatch.classes[class].fleet);
-            let runnable = &mut self.dispatch.classes[class].shelf_mut(slots).runnable;
+            let key = self.tenant_rank(number, self.dispatch.classes[class].fleet);
+            let runnable = &mut self.dispatch.classes[class].width_group_mut(slots).runnable;
             if open {
                 runnable.insert(key);
             } else {
                 runnable.remove(&key);
             }
-            self.heat(class);
+            self.mark_pending(class);
         }
     }
 
     /// Marks a class as pending if it may have a job to assign.
-    pub(super) fn heat(&mut self, number: ClassRef) {
-        if !self.dispatch.classes[number].hot && self.is_assignable(number) && !self.is_closed(CLUSTER) {
-            self.dispatch.classes[number].hot = true;
-            self.dispatch.hot.push(number);
+    pub(super) fn mark_pending(&mut self, number: ClassRef) {
+        if !self.dispatch.classes[number].pending && self.is_assignable(number) && !self.is_closed(CLUSTER) {
+            self.dispatch.classes[number].pending = true;
+            self.dispatch.pending.push(number);
         }
     }
 
     /// Recomputes the pending classes after a restore. Marks that were made while the state was incomplete are not
     /// reliable.
-    pub(super) fn reheat(&mut self) {
-        for class in std::mem::take(&mut self.dispatch.hot) {
-            self.dispatch.classes[class].hot = false;
+    pub(super) fn recompute_pending(&mut self) {
+        for class in std::mem::take(&mut self.dispatch.pending) {
+            self.dispatch.classes[class].pending = false;
         }
-        self.heat_all();
+        self.mark_all_pending();
     }
 
     /// Marks every class that may have a job to assign, for example when the cluster's gate opens.
-    pub(super) fn heat_all(&mut self) {
+    pub(super) fn mark_all_pending(&mut self) {
         let classes: Vec<ClassRef> = self.dispatch.classes.iter().map(|(class, _)| class).collect();
         for class in classes {
-            self.heat(class);
+            self.mark_pending(class);
         }
     }
 }

@@ -27,16 +27,16 @@ impl Core {
     }
 
     /// Updates the lane's gates and head after one of its jobs was added, was removed or changed state.
-    pub(crate) fn after_change(&mut self, lane: LaneRef, stood: GateSnapshot) {
+    pub(crate) fn after_change(&mut self, lane: LaneRef, snapshot: GateSnapshot) {
         let tenant = self.dispatch.lanes[lane].tenant;
         if self.dispatch.gates.may_refuse() {
-            self.follow_gate(CLUSTER, stood.cluster_closed);
+            self.follow_gate(CLUSTER, snapshot.cluster_closed);
             if let Some(gate) = self.tenants[tenant].gate {
-                self.follow_gate(gate, stood.tenant_closed);
+                self.follow_gate(gate, snapshot.tenant_closed);
             }
         }
         self.refresh_lane(lane);
-        self.refill_rooms_of(lane);
+        self.wake_wait_lists_of(lane);
     }
 
     /// Adds the job to the counts for its state, and inserts it into its lane if it is available.
@@ -109,10 +109,10 @@ impl Core {
         self.dispatch.lanes[lane].remove(before, place);
         self.dispatch.lanes[lane].insert(priority, place);
         self.refresh_lane(lane);
-        self.refill_rooms_of(lane);
+        self.wake_wait_lists_of(lane);
         if priority > before {
             // The job may no longer be next. If it still is, it shuts the gates again.
-            self.unshut_for(id, lane);
+            self.reopen_gates_shut_for(id, lane);
         }
     }
 
@@ -134,7 +134,7 @@ impl Core {
             self.dispatch.lanes[lane].fetcher_seen_at = self.meta.now;
         }
         // If the session is gathering, it may no longer be able to free enough slots.
-        self.heat(class);
+        self.mark_pending(class);
         self.settle(self.dispatch.classes[class].fleet, lane, run, started_at, learn);
     }
 
@@ -145,14 +145,14 @@ impl Core {
             self.refresh_lane(to);
             self.job_gone(id, from, waited);
         } else if waited && self.dispatch.gates.may_refuse() {
-            self.unshut_for(id, from);
+            self.reopen_gates_shut_for(id, from);
         }
     }
 
     /// Updates dispatch state after a job has permanently left its lane. `waited` is true if the job was available.
     pub(crate) fn job_gone(&mut self, id: JobId, lane: LaneRef, waited: bool) {
         if waited && self.dispatch.gates.may_refuse() {
-            self.unshut_for(id, lane);
+            self.reopen_gates_shut_for(id, lane);
         }
         self.release_lane(lane);
     }

@@ -29,7 +29,7 @@ pub(crate) enum LaneState {
     /// The lane is in the wait list of this gate.
     Parked(GateRef),
     /// The lane is in the wait list of this gate, whose burst is smaller than the cost of the lane's jobs.
-    Never(GateRef),
+    ExceedsBurst(GateRef),
 }
 
 /// The jobs that have the same tenant, route, cost, limit keys and canary mark. A lane is created with its first live
@@ -74,7 +74,7 @@ pub(crate) struct Lane {
     pub(crate) classes: SmallVec<[ClassRef; 4]>,
     /// The turn of the lane's next job, or `None` if no job is available.
     pub(crate) head: Option<Turn>,
-    pub(crate) stand: LaneState,
+    pub(crate) state: LaneState,
     /// The available jobs of each priority that has occurred in the lane, sorted by priority.
     levels: SmallVec<[(Priority, Fifo); 1]>,
 }
@@ -101,7 +101,7 @@ impl Lane {
             fetcher_seen_at: 0,
             classes: SmallVec::new(),
             head: None,
-            stand: LaneState::default(),
+            state: LaneState::default(),
             levels: SmallVec::new(),
         }
     }

@@ -252,19 +252,19 @@ mod tests {
             spec.options.limits.cost = 1 + (cost << 15);
             spec
         };
-        let alike = [("default", 1), (SYSTEM_TENANT, 0), ("a", 3), ("b", 2)];
-        for (id, what) in (0..).zip(alike) {
+        let colliding = [("default", 1), (SYSTEM_TENANT, 0), ("a", 3), ("b", 2)];
+        for (id, what) in (0..).zip(colliding) {
             bed.enqueue(spec(id, what));
         }
         assert_eq!((bed.core.dispatch.lanes.len(), bed.core.dispatch.lane_of.len()), (4, 1));
         // Remove a lane from the middle of the hash chain, then the head, then the tail.
         for (id, left) in [(1, 3), (3, 2), (0, 1)] {
-            let (tenant, _) = alike[id as usize];
+            let (tenant, _) = colliding[id as usize];
             bed.one(Command::Cancel {
                 tenant: tenant.into(),
                 job: JobId(id),
             });
-            bed.enqueue(spec(10 + id, alike[2]));
+            bed.enqueue(spec(10 + id, colliding[2]));
             assert_eq!(bed.core.dispatch.lanes.len(), left, "the lane of what is left is found");
         }
     }

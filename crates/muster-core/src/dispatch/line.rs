@@ -56,10 +56,10 @@ impl Core {
     pub(super) fn next_lane(&self, class: ClassRef, tenant: TenantRef, slots: u64) -> Option<LaneRef> {
         let (owner, state) = (&self.tenants[tenant], &self.dispatch.classes[class]);
         let own = owner.places.iter();
-        let own = own.filter(|shown| shown.place.0 == class && u64::from(shown.place.1) <= slots);
-        let firsts = own.filter_map(|shown| {
-            let ((turn, lane), ()) = shown.lanes.first()?;
-            Some((shown.place.2, *turn, *lane))
+        let own = own.filter(|ready_lanes| ready_lanes.place.0 == class && u64::from(ready_lanes.place.1) <= slots);
+        let firsts = own.filter_map(|ready_lanes| {
+            let ((turn, lane), ()) = ready_lanes.lanes.first()?;
+            Some((ready_lanes.place.2, *turn, *lane))
         });
         let next = if owner.weighted.is_empty() {
             firsts.min_by_key(|(_, turn, _)| *turn)
@@ -108,7 +108,7 @@ impl Core {
             return;
         }
         let weight = self.line_weight(line);
-        let (charge, use_) = (share_of(charged, weight), share_of(used, weight));
+        let (charge, usage) = (share_of(charged, weight), share_of(used, weight));
         let waits = self.waiting_in(tenant, line) > 0;
         let name: Name = self.line_name(line).into();
         let mut shares = self.tenants[tenant].shares.iter_mut();
@@ -116,7 +116,7 @@ impl Core {
             .find(|share| share.row.fleet == fleet)
             .map(|share| &mut share.row.lines);
         if let Some(own) = lines.and_then(|lines| lines.iter_mut().find(|own| own.queue == name)) {
-            own.tags().settle(charge, use_, waits);
+            own.tags().settle(charge, usage, waits);
             self.mark_tenant(tenant);
         }
     }
@@ -129,8 +129,8 @@ impl Core {
         let owner = &self.tenants[tenant];
         let available = |live: &LiveCounts| live.available;
         let weighted = owner.weighted.values();
-        let theirs: u64 = weighted.map(|queue| available(&self.queues[*queue].live)).sum();
-        available(&owner.live) - theirs
+        let in_weighted: u64 = weighted.map(|queue| available(&self.queues[*queue].live)).sum();
+        available(&owner.live) - in_weighted
     }
 
     /// Removes the line of a queue that no longer has a weight.

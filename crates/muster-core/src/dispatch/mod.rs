@@ -82,18 +82,18 @@ pub(crate) struct Dispatch {
     classes: Slab<ClassRef, Class>,
     class_of: BTreeMap<Arc<WorkerClass>, ClassRef>,
     /// The classes that may have a job to assign.
-    hot: Vec<ClassRef>,
+    pending: Vec<ClassRef>,
     /// The classes in which a session is gathering free slots.
     gathering: Vec<ClassRef>,
     fleets: Fleets,
     gates: Gates,
-    book: RuleSet,
+    rule_set: RuleSet,
 }
 
 impl Dispatch {
     /// Returns whether jobs are still waiting to be assigned, which happens when an entry reaches its limit of leases.
     pub(crate) fn has_work(&self) -> bool {
-        !self.hot.is_empty()
+        !self.pending.is_empty()
     }
 
     /// Returns the earliest time at which a gate opens or can be removed.
@@ -151,8 +151,8 @@ impl Dispatch {
         &self.gates
     }
 
-    pub(crate) fn book(&self) -> &RuleSet {
-        &self.book
+    pub(crate) fn rule_set(&self) -> &RuleSet {
+        &self.rule_set
     }
 
     #[cfg(test)]

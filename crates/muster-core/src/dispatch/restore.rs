@@ -12,7 +12,7 @@ impl Core {
     /// Restores the limit rules. At this point, the cluster's gate is the only one that exists.
     pub(crate) fn restore_rules(&mut self, rules: Vec<LimitRule>) {
         for rule in rules {
-            self.dispatch.book.insert(rule);
+            self.dispatch.rule_set.insert(rule);
         }
         self.refresh_limit(CLUSTER);
     }
@@ -51,7 +51,7 @@ impl Core {
             let head = self.next_head(lane);
             self.set_head(lane, head, false);
         }
-        self.dispatch.gates.are_written();
-        self.reheat();
+        self.dispatch.gates.mark_all_written();
+        self.recompute_pending();
     }
 }

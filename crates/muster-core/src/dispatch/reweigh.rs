@@ -42,7 +42,7 @@ impl Core {
         }
         for at in 0..self.tenants[number].shares.len() {
             let share = &self.tenants[number].shares[at];
-            let (fleet, coming) = (share.row.fleet, share.running.coming(self.meta.now));
+            let (fleet, coming) = (share.row.fleet, share.running.unused_charge(self.meta.now));
             let (now, guarantee_now) = (
                 self.dispatch.fleets.virtual_time(fleet),
                 self.dispatch.fleets.guarantee_time(fleet),

@@ -12,7 +12,7 @@ use crate::protocol::hash::FixedState;
 use crate::protocol::ids::Name;
 
 /// A route without lanes is retained for reuse while the total number of routes is below this limit.
-const KEPT: usize = 4096;
+const RETAINED_ROUTES_MAX: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct RouteKey {
@@ -79,7 +79,7 @@ impl Routes {
 
     /// Releases a lane's reference to a route.
     pub(crate) fn release(&mut self, number: RouteRef) {
-        let kept = self.slab.len() < KEPT;
+        let kept = self.slab.len() < RETAINED_ROUTES_MAX;
         let route = &mut self.slab[number];
         route.lanes -= 1;
         if route.lanes == 0 && !kept {
@@ -130,7 +130,11 @@ pub(crate) fn fit(class: &WorkerClass, route: &RouteKey) -> Fit {
     if !class.queues.is_empty() && !class.queues.iter().any(|pattern| fits(pattern, &route.queue)) {
         return Fit::No;
     }
-    let mut versions = class.kinds.iter().filter(|kind| kind.names(&route.kind)).peekable();
+    let mut versions = class
+        .kinds
+        .iter()
+        .filter(|kind| kind.matches_kind(&route.kind))
+        .peekable();
     if versions.peek().is_none() {
         return Fit::Queue;
     }
@@ -225,7 +229,9 @@ mod tests {
             routes.get_mut(number).lanes += 1;
             (number, new)
         };
-        let numbers: Vec<RouteRef> = (0..KEPT as u32).map(|version| intern(&mut routes, version).0).collect();
+        let numbers: Vec<RouteRef> = (0..RETAINED_ROUTES_MAX as u32)
+            .map(|version| intern(&mut routes, version).0)
+            .collect();
         intern(&mut routes, 0);
         routes.release(numbers[0]);
         assert_eq!(intern(&mut routes, 0), (numbers[0], false), "another lane has it");

@@ -14,7 +14,7 @@ pub(crate) fn fits(pattern: &str, name: &str) -> bool {
 }
 
 /// Returns whether the selector matches this level, tenant and name.
-pub(crate) fn is_for(selector: &LimitSelector, level: LimitLevel, tenant: &str, name: &str) -> bool {
+pub(crate) fn selector_matches(selector: &LimitSelector, level: LimitLevel, tenant: &str, name: &str) -> bool {
     selector.level == level && fits(&selector.tenants, tenant) && fits(&selector.names, name)
 }
 
@@ -24,7 +24,7 @@ pub(crate) fn is_for(selector: &LimitSelector, level: LimitLevel, tenant: &str, 
 struct Patterns<T> {
     exact: BTreeMap<Name, T>,
     /// The values of wildcard patterns, keyed by the prefix before the `*`.
-    begins: BTreeMap<Box<str>, T>,
+    prefixes: BTreeMap<Box<str>, T>,
     /// The number of prefixes of each length.
     lengths: BTreeMap<usize, u32>,
 }
@@ -33,7 +33,7 @@ impl<T> Default for Patterns<T> {
     fn default() -> Self {
         Self {
             exact: BTreeMap::new(),
-            begins: BTreeMap::new(),
+            prefixes: BTreeMap::new(),
             lengths: BTreeMap::new(),
         }
     }
@@ -41,19 +41,19 @@ impl<T> Default for Patterns<T> {
 
 impl<T> Patterns<T> {
     fn is_empty(&self) -> bool {
-        self.exact.is_empty() && self.begins.is_empty()
+        self.exact.is_empty() && self.prefixes.is_empty()
     }
 
     fn get_mut(&mut self, pattern: &Name) -> Option<&mut T> {
         match pattern.strip_suffix('*') {
-            Some(start) => self.begins.get_mut(start),
+            Some(start) => self.prefixes.get_mut(start),
             None => self.exact.get_mut(pattern),
         }
     }
 
     fn get(&self, pattern: &Name) -> Option<&T> {
         match pattern.strip_suffix('*') {
-            Some(start) => self.begins.get(start),
+            Some(start) => self.prefixes.get(start),
             None => self.exact.get(pattern),
         }
     }
@@ -63,7 +63,7 @@ impl<T> Patterns<T> {
             self.exact.insert(pattern.clone(), value);
             return;
         };
-        if self.begins.insert(start.into(), value).is_none() {
+        if self.prefixes.insert(start.into(), value).is_none() {
             *self.lengths.entry(start.len()).or_default() += 1;
         }
     }
@@ -72,7 +72,7 @@ impl<T> Patterns<T> {
         let Some(start) = pattern.strip_suffix('*') else {
             return self.exact.remove(pattern);
         };
-        let removed = self.begins.remove(start)?;
+        let removed = self.prefixes.remove(start)?;
         if let Some(count) = self.lengths.get_mut(&start.len()) {
             *count -= 1;
             if *count == 0 {
@@ -84,15 +84,15 @@ impl<T> Patterns<T> {
 
     /// Returns the values whose patterns match `name`, most specific first.
     fn of<'p>(&'p self, name: &'p str) -> impl Iterator<Item = &'p T> {
-        let begins = self.lengths.keys().rev().filter_map(|length| {
+        let prefixes = self.lengths.keys().rev().filter_map(|length| {
             // If the length is not at a character boundary of the name, no prefix of that length can match.
-            self.begins.get(name.get(..*length)?)
+            self.prefixes.get(name.get(..*length)?)
         });
-        self.exact.get(name).into_iter().chain(begins)
+        self.exact.get(name).into_iter().chain(prefixes)
     }
 
     fn values(&self) -> impl Iterator<Item = &T> {
-        self.exact.values().chain(self.begins.values())
+        self.exact.values().chain(self.prefixes.values())
     }
 }
 
@@ -181,7 +181,7 @@ mod tests {
         let rank = |pattern: &str| (!pattern.ends_with('*'), pattern.len());
         let matching = rules
             .iter()
-            .filter(|rule| is_for(&rule.selector, LimitLevel::Key, tenant, name));
+            .filter(|rule| selector_matches(&rule.selector, LimitLevel::Key, tenant, name));
         matching
             .max_by_key(|rule| (rank(&rule.selector.tenants), rank(&rule.selector.names)))
             .map(|rule| rule.concurrency)
@@ -199,37 +199,37 @@ mod tests {
                 }
             }
         }
-        let mut book = RuleSet::default();
+        let mut rule_set = RuleSet::default();
         for rule in &rules {
-            book.insert(rule.clone());
-            book.insert(rule.clone());
+            rule_set.insert(rule.clone());
+            rule_set.insert(rule.clone());
         }
-        assert_eq!((book.len(), book.rules().count()), (rules.len(), rules.len()));
+        assert_eq!((rule_set.len(), rule_set.rules().count()), (rules.len(), rules.len()));
         let names = ["a", "ab", "abc", "abcd", "b", "ba", "x", "é", "éa", "éab"];
-        let check = |book: &RuleSet, rules: &[LimitRule]| {
+        let check = |rule_set: &RuleSet, rules: &[LimitRule]| {
             for tenant in names {
                 for name in names {
-                    let found = book.of(LimitLevel::Key, tenant, name).next();
+                    let found = rule_set.of(LimitLevel::Key, tenant, name).next();
                     assert_eq!(
                         found.map(|rule| rule.concurrency),
                         naive(rules, tenant, name),
                         "{tenant} {name}"
                     );
-                    let all = book.of(LimitLevel::Key, tenant, name).count();
+                    let all = rule_set.of(LimitLevel::Key, tenant, name).count();
                     let matching = rules
                         .iter()
-                        .filter(|rule| is_for(&rule.selector, LimitLevel::Key, tenant, name));
+                        .filter(|rule| selector_matches(&rule.selector, LimitLevel::Key, tenant, name));
                     assert_eq!(all, matching.count());
                 }
             }
         };
-        check(&book, &rules);
+        check(&rule_set, &rules);
         while let Some(rule) = rules.pop() {
-            assert_eq!(book.remove(&rule.selector), Some(rule.clone()));
-            assert_eq!(book.remove(&rule.selector), None);
-            check(&book, &rules);
+            assert_eq!(rule_set.remove(&rule.selector), Some(rule.clone()));
+            assert_eq!(rule_set.remove(&rule.selector), None);
+            check(&rule_set, &rules);
         }
-        assert_eq!(book.len(), 0);
-        assert!(book.levels.iter().all(Patterns::is_empty));
+        assert_eq!(rule_set.len(), 0);
+        assert!(rule_set.levels.iter().all(Patterns::is_empty));
     }
 }

@@ -41,7 +41,7 @@ impl Core {
         }
         if let Some(ready) = self.sessions[number].ready(number) {
             self.dispatch.classes[class].ready.insert(ready);
-            self.heat(class);
+            self.mark_pending(class);
         }
         number
     }
@@ -63,8 +63,8 @@ impl Core {
             return 0;
         };
         let places = self.tenants[tenant].places.iter();
-        let fitting = places.filter(|shown| shown.place.0 == class && shown.place.1 <= slots);
-        let lanes = fitting.flat_map(|shown| shown.lanes.keys()).take(LANES_MAX);
+        let fitting = places.filter(|ready_lanes| ready_lanes.place.0 == class && ready_lanes.place.1 <= slots);
+        let lanes = fitting.flat_map(|ready_lanes| ready_lanes.lanes.keys()).take(LANES_MAX);
         lanes
             .map(|(_, lane)| self.dispatch.lanes[*lane].available() as u64)
             .sum()
@@ -93,21 +93,21 @@ impl Core {
     pub(super) fn serve_lane(&mut self, class: ClassRef, number: LaneRef) {
         let lane = &mut self.dispatch.lanes[number];
         lane.classes.push(class);
-        let (tenant, stand, slots, line) = (lane.tenant, lane.stand, lane.slots, lane.line);
+        let (tenant, lane_state, slots, line) = (lane.tenant, lane.state, lane.slots, lane.line);
         let Some(turn) = lane.head else { return };
         self.compete(tenant, class, true);
-        match stand {
+        match lane_state {
             LaneState::Ready => self.move_head(class, number, None, Some(turn)),
             LaneState::Parked(gate) => {
                 self.dispatch.gates[gate]
-                    .room
+                    .wait_list
                     .insert((class, slots, line), turn, number);
                 if !self.is_closed(gate) {
                     // The new class may not serve the lanes that represent the wait list.
-                    self.show(number);
+                    self.unpark(number);
                 }
             }
-            LaneState::Never(_) => {}
+            LaneState::ExceedsBurst(_) => {}
         }
     }
 
@@ -131,7 +131,7 @@ impl Core {
             self.follow_draining(number, was_draining);
             return;
         }
-        self.dispatch.hot.retain(|hot| *hot != number);
+        self.dispatch.pending.retain(|hot| *hot != number);
         self.dispatch.routes.drop_class(number);
         let lanes: Vec<LaneRef> = self.dispatch.lanes.iter().map(|(lane, _)| lane).collect();
         for lane in lanes {
@@ -144,7 +144,7 @@ impl Core {
         let now = self.meta.now;
         self.dispatch.fleets.leave(fleet, number, now, &mut self.timers);
         self.dispatch.class_of.remove(&class.what);
-        self.entry.may_stick = true;
+        self.entry.recheck_shut_gates = true;
         if !self.has(Feature::SafeRollouts) {
             self.hold_for_build(&class.what);
         } else if !was_draining {
@@ -161,20 +161,20 @@ impl Core {
             return;
         };
         lane.classes.remove(at);
-        let (tenant, stand, slots, line) = (lane.tenant, lane.stand, lane.slots, lane.line);
+        let (tenant, lane_state, slots, line) = (lane.tenant, lane.state, lane.slots, lane.line);
         let unserved = lane.classes.is_empty();
         let Some(turn) = lane.head else { return };
-        match stand {
+        match lane_state {
             LaneState::Ready => self.move_head(class, number, Some(turn), None),
             LaneState::Parked(gate) => self.dispatch.gates[gate]
-                .room
+                .wait_list
                 .remove((class, slots, line), turn, number),
-            LaneState::Never(_) => {}
+            LaneState::ExceedsBurst(_) => {}
         }
-        if unserved && matches!(stand, LaneState::Parked(_)) {
-            self.set_stand(number, LaneState::Ready);
+        if unserved && matches!(lane_state, LaneState::Parked(_)) {
+            self.set_lane_state(number, LaneState::Ready);
         }
-        self.retire(tenant, class);
+        self.stop_competing(tenant, class);
     }
 
     /// Modifies a session and updates its position among the ready sessions of its class.
@@ -196,7 +196,7 @@ impl Core {
         if is_draining != was_draining {
             self.count_draining(class, if is_draining { 1 } else { -1 });
         }
-        self.heat(class);
+        self.mark_pending(class);
         self.mark_session(number);
     }
 

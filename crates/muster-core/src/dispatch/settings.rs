@@ -1,7 +1,7 @@
 //! Updates dispatch state when limit rules or the settings of a tenant, queue or kind change.
 
 use super::lane::LaneState;
-use super::rule_set::is_for;
+use super::rule_set::selector_matches;
 use crate::collections::refs::{GateRef, LaneRef, LineRef, Position, QueueRef, TenantRef};
 use crate::core::Core;
 use crate::protocol::command::TenantSettings;
@@ -21,7 +21,7 @@ impl Core {
         *count = *count + u32::from(paused) - u32::from(was_paused);
         self.dispatch.gates.count_paused(paused, was_paused);
         self.follow_gate(gate, was_closed);
-        self.entry.may_stick = true;
+        self.entry.recheck_shut_gates = true;
     }
 
     /// Pauses a kind with the reason `note`, or resumes it if `note` is `None`. Like a paused queue, a paused kind is a
@@ -29,8 +29,8 @@ impl Core {
     pub(crate) fn set_kind_paused(&mut self, tenant: TenantRef, kind: &Name, note: Option<Name>) {
         let gate = self.gate_number(LimitLevel::Kind, tenant, kind);
         self.change_gate(gate, |gate| gate.paused = note);
-        self.drop_gate_if_new(gate);
-        self.entry.may_stick = true;
+        self.drop_gate_if_unused(gate);
+        self.entry.recheck_shut_gates = true;
     }
 
     /// Suspends a tenant with the reason `note`, or resumes it if `note` is `None`. A suspended tenant's gate is
@@ -41,12 +41,12 @@ impl Core {
         }
         let gate = self.gate_number(LimitLevel::Tenant, tenant, &"".into());
         self.change_gate(gate, |gate| gate.paused = note);
-        self.entry.may_stick = true;
+        self.entry.recheck_shut_gates = true;
     }
 
     /// Sets a queue's weight, or removes the weight if `weight` is 0. A weighted queue has its own line; any other
     /// queue uses the tenant's common line.
-    pub(crate) fn weigh_queue(&mut self, number: QueueRef, weight: u32) {
+    pub(crate) fn apply_queue_weight(&mut self, number: QueueRef, weight: u32) {
         self.reweigh_line(number, weight);
         let queue = &mut self.queues[number];
         queue.weight = weight;
@@ -67,7 +67,7 @@ impl Core {
     /// Moves a lane to another line of its tenant.
     fn move_line(&mut self, number: LaneRef, line: LineRef) {
         let lane = &self.dispatch.lanes[number];
-        let (before, slots, stand) = (lane.line, lane.slots, lane.stand);
+        let (before, slots, lane_state) = (lane.line, lane.slots, lane.state);
         if before == line {
             return;
         }
@@ -76,7 +76,7 @@ impl Core {
             return;
         };
         let classes = lane.classes.clone();
-        match stand {
+        match lane_state {
             LaneState::Ready => {
                 for class in &classes {
                     self.move_head(*class, number, Some(turn), None);
@@ -87,18 +87,18 @@ impl Core {
                 }
             }
             LaneState::Parked(gate) => {
-                let room = &mut self.dispatch.gates[gate].room;
+                let wait_list = &mut self.dispatch.gates[gate].wait_list;
                 for class in &classes {
-                    room.remove((*class, slots, before), turn, number);
-                    room.insert((*class, slots, line), turn, number);
+                    wait_list.remove((*class, slots, before), turn, number);
+                    wait_list.insert((*class, slots, line), turn, number);
                 }
                 self.dispatch.lanes[number].line = line;
             }
-            LaneState::Never(_) => self.dispatch.lanes[number].line = line,
+            LaneState::ExceedsBurst(_) => self.dispatch.lanes[number].line = line,
         }
         // In the wait lists of open gates, the lane may have represented other lanes, or may now need a representative
         // itself.
-        self.refill_rooms_of(number);
+        self.wake_wait_lists_of(number);
     }
 
     /// Replaces a tenant's settings, and updates its shares, its guarantee and the order of its jobs.
@@ -123,14 +123,14 @@ impl Core {
     /// Adds a limit rule, replacing any rule with the same selector.
     pub(crate) fn add_rule(&mut self, rule: LimitRule) {
         let selector = rule.selector.clone();
-        self.dispatch.book.insert(rule);
+        self.dispatch.rule_set.insert(rule);
         self.refresh_limits(&selector);
         self.make_missing_gates(&selector);
     }
 
     /// Removes a limit rule. Returns false if the rule did not exist.
     pub(crate) fn remove_rule(&mut self, selector: &LimitSelector) -> bool {
-        let removed = self.dispatch.book.remove(selector).is_some();
+        let removed = self.dispatch.rule_set.remove(selector).is_some();
         if removed {
             self.refresh_limits(selector);
         }
@@ -140,16 +140,16 @@ impl Core {
     /// Looks up the limit again for every gate that `selector` matches. Scans all gates once.
     fn refresh_limits(&mut self, selector: &LimitSelector) {
         let gates = self.dispatch.gates.iter_from(GateRef::FIRST);
-        let concerned = gates.filter(|(_, gate)| {
+        let affected = gates.filter(|(_, gate)| {
             let tenant = match gate.key.level {
                 LimitLevel::Cluster => "",
                 _ => &self.tenants[gate.key.tenant].row.name,
             };
-            is_for(selector, gate.key.level, tenant, &gate.key.name)
+            selector_matches(selector, gate.key.level, tenant, &gate.key.name)
         });
-        for number in concerned.map(|(number, _)| number).collect::<Vec<_>>() {
+        for number in affected.map(|(number, _)| number).collect::<Vec<_>>() {
             self.refresh_limit(number);
         }
-        self.entry.may_stick = true;
+        self.entry.recheck_shut_gates = true;
     }
 }

@@ -23,7 +23,7 @@ use crate::level::Feature;
 use crate::memory::Demand;
 use crate::protocol::hash::{Effect, text};
 use crate::protocol::reply::{Event, Refusal, Reply};
-use crate::ranges::{EVENT_BYTES_MAX, EVENT_KEPT_MAX};
+use crate::ranges::{EVENT_BYTES_MAX, EVENT_RETENTION_MAX};
 
 impl Core {
     pub(crate) fn event_command(&mut self, command: EventCommand) -> Result<Reply, Refusal> {
@@ -87,7 +87,7 @@ impl Core {
 /// Checks the event's retention and the total size of its payload for `jobs` recipients. The jobs share the payload in
 /// memory, but each stores a copy in its row.
 fn check_size(event: &NewEvent, jobs: usize) -> Result<(), Refusal> {
-    if event.keep_for > EVENT_KEPT_MAX {
+    if event.keep_for > EVENT_RETENTION_MAX {
         return Err(out_of_range("keep_for", format!("{} ms", event.keep_for), "0 to 24 h"));
     }
     let bytes = event.call.payload.data.len();

@@ -14,7 +14,7 @@ use crate::level::Feature;
 use crate::protocol::hash::{Effect, digest, text};
 use crate::protocol::ids::{Name, TenantId, Timestamp};
 use crate::protocol::reply::{Refusal, Reply};
-use crate::ranges::{EVENT_RULES_MAX, RULES_OF_EVENT_MAX, UNIQUE_KEY_BYTES};
+use crate::ranges::{EVENT_RULES_MAX, RULES_PER_EVENT_MAX, UNIQUE_KEY_BYTES};
 use crate::storage::rows::Rows;
 use crate::storage::stored_text::worded;
 use crate::unique::Unique;
@@ -113,7 +113,7 @@ impl Default for EventRules {
     }
 }
 
-fn enter(index: &mut Index, row: &EventRuleRow) {
+fn add_to_index(index: &mut Index, row: &EventRuleRow) {
     index
         .entry(row.tenant)
         .or_default()
@@ -122,7 +122,7 @@ fn enter(index: &mut Index, row: &EventRuleRow) {
 
 impl EventRules {
     pub(crate) fn restore(&mut self, row: EventRuleRow) -> Result<(), String> {
-        enter(&mut self.index, &row);
+        add_to_index(&mut self.index, &row);
         self.rows.restore(row)
     }
 
@@ -143,7 +143,7 @@ impl EventRules {
 
     pub(crate) fn check(&self) -> Result<(), String> {
         let mut index = Index::new();
-        self.rows.iter().for_each(|row| enter(&mut index, row));
+        self.rows.iter().for_each(|row| add_to_index(&mut index, row));
         same("the index of event rules", &self.index, &index)
     }
 
@@ -194,12 +194,12 @@ impl Core {
             .of_event(tenant, &rule.event)
             .filter(|other| other.name != rule.name)
             .count()
-            >= RULES_OF_EVENT_MAX
+            >= RULES_PER_EVENT_MAX
         {
             let allowed = worded!(
                 self,
-                "at most {RULES_OF_EVENT_MAX} rules for one event",
-                "at most {RULES_OF_EVENT_MAX} rules per event"
+                "at most {RULES_PER_EVENT_MAX} rules for one event",
+                "at most {RULES_PER_EVENT_MAX} rules per event"
             );
             return Err(out_of_range("rule.event", &rule.event, &allowed));
         }
@@ -213,7 +213,7 @@ impl Core {
             matched,
             matched_at,
         };
-        enter(&mut rules.index, &row);
+        add_to_index(&mut rules.index, &row);
         rules.rows.insert(row);
         Ok(Reply::Done)
     }
@@ -230,23 +230,23 @@ impl Core {
     /// Returns the names of the rules that match an event, and the job that each rule would create.
     pub(super) fn jobs_of_event(&self, tenant: TenantId, event: &NewEvent) -> (Vec<Name>, Vec<JobSpec>) {
         let (call, rules) = (&event.call, &self.event_rules);
-        let fitting = rules
+        let matching = rules
             .of_event(tenant, &call.kind)
             .filter(|rule| rule.fits(&call.metadata));
-        let made = fitting.zip(self.entry.accepted..).map(|(rule, nth)| {
+        let made = matching.zip(self.entry.accepted..).map(|(rule, nth)| {
             let mut spec = self.job_from(&rule.job, Origin::Event, call.seed << 24 | nth);
             spec.payload.clone_from(&call.payload);
-            let told = rules
+            let event_metadata = rules
                 .keys
                 .iter()
                 .cloned()
                 .zip([&rule.event, &event.id, &rule.name].map(Name::clone));
             spec.metadata.extend_from_slice(&call.metadata);
-            spec.add_metadata(told);
+            spec.add_metadata(event_metadata);
             if self.has(Feature::EventKeyInRules) {
                 insert_event_key(&mut spec, &event.key);
             }
-            self.fill_in(&mut spec);
+            self.apply_defaults(&mut spec);
             (rule.name.clone(), spec)
         });
         made.unzip()

@@ -1,6 +1,6 @@
 //! Tests that an event creates and releases the correct jobs exactly once.
 
-use crate::ranges::{RULES_OF_EVENT_MAX, WAITERS_MAX};
+use crate::ranges::{RULES_PER_EVENT_MAX, WAITERS_MAX};
 use crate::testing::*;
 use crate::*;
 
@@ -46,7 +46,7 @@ fn waiting(id: u128, change: impl FnOnce(&mut EventWait)) -> JobSpec {
 }
 
 /// Returns the id of the event that a job received.
-fn got(bed: &Harness, job: u128) -> Option<Name> {
+fn received_event(bed: &Harness, job: u128) -> Option<Name> {
     Some(bed.row(job).spec.wait()?.event.as_ref()?.id.clone())
 }
 
@@ -61,11 +61,17 @@ fn matching_rules_create_jobs_exactly_once() {
     ]);
     publish(&mut bed, "a", "");
     let made = bed.made();
-    let rules: Vec<_> = made.iter().map(|job| job.pair("muster-rule").unwrap()).collect();
+    let rules: Vec<_> = made
+        .iter()
+        .map(|job| job.metadata_value("muster-rule").unwrap())
+        .collect();
     assert_eq!(rules, ["all", "eu"]);
     assert_eq!((made[0].origin, &made[0].payload.data[..]), (Origin::Event, &b"42"[..]));
     assert_eq!(
-        (made[0].pair("region"), made[0].pair("muster-event-id")),
+        (
+            made[0].metadata_value("region"),
+            made[0].metadata_value("muster-event-id")
+        ),
         (Some("eu-1"), Some("a"))
     );
 
@@ -151,7 +157,7 @@ fn rule_jobs_get_defaults_and_can_be_debounced() {
         (
             bed.core.live().total(),
             spec.options.max_attempts,
-            spec.pair("muster-event-id")
+            spec.metadata_value("muster-event-id")
         ),
         (1, 2, Some("b"))
     );
@@ -179,7 +185,7 @@ fn job_waits_for_matching_name_and_key() {
     publish(&mut bed, "b", "order-7");
     assert_eq!(bed.started(), [1]);
     publish(&mut bed, "c", "order-7");
-    assert_eq!(got(&bed, 1).as_deref(), Some("b"));
+    assert_eq!(received_event(&bed, 1).as_deref(), Some("b"));
 }
 
 #[test]
@@ -192,7 +198,10 @@ fn retained_event_is_delivered_to_later_job() {
     bed.enqueue(waiting(2, |wait| wait.only_new = true));
     bed.now += 1;
     bed.enqueue(waiting(3, |_| {}));
-    assert_eq!([1, 2, 3].map(|job| got(&bed, job)), [Some("b".into()), None, None]);
+    assert_eq!(
+        [1, 2, 3].map(|job| received_event(&bed, job)),
+        [Some("b".into()), None, None]
+    );
     assert_eq!(bed.state(1), Some(JobState::Available));
     bed.tick();
     assert_eq!(bed.core.waits.memory(), 0);
@@ -211,7 +220,7 @@ fn job_expires_or_runs_when_wait_times_out() {
         (JobState::Expired, "event", vec![2])
     );
     publish(&mut bed, "late", "order-7");
-    assert_eq!(got(&bed, 2), None);
+    assert_eq!(received_event(&bed, 2), None);
 }
 
 #[test]
@@ -253,7 +262,10 @@ fn parent_delay_and_event_can_complete_in_any_order() {
             assert_ne!(bed.state(child), Some(JobState::Running));
             step(&mut bed);
         }
-        assert_eq!((bed.started(), got(&bed, child)), (vec![child], Some("a".into())));
+        assert_eq!(
+            (bed.started(), received_event(&bed, child)),
+            (vec![child], Some("a".into()))
+        );
     }
 }
 
@@ -261,10 +273,10 @@ fn parent_delay_and_event_can_complete_in_any_order() {
 fn event_fan_out_is_limited() {
     let mut bed = Harness::new();
     let is_refused = |reply: &Reply| matches!(reply, Reply::Refused(Refusal::OutOfRange { .. }));
-    let rules = (0..=RULES_OF_EVENT_MAX).map(|number| set(&number.to_string(), &[], job(0)));
+    let rules = (0..=RULES_PER_EVENT_MAX).map(|number| set(&number.to_string(), &[], job(0)));
     assert_eq!(
         bed.all(rules.collect()).iter().position(is_refused),
-        Some(RULES_OF_EVENT_MAX)
+        Some(RULES_PER_EVENT_MAX)
     );
     let mut large = paid(&bed, "a", "");
     large.call.payload.data = vec![0; 1 << 20].into();
@@ -293,7 +305,10 @@ fn events_and_rules_are_isolated_and_purged_per_tenant() {
         bed.one(EventCommand::Publish(event).into())
     };
     of_shop(&mut bed, "a");
-    assert_eq!((bed.core.live().total(), bed.made().len(), got(&bed, 1)), (2, 1, None));
+    assert_eq!(
+        (bed.core.live().total(), bed.made().len(), received_event(&bed, 1)),
+        (2, 1, None)
+    );
     bed.suspend("shop");
     assert!(matches!(
         of_shop(&mut bed, "b"),

@@ -19,7 +19,7 @@ use crate::storage::rows::{Rows, Stored};
 use crate::storage::stored_text::worded;
 
 /// The memory overhead of a retained event, excluding its key and payload.
-const KEPT_MEMORY: usize = 512;
+const RETAINED_EVENT_OVERHEAD: usize = 512;
 
 /// The tenant, event name and event key.
 type Topic = (TenantId, Name, Name);
@@ -28,28 +28,28 @@ type Topic = (TenantId, Name, Name);
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
     pub(crate) kept: Rows<KeptEventRow>,
-    index: KeptIndex,
+    index: RetainedIndex,
     /// The sequence and number of each waiting job, by topic. Derived from the live jobs.
     jobs: BTreeMap<Topic, BTreeSet<(u64, JobRef)>>,
 }
 
 /// The expiry times and memory usage of the retained events. Derived from their rows.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct KeptIndex {
-    ends: BTreeSet<(Timestamp, Topic)>,
+struct RetainedIndex {
+    expiries: BTreeSet<(Timestamp, Topic)>,
     memory: u64,
     memory_of: BTreeMap<TenantId, u64>,
 }
 
-impl KeptIndex {
+impl RetainedIndex {
     fn add(&mut self, row: &KeptEventRow) {
-        self.ends.insert((row.until, Stored::key(row)));
+        self.expiries.insert((row.until, Stored::key(row)));
         self.memory += memory(row);
         *self.memory_of.entry(row.tenant).or_default() += memory(row);
     }
 
     fn remove(&mut self, row: &KeptEventRow) {
-        self.ends.remove(&(row.until, Stored::key(row)));
+        self.expiries.remove(&(row.until, Stored::key(row)));
         self.memory -= memory(row);
         let own = self.memory_of.entry(row.tenant).or_default();
         *own -= memory(row);
@@ -60,7 +60,7 @@ impl KeptIndex {
 }
 
 fn memory(row: &KeptEventRow) -> u64 {
-    (KEPT_MEMORY + row.key.len() + row.event.payload.data.len()) as u64
+    (RETAINED_EVENT_OVERHEAD + row.key.len() + row.event.payload.data.len()) as u64
 }
 
 fn topic(tenant: TenantId, spec: &JobSpec) -> Option<Topic> {
@@ -84,7 +84,7 @@ impl Waits {
     /// Returns when the next retained event expires, rounded up to a second so that many events share one tick.
     pub(crate) fn first_end(&self) -> Option<Timestamp> {
         self.index
-            .ends
+            .expiries
             .first()
             .map(|(until, _)| until.div_ceil(1_000).saturating_mul(1_000))
     }
@@ -92,7 +92,7 @@ impl Waits {
     /// Removes up to `most` expired events.
     pub(crate) fn forget_due(&mut self, now: Timestamp, most: usize) {
         for _ in 0..most {
-            let Some((_, topic)) = self.index.ends.first().filter(|(until, _)| *until <= now).cloned() else {
+            let Some((_, topic)) = self.index.expiries.first().filter(|(until, _)| *until <= now).cloned() else {
                 return;
             };
             self.forget(&topic);
@@ -153,7 +153,7 @@ impl Waits {
 
     /// Checks that a new job does not exceed the limit of waiters for its name and key. `earlier` is the number of such
     /// jobs that precede it in the same call.
-    pub(crate) fn check_room(&self, tenant: TenantId, spec: &JobSpec, earlier: usize) -> Result<(), Refusal> {
+    pub(crate) fn check_waiter_limit(&self, tenant: TenantId, spec: &JobSpec, earlier: usize) -> Result<(), Refusal> {
         match spec.awaited() {
             Some(wait) if self.count(tenant, &wait.name, &wait.key) + earlier >= WAITERS_MAX => {
                 let allowed = format!("one for which fewer than {WAITERS_MAX} jobs wait");
@@ -168,14 +168,19 @@ impl Waits {
     }
 
     /// Returns the retained event that satisfies a new job's wait, if there is one.
-    pub(crate) fn kept_for(&self, tenant: TenantId, spec: &JobSpec, now: Timestamp) -> Option<&Arc<ReceivedEvent>> {
+    pub(crate) fn retained_event_for(
+        &self,
+        tenant: TenantId,
+        spec: &JobSpec,
+        now: Timestamp,
+    ) -> Option<&Arc<ReceivedEvent>> {
         let row = self.kept.get(&topic(tenant, spec)?)?;
         (row.until > now && !spec.wait()?.only_new).then_some(&row.event)
     }
 
     /// Delivers a matching retained event to a job that is being accepted.
-    pub(crate) fn give_kept(&self, tenant: TenantId, spec: &mut JobSpec, now: Timestamp) {
-        if let Some(event) = self.kept_for(tenant, spec, now) {
+    pub(crate) fn deliver_retained(&self, tenant: TenantId, spec: &mut JobSpec, now: Timestamp) {
+        if let Some(event) = self.retained_event_for(tenant, spec, now) {
             stop_waiting(spec, Some(Arc::clone(event)));
         }
     }
@@ -285,16 +290,16 @@ impl Core {
 
     /// Checks that the indexes are consistent, and that no job can start while it is waiting for an event.
     pub(crate) fn check_waits(&self) -> Result<(), String> {
-        let mut again = Waits::default();
+        let mut rebuilt = Waits::default();
         for (number, job) in self.jobs.iter().filter(|(_, job)| job.awaits_event()) {
-            again.add(self.tenants[self.dispatch.lanes()[job.lane].tenant].row.id, job, number);
+            rebuilt.add(self.tenants[self.dispatch.lanes()[job.lane].tenant].row.id, job, number);
             let waits = matches!(job.state, JobState::Scheduled | JobState::Blocked);
             holds(waits, || {
                 format!("job {} is {:?} without its event", job.spec.id, job.state)
             })?;
         }
-        self.waits.kept.iter().for_each(|row| again.index.add(row));
-        same("jobs that wait for events", &self.waits.jobs, &again.jobs)?;
-        same("the index of retained events", &self.waits.index, &again.index)
+        self.waits.kept.iter().for_each(|row| rebuilt.index.add(row));
+        same("jobs that wait for events", &self.waits.jobs, &rebuilt.jobs)?;
+        same("the index of retained events", &self.waits.index, &rebuilt.index)
     }
 }

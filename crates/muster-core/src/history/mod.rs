@@ -35,7 +35,7 @@ const DELETED_MAX: usize = 1_000;
 pub(crate) struct History {
     row: HistoryRow,
     /// Whether the settings have ever been set, and so have a row.
-    there: bool,
+    has_row: bool,
     /// Whether the row must be written at the next checkpoint.
     changed: bool,
 }
@@ -44,7 +44,7 @@ impl History {
     pub(crate) fn restored(row: HistoryRow) -> Self {
         Self {
             row,
-            there: true,
+            has_row: true,
             changed: false,
         }
     }
@@ -60,12 +60,12 @@ impl History {
     }
 
     pub(crate) fn row(&self) -> Option<Row> {
-        self.there.then(|| Row::History(self.row.clone()))
+        self.has_row.then(|| Row::History(self.row.clone()))
     }
 
     fn change(&mut self, change: impl FnOnce(&mut HistoryRow)) {
         change(&mut self.row);
-        (self.there, self.changed) = (true, true);
+        (self.has_row, self.changed) = (true, true);
     }
 }
 
@@ -83,7 +83,7 @@ impl Core {
 
     /// Suspends the expiry of finished jobs until an operator sets the retention again. Otherwise a restore would
     /// expire jobs immediately, because time has advanced by the age of the backup.
-    pub(crate) fn stop_history(&mut self) {
+    pub(crate) fn suspend_history_expiry(&mut self) {
         let now = self.meta.now;
         self.history.change(|row| row.stopped_at = now);
     }
@@ -92,15 +92,15 @@ impl Core {
     pub(crate) fn leaves_at(&self, tenant: TenantRef, job: &JobSpec, state: JobState) -> Timestamp {
         let own = &self.tenants[tenant].row.settings.retention;
         let is_debug = job.is_debug() && self.has(Feature::DebugMode);
-        let as_if = |state| match leaves_at(own, &self.history.row.retention, job, state, self.meta.now) {
+        let expiry_in_state = |state| match leaves_at(own, &self.history.row.retention, job, state, self.meta.now) {
             time if time != 0 && is_debug => time.max(self.meta.now.saturating_add(DEBUG_RETENTION)),
             time => time,
         };
-        match as_if(state) {
+        match expiry_in_state(state) {
             time if time == 0 || job.extras.is_none() || !self.has(Feature::RetentionForRetries) => time,
             time if self.is_step_of_tracked_workflow(tenant, job) => HELD + time,
             // A batch retry needs the expired jobs for as long as the dead ones.
-            time if state == JobState::Expired && job.batch().is_some() => match as_if(JobState::Dead) {
+            time if state == JobState::Expired && job.batch().is_some() => match expiry_in_state(JobState::Dead) {
                 0 => 0,
                 dead => dead.max(time),
             },
@@ -111,19 +111,20 @@ impl Core {
     /// Returns how long the rules retain a job that finishes in this state. [`Millis::MAX`] means forever.
     pub(crate) fn retention_of(&self, tenant: TenantId, job: &JobSpec, state: JobState) -> Millis {
         let own = &self.tenants[TenantRef::of(tenant)].row.settings.retention;
-        let time = keep(own, job, state).or_else(|| keep(&self.history.row.retention, job, state));
+        let time =
+            matching_retention(own, job, state).or_else(|| matching_retention(&self.history.row.retention, job, state));
         time.filter(|time| *time != 0).unwrap_or(Millis::MAX)
     }
 
     /// Retains the finished steps of a workflow by their own rules, but at least for `time` from now.
     pub(crate) fn retain_steps(&mut self, jobs: Vec<JobId>, time: Millis) {
         let at = self.meta.now;
-        let until = together(at.saturating_add(time), time).min(HELD);
+        let until = round_up_expiry(at.saturating_add(time), time).min(HELD);
         self.remove_ended(Removed::Retained(Box::new(Retained { jobs, at, until })));
     }
 
     /// Starts the normal retention period of a dead job that no longer holds its ordering key.
-    pub(crate) fn let_leave(&mut self, tenant: TenantRef, job: JobId) {
+    pub(crate) fn start_retention(&mut self, tenant: TenantRef, job: JobId) {
         let own = &self.tenants[tenant].row.settings.retention;
         let rules = [own.clone(), self.history.row.retention.clone()];
         if rules.iter().any(|rules| !rules.is_empty()) {
@@ -212,30 +213,30 @@ impl Core {
 
 /// Returns when a job that finishes at `now` expires from the history, or 0 for never.
 fn leaves_at(own: &[Keep], others: &[Keep], job: &JobSpec, state: JobState, now: Timestamp) -> Timestamp {
-    let time = keep(own, job, state).or_else(|| keep(others, job, state));
+    let time = matching_retention(own, job, state).or_else(|| matching_retention(others, job, state));
     let time = time.unwrap_or_default();
     match (time, state) {
         (0, _) => 0,
-        (_, JobState::Dead) => together(now.saturating_add(time), time),
+        (_, JobState::Dead) => round_up_expiry(now.saturating_add(time), time),
         _ => now.saturating_add(time),
     }
 }
 
 /// Rounds an expiry time up by at most 1/64 of the retention period `time`. Dead jobs then expire in batches, and the
 /// jobs of a group that expire together need only one counter.
-fn together(leaves_at: Timestamp, time: Millis) -> Timestamp {
+fn round_up_expiry(leaves_at: Timestamp, time: Millis) -> Timestamp {
     let step = 1 << (time / 64).max(1).ilog2();
     leaves_at.checked_next_multiple_of(step).unwrap_or(leaves_at)
 }
 
 /// Returns the retention period from the most specific rule that matches the job.
-fn keep(rules: &[Keep], job: &JobSpec, state: JobState) -> Option<Millis> {
+fn matching_retention(rules: &[Keep], job: &JobSpec, state: JobState) -> Option<Millis> {
     let fits = |rule: &&Keep| {
         (rule.kind.is_empty() || rule.kind == job.kind)
             && (rule.queue.is_empty() || rule.queue == job.queue)
             && rule.state.is_none_or(|of_rule| of_rule == state)
     };
-    let most_specific = rules.iter().filter(fits).max_by_key(|rule| rule.specific());
+    let most_specific = rules.iter().filter(fits).max_by_key(|rule| rule.specificity());
     most_specific.map(|rule| rule.time)
 }
 
@@ -282,14 +283,20 @@ mod tests {
             kind: kind.into(),
             ..job(1)
         };
-        let found = |kind, state| keep(&rules, &of("default", kind), state);
-        assert_eq!(keep(&rules, &of("bulk", "sms"), JobState::Dead), Some(5));
-        assert_eq!(keep(&rules, &of("bulk", "mail"), JobState::Expired), Some(3));
+        let found = |kind, state| matching_retention(&rules, &of("default", kind), state);
+        assert_eq!(matching_retention(&rules, &of("bulk", "sms"), JobState::Dead), Some(5));
+        assert_eq!(
+            matching_retention(&rules, &of("bulk", "mail"), JobState::Expired),
+            Some(3)
+        );
         assert_eq!(found("sms", JobState::Expired), Some(1));
         assert_eq!(found("sms", JobState::Dead), Some(2));
         assert_eq!(found("mail", JobState::Succeeded), Some(3));
         assert_eq!(found("mail", JobState::Dead), Some(4));
-        assert_eq!(keep(&rules[3..], &of("default", "sms"), JobState::Dead), None);
+        assert_eq!(
+            matching_retention(&rules[3..], &of("default", "sms"), JobState::Dead),
+            None
+        );
     }
 
     #[test]
@@ -362,7 +369,7 @@ mod tests {
             panic!("{removal:?}")
         };
         assert_eq!(purge.only, [JobId(1), JobId(2)]);
-        let mut row = bed_row();
+        let mut row = finished_row();
         assert!(purge.takes(&row));
         Arc::make_mut(&mut row.spec).id = JobId(3);
         assert!(!purge.takes(&row));
@@ -373,7 +380,7 @@ mod tests {
     }
 
     /// Returns the row of job 1 after it has succeeded.
-    fn bed_row() -> crate::jobs::job::JobRow {
+    fn finished_row() -> crate::jobs::job::JobRow {
         let mut bed = Harness::new();
         bed.open(1, 9);
         bed.enqueue(job(1));
@@ -386,9 +393,9 @@ mod tests {
         let mut bed = Harness::new();
         for rules in [
             vec![rule("", Some(JobState::Running), 1)],
-            vec![rule("", None, ranges::KEPT.end() + 1)],
+            vec![rule("", None, ranges::RETENTION.end() + 1)],
             vec![rule("a", None, 1), rule("a", None, 2)],
-            vec![rule("", None, 1); ranges::KEEP_RULES_MAX + 1],
+            vec![rule("", None, 1); ranges::RETENTION_RULES_MAX + 1],
         ] {
             assert!(matches!(
                 bed.one(set(rules)),

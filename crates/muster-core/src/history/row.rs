@@ -49,7 +49,7 @@ pub struct Keep {
 
 impl Keep {
     /// Returns the rule's specificity. Of two rules that match a job, the one with the greater value applies.
-    pub(super) fn specific(&self) -> (bool, bool, bool) {
+    pub(super) fn specificity(&self) -> (bool, bool, bool) {
         (!self.kind.is_empty(), !self.queue.is_empty(), self.state.is_some())
     }
 }

@@ -76,8 +76,8 @@ impl Core {
         let mut tenants: Vec<Option<TenantId>> = grants.iter().map(|grant| grant.tenant).collect();
         tenants.sort_unstable();
         tenants.dedup();
-        let apart = tenants.len() == grants.len() && (grants.len() == 1 || !tenants.contains(&None));
-        if !(1..=GRANTS_MAX).contains(&grants.len()) || !apart {
+        let are_distinct = tenants.len() == grants.len() && (grants.len() == 1 || !tenants.contains(&None));
+        if !(1..=GRANTS_MAX).contains(&grants.len()) || !are_distinct {
             let allowed = &worded!(
                 self,
                 "1 to 64, each tenant once, and one for all tenants alone",
@@ -200,9 +200,9 @@ mod tests {
         }
         assert_eq!(bed.core.key(7).map(|row| row.used_at), Some(3_600_000));
         assert_eq!(bed.core.keys_revision(), first, "nobody has to look again");
-        let again = Core::restore(bed.core.rows()).unwrap();
-        again.check_invariants().unwrap();
-        assert_eq!(again.key(7), bed.core.key(7));
+        let restored = Core::restore(bed.core.rows()).unwrap();
+        restored.check_invariants().unwrap();
+        assert_eq!(restored.key(7), bed.core.key(7));
         let revoke = Command::Identity(Box::new(IdentityCommand::RevokeKey { id: 7 }));
         assert!(!refused(&mut bed, revoke.clone()) && !refused(&mut bed, revoke));
         assert!(bed.core.key(7).is_none() && bed.core.keys_revision() != first);
@@ -243,13 +243,13 @@ mod tests {
         );
         let revoke = Command::Identity(Box::new(IdentityCommand::RevokeKey { id: 1 }));
         assert!(!refused(&mut bed, revoke));
-        let Command::Identity(mut brief) = create(2_001, &[Some(1)], Role::Worker) else {
+        let Command::Identity(mut short_lived) = create(2_001, &[Some(1)], Role::Worker) else {
             panic!("a key");
         };
-        if let IdentityCommand::CreateKey { expires_at, .. } = &mut *brief {
+        if let IdentityCommand::CreateKey { expires_at, .. } = &mut *short_lived {
             *expires_at = 1;
         }
-        assert!(!refused(&mut bed, Command::Identity(brief)));
+        assert!(!refused(&mut bed, Command::Identity(short_lived)));
         assert!(!refused(&mut bed, create(2_002, &[Some(1)], Role::Worker)));
         assert!(bed.core.key(2_001).is_none());
     }

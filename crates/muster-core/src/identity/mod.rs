@@ -100,9 +100,9 @@ impl Core {
     }
 
     pub(crate) fn check_identity(&self) -> Result<(), String> {
-        let mut again = Identity::default();
+        let mut rebuilt = Identity::default();
         for row in self.keys() {
-            again.count(row);
+            rebuilt.count(row);
             if let Some(tenant) = tenants(row).find(|tenant| self.tenant_name(*tenant).is_none()) {
                 return Err(format!(
                     "key {} belongs to tenant {}, which does not exist",
@@ -110,7 +110,7 @@ impl Core {
                 ));
             }
         }
-        if (again.ids, &again.of_tenant) != (self.identity.ids, &self.identity.of_tenant) {
+        if (rebuilt.ids, &rebuilt.of_tenant) != (self.identity.ids, &self.identity.of_tenant) {
             return Err(format!("keys of tenants: {:?}", self.identity.of_tenant));
         }
         Ok(())

@@ -28,9 +28,9 @@ pub(crate) fn wait(backoff: &Backoff, attempt: u32, seed: u64, within_cap: bool)
             let factor = 1_u64.checked_shl(attempt - 1).unwrap_or(u64::MAX);
             let middle = base.saturating_mul(factor).min(cap);
             let span = (u128::from(middle) * u128::from(jitter_percent.min(100)) / 100) as u64;
-            let beyond = if within_cap { span.min(cap - middle) } else { span };
+            let span_above = if within_cap { span.min(cap - middle) } else { span };
             let random = xxh3_64_with_seed(&attempt.to_le_bytes(), seed);
-            let offset = random % span.saturating_add(beyond).saturating_add(1);
+            let offset = random % span.saturating_add(span_above).saturating_add(1);
             (middle - span).saturating_add(offset)
         }
         Backoff::List { ref delays } => delays

@@ -52,7 +52,7 @@ impl JobSpec {
 
     /// Returns the number of payload bytes that must be fetched before the job can run, or 0 if the payload is already
     /// present.
-    pub fn bytes_away(&self) -> u64 {
+    pub fn bytes_to_fetch(&self) -> u64 {
         match self.blob() {
             Some(blob) if self.payload.data.is_empty() => blob.bytes,
             _ => 0,
@@ -86,7 +86,7 @@ mod tests {
     use crate::testing::{Harness, job, unique};
     use crate::{Command, Enqueued, OnConflict, Refusal, Reply, Until};
 
-    fn put_away(mut spec: JobSpec, stored_at: Timestamp) -> JobSpec {
+    fn with_stored_payload(mut spec: JobSpec, stored_at: Timestamp) -> JobSpec {
         let fingerprint = spec.fingerprint();
         let bytes = std::mem::take(&mut spec.payload.data).len() as u64;
         let blob = Blob {
@@ -112,27 +112,27 @@ mod tests {
 
     #[test]
     fn inline_and_stored_payloads_have_same_fingerprint() {
-        let (here, away) = (job(1), put_away(job(1), 0));
+        let (here, away) = (job(1), with_stored_payload(job(1), 0));
         assert_eq!(away.fingerprint(), here.fingerprint());
-        assert_eq!((away.bytes_away(), here.bytes_away()), (5, 0));
+        assert_eq!((away.bytes_to_fetch(), here.bytes_to_fetch()), (5, 0));
     }
 
     #[test]
     fn enqueue_is_rejected_if_blob_may_have_been_removed() {
         let mut bed = Harness::new();
         let stored_at = bed.now;
-        bed.enqueue(put_away(job(1), stored_at));
+        bed.enqueue(with_stored_payload(job(1), stored_at));
         bed.now += BLOB_WAIT_MAX + 1;
-        let late = enqueue(&mut bed, put_away(job(2), stored_at));
+        let late = enqueue(&mut bed, with_stored_payload(job(2), stored_at));
         assert!(matches!(late, Err(Refusal::SearchHistoryAgain { .. })), "{late:?}");
-        let mut of_another = put_away(job(3), bed.now);
+        let mut of_another = with_stored_payload(job(3), bed.now);
         of_another.id = JobId(4);
         let of_another = enqueue(&mut bed, of_another);
         assert!(
             matches!(of_another, Err(Refusal::SearchHistoryAgain { .. })),
             "{of_another:?}"
         );
-        let repeat = enqueue(&mut bed, put_away(job(1), stored_at));
+        let repeat = enqueue(&mut bed, with_stored_payload(job(1), stored_at));
         assert!(repeat.is_ok_and(|job| job.existed));
     }
 
@@ -141,8 +141,11 @@ mod tests {
         let mut bed = Harness::new();
         let stored_at = bed.now;
         let call = |id| unique(id, "k", Until::Finished, OnConflict::Replace);
-        bed.enqueue(put_away(unique(1, "k", Until::Finished, OnConflict::Reject), stored_at));
-        let large = enqueue(&mut bed, put_away(call(3), stored_at));
+        bed.enqueue(with_stored_payload(
+            unique(1, "k", Until::Finished, OnConflict::Reject),
+            stored_at,
+        ));
+        let large = enqueue(&mut bed, with_stored_payload(call(3), stored_at));
         assert!(matches!(large, Err(Refusal::OutOfRange { .. })), "{large:?}");
         let changed = enqueue(&mut bed, call(2));
         assert!(changed.is_ok_and(|job| job.job == JobId(1)));

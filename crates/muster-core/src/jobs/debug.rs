@@ -64,7 +64,7 @@ pub struct DebugRow {
 impl JobSpec {
     /// Returns whether the job is in debug mode.
     pub fn is_debug(&self) -> bool {
-        self.pair(DEBUG_KEY) == Some("true")
+        self.metadata_value(DEBUG_KEY) == Some("true")
     }
 }
 
@@ -77,7 +77,7 @@ impl Core {
 
     pub(crate) fn debug_command(&mut self, command: DebugCommand) -> Result<Reply, Refusal> {
         self.needs(Feature::DebugMode)?;
-        let print = digest(&command);
+        let command_digest = digest(&command);
         match command {
             DebugCommand::Job { tenant, job } => {
                 let tenant = self.tenant_number(&tenant)?;
@@ -87,7 +87,7 @@ impl Core {
             }
             DebugCommand::Kind { tenant, kind, duration } => self.debug_kind(self.owner(&tenant)?, kind, duration)?,
         }
-        self.effects.note(Effect::DebugSet, print, 0);
+        self.effects.note(Effect::DebugSet, command_digest, 0);
         Ok(Reply::Done)
     }
 

@@ -7,19 +7,19 @@ use crate::protocol::ids::{LogIndex, Millis, Timestamp};
 use crate::storage::row::{EndedJob, EndedRow};
 
 /// The minimum time for which a finished job is remembered, unless `RECENT_JOBS_MAX` is exceeded.
-pub(crate) const KEPT_FOR: Millis = 60_000;
+pub(crate) const RECENT_JOB_RETENTION: Millis = 60_000;
 /// The maximum number of finished jobs that are remembered. It can be exceeded until the next entry.
-pub(crate) const KEPT_MAX: usize = 200_000;
+pub(crate) const RECENT_JOBS_MAX: usize = 200_000;
 
 /// The number of jobs at which the ring reserves memory for `RECENT_JOBS_MAX` jobs.
-const FEW: usize = 4_096;
+const RESERVE_THRESHOLD: usize = 4_096;
 
-const NUMBERS: u32 = 0x7fff_ffff;
+const NUMBER_MASK: u32 = 0x7fff_ffff;
 
 /// Recently finished jobs in the order in which they finished, identified by 31-bit numbers that wrap around.
 #[derive(Debug, Default)]
 pub(crate) struct Ring {
-    rows: VecDeque<Head>,
+    rows: VecDeque<RowHeader>,
     jobs: VecDeque<EndedJob>,
     /// The number of the oldest job.
     base: u32,
@@ -31,7 +31,7 @@ pub(crate) struct Ring {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Head {
+struct RowHeader {
     index: LogIndex,
     at: Timestamp,
     jobs: usize,
@@ -39,7 +39,7 @@ struct Head {
 
 /// A row that was evicted from the ring.
 #[derive(Debug)]
-pub(crate) struct Forgotten {
+pub(crate) struct EvictedRow {
     pub(crate) index: LogIndex,
     /// The row's jobs and their numbers.
     pub(crate) jobs: Vec<(EndedRef, EndedJob)>,
@@ -49,7 +49,7 @@ pub(crate) struct Forgotten {
 
 /// Returns the position of the job that is `offset` jobs after the oldest one.
 fn position(base: u32, offset: usize) -> EndedRef {
-    EndedRef::from_raw(base.wrapping_add(offset as u32) & NUMBERS)
+    EndedRef::from_raw(base.wrapping_add(offset as u32) & NUMBER_MASK)
 }
 
 impl Ring {
@@ -58,15 +58,15 @@ impl Ring {
         match self.rows.back_mut() {
             Some(row) if row.index == index => row.jobs += 1,
             _ => {
-                self.rows.push_back(Head { index, at, jobs: 1 });
+                self.rows.push_back(RowHeader { index, at, jobs: 1 });
                 self.fresh += 1;
             }
         }
         let number = position(self.base, self.jobs.len());
-        if self.jobs.len() == FEW {
+        if self.jobs.len() == RESERVE_THRESHOLD {
             // Reserve the full capacity at once. Incremental growth would copy a hundred thousand jobs while an entry
             // is being applied.
-            self.jobs.reserve(KEPT_MAX + KEPT_MAX / 4);
+            self.jobs.reserve(RECENT_JOBS_MAX + RECENT_JOBS_MAX / 4);
         }
         self.jobs.push_back(job);
         self.fresh_jobs += 1;
@@ -74,7 +74,8 @@ impl Ring {
     }
 
     pub(crate) fn get(&self, number: EndedRef) -> Option<&EndedJob> {
-        self.jobs.get((number.raw().wrapping_sub(self.base) & NUMBERS) as usize)
+        self.jobs
+            .get((number.raw().wrapping_sub(self.base) & NUMBER_MASK) as usize)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -83,24 +84,24 @@ impl Ring {
 
     /// Returns whether the oldest row should be evicted at `now`.
     pub(crate) fn overdue(&self, now: Timestamp) -> bool {
-        self.jobs.len() > KEPT_MAX
+        self.jobs.len() > RECENT_JOBS_MAX
             || self
                 .rows
                 .front()
-                .is_some_and(|row| row.at.saturating_add(KEPT_FOR) < now)
+                .is_some_and(|row| row.at.saturating_add(RECENT_JOB_RETENTION) < now)
     }
 
-    pub(crate) fn forget_oldest(&mut self) -> Option<Forgotten> {
+    pub(crate) fn forget_oldest(&mut self) -> Option<EvictedRow> {
         let row = self.rows.pop_front()?;
         let numbers = (0..).map(|i| position(self.base, i));
         let jobs: Vec<_> = numbers.zip(self.jobs.drain(..row.jobs.min(self.jobs.len()))).collect();
-        self.base = self.base.wrapping_add(jobs.len() as u32) & NUMBERS;
+        self.base = self.base.wrapping_add(jobs.len() as u32) & NUMBER_MASK;
         let written = row.index <= self.taken;
         if !written {
             self.fresh -= 1;
             self.fresh_jobs -= jobs.len();
         }
-        Some(Forgotten {
+        Some(EvictedRow {
             index: row.index,
             jobs,
             written,
@@ -185,8 +186,8 @@ mod tests {
     fn job_is_retained_for_one_minute_unless_ring_is_full() {
         let mut ring = Ring::default();
         ring.push(1, 1_000, ended(0));
-        assert!(!ring.overdue(1_000 + KEPT_FOR) && ring.overdue(1_001 + KEPT_FOR));
-        for id in 1..KEPT_MAX {
+        assert!(!ring.overdue(1_000 + RECENT_JOB_RETENTION) && ring.overdue(1_001 + RECENT_JOB_RETENTION));
+        for id in 1..RECENT_JOBS_MAX {
             ring.push(2, 1_000, ended(id as u128));
         }
         assert!(!ring.overdue(1_000));
@@ -211,7 +212,7 @@ mod tests {
         for from in [0, 2_000, 4_000] {
             bed.all(come_and_go(from..from + 2_000));
         }
-        bed.now += KEPT_FOR + 1;
+        bed.now += RECENT_JOB_RETENTION + 1;
         bed.one(Command::Tick);
         assert_eq!(bed.core.ended.len(), 4_000);
         bed.all(come_and_go(6_000..6_001));

@@ -33,7 +33,7 @@ impl Core {
         };
         let (id, lane) = (job.spec.id, job.lane);
         let tenant = self.dispatch.lanes()[lane].tenant;
-        let stood = self.before_change(lane);
+        let lane_before = self.before_change(lane);
         let waited = job.state == JobState::Available;
         self.uncount_state(lane, job.state);
         job.state = state;
@@ -44,7 +44,7 @@ impl Core {
         self.forget_lease(id);
         self.count_as_finished(tenant, &job);
         if state == JobState::Cancelled {
-            self.follow_cancel(&job);
+            self.schedule_on_cancel_job(&job);
         }
         let mut row = self.final_row(tenant, &job, report);
         let group = if self.has(Feature::DeadGroups) { row.group } else { 0 };
@@ -54,7 +54,7 @@ impl Core {
         self.count_finished(lane, &row);
         self.count_for_history_quota(&row);
         self.remember_finished(number, &job, &row);
-        self.after_change(lane, stood);
+        self.after_change(lane, lane_before);
         self.mark_tenant(tenant);
         self.notify_finished(tenant, number, &job, row);
         self.job_gone(id, lane, waited);
@@ -85,8 +85,8 @@ impl Core {
     fn final_row(&mut self, tenant: TenantRef, job: &Job, report: Option<LastReport>) -> JobRow {
         let (id, state, order) = (job.spec.id, job.state, job.order);
         let mut row = job.row(self.tenants[tenant].row.id);
-        if let Some(said) = job.rare.as_ref().and_then(|_| self.notes.forget(id)) {
-            said.tell(&mut row);
+        if let Some(job_notes) = job.rare.as_ref().and_then(|_| self.notes.forget(id)) {
+            job_notes.copy_to_row(&mut row);
         }
         if job.rare.is_some() {
             row.logs = self.notes.take_logs(id);
@@ -150,7 +150,7 @@ impl Core {
             self.drop_order_if_idle(order);
         }
         if job.spec.unique().is_some() {
-            self.end_frees_key(tenant, &job.spec, number, state);
+            self.release_key_on_finish(tenant, &job.spec, number, state);
         }
     }
 }

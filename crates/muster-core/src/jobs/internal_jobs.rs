@@ -67,21 +67,21 @@ impl Core {
         let Ok(tenant) = self.tenant_number(&spec.tenant) else {
             return;
         };
-        self.fill_in(&mut spec);
+        self.apply_defaults(&mut spec);
         let fingerprint = spec.fingerprint();
         let made = self.accept(tenant, spec, fingerprint, None);
-        self.tell_made(made);
+        self.emit_job_made(made);
     }
 
     /// Enqueues one job of a group that has already been admitted as a whole.
     pub(crate) fn enqueue_admitted(&mut self, spec: JobSpec) -> Option<Enqueued> {
         let made = self.as_admitted(|core| core.enqueue(spec));
         debug_assert!(made.is_ok(), "a job was admitted and then refused: {made:?}");
-        made.ok().inspect(|made| self.tell_made(*made))
+        made.ok().inspect(|made| self.emit_job_made(*made))
     }
 
     /// Emits an event for a new job that does not appear in any reply.
-    pub(crate) fn tell_made(&mut self, made: Enqueued) {
+    pub(crate) fn emit_job_made(&mut self, made: Enqueued) {
         if let Some(number) = self.live_number(made.job).filter(|_| !made.existed) {
             let spec = Arc::clone(&self.jobs[number].spec);
             self.entry.events.push(Event::JobMade {

@@ -54,7 +54,7 @@ impl JobState {
     }
 
     /// Returns whether a job in this state can be redriven, which is the case if it finished without succeeding.
-    pub fn is_revivable(self) -> bool {
+    pub fn is_redrivable(self) -> bool {
         matches!(self, Self::Dead | Self::Cancelled | Self::Expired)
     }
 }
@@ -374,16 +374,16 @@ impl JobSpec {
 
     /// Returns the job's correlation id.
     pub fn correlation(&self) -> Option<&str> {
-        self.pair(CORRELATION)
+        self.metadata_value(CORRELATION)
     }
 
     /// Returns the job's searchable tags.
     pub fn tags(&self) -> impl Iterator<Item = &str> {
-        let tags = self.pair(TAGS).unwrap_or_default().split(',').map(str::trim);
+        let tags = self.metadata_value(TAGS).unwrap_or_default().split(',').map(str::trim);
         tags.filter(|tag| !tag.is_empty()).take(TAGS_MAX)
     }
 
-    pub(crate) fn pair(&self, wanted: &str) -> Option<&str> {
+    pub(crate) fn metadata_value(&self, wanted: &str) -> Option<&str> {
         let found = self.metadata.iter().find(|(key, _)| &**key == wanted);
         found.map(|(_, value)| &**value).filter(|value| !value.is_empty())
     }

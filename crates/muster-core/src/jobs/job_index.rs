@@ -23,8 +23,8 @@ fn hash(id: JobId) -> u64 {
 impl JobIndex {
     /// Returns the number of a job. `matches` must check whether a candidate number belongs to `id`; it is rarely
     /// called for other jobs.
-    fn find(&self, id: JobId, is: impl Fn(KnownRef) -> bool) -> Option<KnownRef> {
-        self.numbers.find(hash(id), |(), number| is(*number)).copied()
+    fn find(&self, id: JobId, matches: impl Fn(KnownRef) -> bool) -> Option<KnownRef> {
+        self.numbers.find(hash(id), |(), number| matches(*number)).copied()
     }
 
     /// Returns the number that most likely belongs to `id`, without verifying the match.

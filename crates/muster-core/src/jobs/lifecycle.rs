@@ -16,7 +16,7 @@ impl Core {
     }
 
     /// Returns a recently finished job.
-    pub(crate) fn lately_ended(&self, id: JobId) -> Option<&EndedJob> {
+    pub(crate) fn recently_finished(&self, id: JobId) -> Option<&EndedJob> {
         self.ended.get(self.known_number(id)?.ended()?)
     }
 
@@ -69,7 +69,7 @@ impl Core {
     pub(crate) fn move_job(&mut self, number: JobRef, state: JobState, change: impl FnOnce(&mut Job)) {
         let lane = self.jobs[number].lane;
         let tenant = self.dispatch.lanes()[lane].tenant;
-        let stood = self.before_change(lane);
+        let lane_before = self.before_change(lane);
         self.unindex(number);
         let job = &mut self.jobs[number];
         job.state = state;
@@ -82,7 +82,7 @@ impl Core {
             job.available_at ^ job.run.as_ref().map_or(0, |run| run.digest()),
         );
         self.index(number);
-        self.after_change(lane, stood);
+        self.after_change(lane, lane_before);
         self.mark_job(number);
         let tenant = self.tenants[tenant].row.id;
         self.entry.events.push(Event::JobChanged {
@@ -118,7 +118,7 @@ impl Core {
             self.orders[job.order].line.remove(place(&job, number));
         }
         let is_stored = job.kept != Persistence::Nothing;
-        self.dirty.jobs.gone(job.spec.id, job.dirty, is_stored);
+        self.dirty.jobs.mark_removed(job.spec.id, job.dirty, is_stored);
         if job.kept == Persistence::Paged {
             self.paged -= job.spec.payload.data.len() as u64;
         }
@@ -135,11 +135,11 @@ impl Core {
 
     /// Stores the job's most recent error.
     pub(crate) fn set_error(&mut self, number: JobRef, error: JobError) {
-        self.change_rare(number, |rare| rare.error = Some(error));
+        self.change_cold_fields(number, |rare| rare.error = Some(error));
     }
 
     /// Modifies the job's rarely used fields and updates the memory accounting.
-    pub(crate) fn change_rare(&mut self, number: JobRef, change: impl FnOnce(&mut ColdFields)) {
+    pub(crate) fn change_cold_fields(&mut self, number: JobRef, change: impl FnOnce(&mut ColdFields)) {
         let job = &mut self.jobs[number];
         self.job_bytes -= job.memory();
         change(job.rare());

@@ -17,13 +17,13 @@ impl JobId {
     /// Returns the id of this job's copy in the replay with the id `replay`.
     #[must_use]
     pub fn replayed(self, replay: u64) -> Self {
-        Self(xxhash_rust::xxh3::xxh3_128_with_seed(&self.0.to_be_bytes(), replay)).follower(1)
+        Self(xxhash_rust::xxh3::xxh3_128_with_seed(&self.0.to_be_bytes(), replay)).derive_id(1)
     }
 
     /// Returns the id that this job gets when it is redriven.
     #[must_use]
-    pub fn revived(self) -> Self {
-        self.follower(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835)
+    pub fn redriven(self) -> Self {
+        self.derive_id(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835)
     }
 
     /// Returns the id of the job at `position` in the workflow with this id. It differs from the workflow's id only in
@@ -39,7 +39,7 @@ impl JobId {
     /// Returns the id that this job gets when its workflow is retried.
     #[must_use]
     pub fn retried(self) -> Self {
-        self.follower(0xd6e8_feb8_6659_fd93_a5a3_5648_95b9_41cb)
+        self.derive_id(0xd6e8_feb8_6659_fd93_a5a3_5648_95b9_41cb)
     }
 
     /// Returns the id of a job that the core creates. `entry` identifies the log entry, and `seed` identifies the job
@@ -51,12 +51,12 @@ impl JobId {
 
     /// Returns a hashed id that is unrelated to this id and to the ids of its redrives.
     fn scattered(self) -> Self {
-        Self(xxhash_rust::xxh3::xxh3_128(&self.0.to_le_bytes())).follower(1)
+        Self(xxhash_rust::xxh3::xxh3_128(&self.0.to_le_bytes())).derive_id(1)
     }
 
     /// Derives an id by multiplying by an odd number, which keeps distinct ids distinct. The result is a version 8
     /// (custom) UUID (RFC 9562).
-    fn follower(self, odd: u128) -> Self {
+    fn derive_id(self, odd: u128) -> Self {
         let mixed = self.0.wrapping_mul(odd);
         let id = uuid::Builder::from_custom_bytes(mixed.to_be_bytes()).into_uuid();
         Self(id.as_u128())
@@ -81,7 +81,7 @@ impl JobRow {
     /// was redriven on its own would not receive the results of its dependencies, and a retry of the workflow would run
     /// it again.
     pub fn retried_with(&self, id: JobId) -> Option<JobId> {
-        let member = self.spec.member().filter(|_| id == self.spec.id.revived());
+        let member = self.spec.member().filter(|_| id == self.spec.id.redriven());
         member.map(|member| member.workflow)
     }
 
@@ -112,7 +112,7 @@ impl JobRow {
     /// Builds the job that redrives this one at the feature level `level`. `searched` is the log index up to which the history was searched
     /// for the new id.
     #[must_use]
-    pub fn revived(&self, id: JobId, seed: u64, searched: LogIndex, level: u32) -> JobSpec {
+    pub fn redriven(&self, id: JobId, seed: u64, searched: LogIndex, level: u32) -> JobSpec {
         let mut extras = self.spec.extras.clone();
         // The job's dependents have already been resolved, so the redrive does not rejoin the workflow.
         if let Some(extras) = &mut extras {
@@ -121,7 +121,7 @@ impl JobRow {
             (extras.shared, extras.outside_order) = (false, false);
             // Only the redrive with the derived id replaces the job in its batch. There can be any number of redrives
             // with other ids.
-            extras.batch.take_if(|_| id != self.spec.id.revived());
+            extras.batch.take_if(|_| id != self.spec.id.redriven());
             if let Some(place) = &mut extras.batch {
                 place.entrance = Entrance::Revives(self.state);
             }
@@ -205,21 +205,21 @@ mod tests {
     #[test]
     fn successive_redrives_have_distinct_ids() {
         let first = |number: u128| JobId(0x0190_0000_0000_7000_8000_0000_0000_0000 + number);
-        let lives =
-            (0..100).flat_map(|number| std::iter::successors(Some(first(number)), |id| Some(id.revived())).take(100));
-        assert_eq!(lives.collect::<BTreeSet<_>>().len(), 10_000);
-        assert_eq!(uuid::Uuid::from_u128(first(0).revived().0).get_version_num(), 8);
+        let redrives =
+            (0..100).flat_map(|number| std::iter::successors(Some(first(number)), |id| Some(id.redriven())).take(100));
+        assert_eq!(redrives.collect::<BTreeSet<_>>().len(), 10_000);
+        assert_eq!(uuid::Uuid::from_u128(first(0).redriven().0).get_version_num(), 8);
     }
 
     #[test]
     fn redrive_and_on_cancel_ids_do_not_collide() {
-        let follower = |parent| {
+        let on_cancel_id = |parent| {
             let mut next = crate::testing::job(0);
             next.follow_cancel_of(parent);
             next.id
         };
         let ids = (0..100_000).map(|number| JobId::made_in(1, number));
-        let same = ids.filter(|id| follower(*id).revived() == follower(id.revived()));
+        let same = ids.filter(|id| on_cancel_id(*id).redriven() == on_cancel_id(id.redriven()));
         assert_eq!(same.count(), 0);
     }
 }

@@ -8,7 +8,7 @@ use crate::attempt::Attempts;
 use crate::collections::fifo::FifoKey;
 use crate::collections::refs::{JobRef, LaneRef, OrderRef, SessionRef};
 use crate::jobs::job::{JobError, JobRow, JobSpec, JobState, Lease, Returned, Start};
-use crate::jobs::timer::{Timer, What};
+use crate::jobs::timer::{Timer, TimerKind};
 use crate::protocol::ids::{JobId, LeaseId, LogIndex, Millis, SessionId, TenantId, Timestamp};
 use crate::protocol::query::Acceptance;
 use crate::step::Step;
@@ -135,16 +135,16 @@ impl Job {
     pub(crate) fn timer(&self, number: JobRef) -> Option<Timer> {
         let (at, what) = match self.state {
             JobState::Scheduled | JobState::Retrying => match self.waits_for() {
-                Some(at) => (at, What::TimeOfDay),
-                None => (self.available_at, What::Due),
+                Some(at) => (at, TimerKind::TimeOfDay),
+                None => (self.available_at, TimerKind::Due),
             },
-            JobState::Blocked if self.awaits_event() => (self.waits_until()?, What::Event),
-            JobState::Available | JobState::Blocked => (self.expires_at()?, What::Expiry),
-            JobState::Running => (self.lease_ends(), What::Timeout),
+            JobState::Blocked if self.awaits_event() => (self.waits_until()?, TimerKind::Event),
+            JobState::Available | JobState::Blocked => (self.expires_at()?, TimerKind::Expiry),
+            JobState::Running => (self.lease_ends(), TimerKind::Timeout),
             _ => return None,
         };
         // A time that is never reached needs no timer. For a timeout, 0 means never.
-        (at != u64::MAX && (what != What::Timeout || at != 0)).then_some(Timer {
+        (at != u64::MAX && (what != TimerKind::Timeout || at != 0)).then_some(Timer {
             at,
             what,
             order: self.sequence,

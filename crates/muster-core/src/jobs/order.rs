@@ -170,7 +170,7 @@ impl Core {
         let owner = queue.tenant;
         let tenant = self.tenants[owner].row.id;
         self.entry.events.push(Event::OrderReleased { tenant, job });
-        self.let_leave(owner, job);
+        self.start_retention(owner, job);
         self.mark_order(number);
         Some(sequence)
     }

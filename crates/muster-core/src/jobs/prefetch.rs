@@ -15,20 +15,20 @@ use crate::jobs::job::JobSpec;
 use crate::protocol::command::{AttemptReport, Command};
 
 /// The number of jobs that are prefetched together. Their data fits into the caches of one CPU core.
-pub(crate) const GROUP: usize = 24;
+pub(crate) const PREFETCH_GROUP: usize = 24;
 /// The minimum number of jobs for which prefetching saves more than it costs.
-pub(crate) const WORTH: usize = 8;
+pub(crate) const PREFETCH_MIN: usize = 8;
 
 impl Core {
     /// Prefetches for the jobs that the first `PREFETCH_GROUP` commands enqueue. Commands with many jobs do their own
     /// prefetching.
     pub(crate) fn prefetch_commands(&self, commands: &[Command]) {
-        if commands.len() < WORTH {
+        if commands.len() < PREFETCH_MIN {
             return;
         }
-        let specs = commands.iter().take(GROUP).flat_map(|command| match command {
+        let specs = commands.iter().take(PREFETCH_GROUP).flat_map(|command| match command {
             Command::Enqueue(spec) => std::slice::from_ref(&**spec),
-            Command::EnqueueMany { jobs, .. } if jobs.len() < WORTH => jobs,
+            Command::EnqueueMany { jobs, .. } if jobs.len() < PREFETCH_MIN => jobs,
             _ => &[],
         });
         self.prefetch_specs(specs);
@@ -37,23 +37,23 @@ impl Core {
     /// Prefetches for jobs that are about to be accepted.
     pub(crate) fn prefetch_specs<'a>(&self, specs: impl Iterator<Item = &'a JobSpec>) {
         let tenants: Vec<TenantRef> = specs
-            .take(GROUP)
+            .take(PREFETCH_GROUP)
             .filter_map(|spec| {
                 black_box(self.known.guess(spec.id));
                 self.tenant_of.guess(&spec.tenant).copied()
             })
             .collect();
-        if tenants.len() >= WORTH {
+        if tenants.len() >= PREFETCH_MIN {
             self.read_tenants(&tenants);
         }
     }
 
     /// Prefetches for the first `PREFETCH_GROUP` reports.
     pub(crate) fn prefetch_reports(&self, reports: &[AttemptReport]) {
-        if reports.len() < WORTH {
+        if reports.len() < PREFETCH_MIN {
             return;
         }
-        let guessed = reports.iter().take(GROUP);
+        let guessed = reports.iter().take(PREFETCH_GROUP);
         let jobs: Vec<JobRef> = guessed
             .filter_map(|report| self.known.guess(report.job)?.live())
             .collect();
@@ -66,9 +66,12 @@ impl Core {
     pub(crate) fn prefetch_starts(&self, class: ClassRef) {
         let number = class;
         let class = &self.dispatch.classes()[class];
-        let free = class.ready.iter().take(GROUP).map(|(Reverse(free), ..)| *free);
-        let starts = free.fold(0, u64::saturating_add).min(GROUP as u64) as usize;
-        let Some(shelf) = class.shelf(1).filter(|shelf| shelf.runnable.len().min(starts) >= WORTH) else {
+        let free = class.ready.iter().take(PREFETCH_GROUP).map(|(Reverse(free), ..)| *free);
+        let starts = free.fold(0, u64::saturating_add).min(PREFETCH_GROUP as u64) as usize;
+        let Some(shelf) = class
+            .width_group(1)
+            .filter(|shelf| shelf.runnable.len().min(starts) >= PREFETCH_MIN)
+        else {
             return;
         };
         let tenants: Vec<TenantRef> = shelf.runnable.iter().take(starts).map(|(.., tenant)| *tenant).collect();

@@ -15,7 +15,7 @@ use crate::protocol::ids::Timestamp;
 
 /// The action that a timer triggers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum What {
+pub(crate) enum TimerKind {
     /// A scheduled or retrying job becomes available.
     Due,
     /// A job that is waiting for a wall-clock time becomes available.
@@ -35,7 +35,7 @@ pub(crate) enum What {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Timer {
     pub(crate) at: Timestamp,
-    pub(crate) what: What,
+    pub(crate) what: TimerKind,
     pub(crate) order: u64,
     pub(crate) target: JobRef,
 }
@@ -44,7 +44,7 @@ impl Timer {
     pub(crate) fn fleet(at: Timestamp, fleet: FleetId) -> Self {
         Self {
             at,
-            what: What::Fleet,
+            what: TimerKind::Fleet,
             order: fleet,
             target: JobRef::FIRST,
         }
@@ -100,9 +100,9 @@ impl Timers {
         self.set.first().copied().into_iter().chain(of_day).min()
     }
 
-    fn set_of(&mut self, what: What) -> &mut BTreeSet<Timer> {
+    fn set_of(&mut self, what: TimerKind) -> &mut BTreeSet<Timer> {
         match what {
-            What::TimeOfDay => &mut self.of_day,
+            TimerKind::TimeOfDay => &mut self.of_day,
             _ => &mut self.set,
         }
     }

@@ -15,11 +15,11 @@ use crate::storage::stored_text::worded;
 
 /// How long a running job may continue after its deadline, unless its kind or queue sets another grace period. It also
 /// bounds a job that was cancelled before its deadline.
-const GRACE: Millis = 10_000;
+const DEADLINE_GRACE: Millis = 10_000;
 
 impl Job {
     /// Returns the job's absolute deadline, or `None` if it has none or has already been asked to stop.
-    pub(super) fn ends_by(&self) -> Option<Timestamp> {
+    pub(super) fn deadline_at(&self) -> Option<Timestamp> {
         let extras = self.spec.extras.as_ref()?;
         let from = self.enqueued_at.max(extras.deadline_from);
         (extras.deadline != 0 && !self.cancel_asked).then(|| from.saturating_add(extras.deadline))
@@ -44,7 +44,7 @@ impl Core {
     /// Indexes the deadline of a new job, if it has one.
     pub(crate) fn add_deadline(&mut self, number: JobRef) {
         let job = &self.jobs[number];
-        if let Some(at) = job.ends_by() {
+        if let Some(at) = job.deadline_at() {
             self.long.deadlines.insert((at, job.sequence, number));
         }
     }
@@ -53,9 +53,9 @@ impl Core {
     /// pending, returns the latest time until which the job may run.
     pub(crate) fn take_deadline(&mut self, number: JobRef) -> Option<Timestamp> {
         let job = &self.jobs[number];
-        let at = job.ends_by()?;
-        let was_there = self.long.deadlines.remove(&(at, job.sequence, number));
-        was_there.then(|| at.saturating_add(GRACE))
+        let at = job.deadline_at()?;
+        let was_pending = self.long.deadlines.remove(&(at, job.sequence, number));
+        was_pending.then(|| at.saturating_add(DEADLINE_GRACE))
     }
 
     /// Handles the earliest deadline that has passed, and returns whether there was one. A waiting job expires. A
@@ -69,7 +69,7 @@ impl Core {
         let job = &self.jobs[number];
         let (id, tenant) = (job.spec.id, self.dispatch.lanes()[job.lane].tenant);
         if job.state != JobState::Running {
-            let error = too_late(self, job.spec.deadline());
+            let error = deadline_error(self, job.spec.deadline());
             self.set_error(number, error);
             self.end_job(number, JobState::Expired, Bytes::new(), None);
             return true;
@@ -86,7 +86,7 @@ impl Core {
         });
         self.effects
             .note(Effect::Overdue, (id.0 >> 64) as u64 ^ id.0 as u64, self.meta.now);
-        let grace = self.grace_of(tenant, number).unwrap_or(GRACE);
+        let grace = self.grace_of(tenant, number).unwrap_or(DEADLINE_GRACE);
         self.cancel_live(tenant, number, Some(grace));
         true
     }
@@ -102,13 +102,13 @@ impl Core {
         if !self.is_overdue(spec.id) {
             return JobState::Cancelled;
         }
-        let error = too_late(self, spec.deadline());
+        let error = deadline_error(self, spec.deadline());
         self.set_error(number, error);
         JobState::Expired
     }
 }
 
-fn too_late(core: &Core, deadline: Millis) -> JobError {
+fn deadline_error(core: &Core, deadline: Millis) -> JobError {
     JobError {
         class: "deadline".into(),
         message: worded!(

@@ -171,5 +171,5 @@ impl Core {
 fn data_bytes(job: &Assignment) -> u64 {
     let steps: usize = job.steps.iter().map(|step| step.result.len()).sum();
     let parents: usize = job.parents.iter().map(ParentEnd::bytes).sum();
-    job.spec.bytes() + job.spec.bytes_away() + (job.checkpoint.len() + steps + parents) as u64
+    job.spec.bytes() + job.spec.bytes_to_fetch() + (job.checkpoint.len() + steps + parents) as u64
 }

@@ -15,7 +15,7 @@ use crate::ranges::{DETACHED_MAX, LEASE_FOR};
 use crate::storage::stored_text::worded;
 
 /// The heartbeat timeout of a detached lease that has no other timeout, and would otherwise never end.
-const HOLDS: Millis = 600_000;
+const DEFAULT_DETACHED_TIMEOUT: Millis = 600_000;
 
 /// Detaches a session through which a worker without a stream received jobs. The session ends, but the jobs keep their
 /// leases.
@@ -47,12 +47,12 @@ impl Core {
     pub(crate) fn begin_lease(&mut self, number: JobRef) {
         let silence = self.jobs[number].spec.heartbeat_timeout();
         if silence != 0 {
-            self.hold_for(number, silence);
+            self.arm_heartbeat_timeout(number, silence);
         }
     }
 
     /// Makes the lease of a running job expire after `silence` without a heartbeat.
-    fn hold_for(&mut self, number: JobRef, silence: Millis) {
+    fn arm_heartbeat_timeout(&mut self, number: JobRef, silence: Millis) {
         let until = self.meta.now.saturating_add(silence);
         let job = self.jobs[number].spec.id;
         let overdue = self.is_overdue(job);
@@ -87,7 +87,7 @@ impl Core {
         }
         let silence = self.long.leases.get(&job.spec.id).map(|row| row.silence);
         if let Some(silence) = silence {
-            self.hold_for(number, silence);
+            self.arm_heartbeat_timeout(number, silence);
         }
     }
 
@@ -159,8 +159,8 @@ impl Core {
         let bounds = [lease_for, job.spec.heartbeat_timeout()];
         let silence = bounds.into_iter().filter(|bound| *bound != 0).min();
         match silence {
-            Some(silence) => self.hold_for(number, silence),
-            None if deadline == 0 => self.hold_for(number, HOLDS),
+            Some(silence) => self.arm_heartbeat_timeout(number, silence),
+            None if deadline == 0 => self.arm_heartbeat_timeout(number, DEFAULT_DETACHED_TIMEOUT),
             None => {}
         }
     }
@@ -168,11 +168,11 @@ impl Core {
     pub(super) fn revoke_undelivered(&mut self, session: SessionId, lease: LeaseId, number: JobRef) {
         let job = self.jobs[number].spec.id;
         self.entry.events.push(Event::LeaseRevoked { session, job, lease });
-        self.take_back(number);
+        self.undo_attempt(number);
     }
 
     /// Undoes an attempt that no worker received, and returns the job to its previous position in its lane.
-    fn take_back(&mut self, number: JobRef) {
+    fn undo_attempt(&mut self, number: JobRef) {
         let id = self.jobs[number].spec.id;
         self.stop_attempt(number, false);
         if self.jobs[number].cancel_asked {
@@ -187,7 +187,7 @@ impl Core {
                 message: worded!(self, "no worker received it", "the job was not delivered to a worker").into(),
                 details: "".into(),
             };
-            self.came_back(number, why);
+            self.record_return(number, why);
         }
         self.move_job(number, JobState::Available, |job| {
             job.attempts = job.attempts.saturating_sub(1);

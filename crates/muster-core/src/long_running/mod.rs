@@ -109,7 +109,7 @@ impl Core {
     }
 
     pub(crate) fn check_long(&self) -> Result<(), String> {
-        let ends = |(number, job): (JobRef, &Job)| Some((job.ends_by()?, job.sequence, number));
+        let ends = |(number, job): (JobRef, &Job)| Some((job.deadline_at()?, job.sequence, number));
         let deadlines: BTreeSet<_> = self.jobs.iter().filter_map(ends).collect();
         same("deadlines", &self.long.deadlines, &deadlines)?;
         let running = self.jobs.iter().filter_map(|(_, job)| Some((job, job.run.as_ref()?)));

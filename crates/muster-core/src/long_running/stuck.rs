@@ -5,9 +5,9 @@ use crate::core::Core;
 use crate::protocol::ids::{JobId, Millis, Timestamp};
 
 /// An attempt may be stuck once it has run this many times as long as the mean run time of its kind.
-const TIMES: u64 = 10;
+const STUCK_FACTOR: u64 = 10;
 /// The minimum run time before an attempt can be considered stuck.
-const LEAST: Millis = 60_000;
+const STUCK_RUN_TIME_MIN: Millis = 60_000;
 
 impl Core {
     /// Returns whether a job has been running for so long at `now` that it may be stuck. Always false if the kind's
@@ -24,7 +24,7 @@ impl Core {
         }
         let lane = &self.dispatch.lanes()[job.lane];
         let mean = self.tenants[lane.tenant].kinds.mean_run(lane.kind);
-        let usual = |mean: Millis| mean.saturating_mul(TIMES).max(LEAST);
-        mean.is_some_and(|mean| now.saturating_sub(job.started_at) > usual(mean))
+        let threshold = |mean: Millis| mean.saturating_mul(STUCK_FACTOR).max(STUCK_RUN_TIME_MIN);
+        mean.is_some_and(|mean| now.saturating_sub(job.started_at) > threshold(mean))
     }
 }

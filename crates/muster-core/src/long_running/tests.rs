@@ -14,9 +14,9 @@ fn long(id: u128, heartbeat_timeout: u64, deadline: u64) -> JobSpec {
     spec
 }
 
-fn beat(bed: &mut Harness, job: u128, lease: LeaseId) -> NoteReply {
+fn send_heartbeat(bed: &mut Harness, job: u128, lease: LeaseId) -> NoteReply {
     let note = Note::heartbeat(JobId(job), lease);
-    let idle = bed.core.answer_idle_note(&note);
+    let idle = bed.core.reply_to_idle_note(&note);
     let said_at = bed.now;
     let notes = vec![note];
     match (idle, bed.one(Command::Notes { said_at, notes })) {
@@ -53,7 +53,7 @@ fn heartbeat_extends_lease_and_missed_heartbeat_reassigns_job() {
         cancel_asked: false,
         until,
     };
-    assert_eq!(beat(&mut bed, 1, first), taken);
+    assert_eq!(send_heartbeat(&mut bed, 1, first), taken);
     assert_eq!(bed.core.lease_ends(JobId(1)), until);
     assert_eq!(bed.tick(), 30 * SECOND);
     let row = bed.row(1);
@@ -78,7 +78,7 @@ fn heartbeats_do_not_extend_attempt_timeout() {
     bed.now += 30 * SECOND;
     let first = lease(&bed, 1);
     let until = bed.now + 30 * SECOND;
-    assert!(matches!(beat(&mut bed, 1, first), NoteReply::Taken { until: at, .. } if at == until));
+    assert!(matches!(send_heartbeat(&mut bed, 1, first), NoteReply::Taken { until: at, .. } if at == until));
     assert_eq!(bed.tick(), 30 * SECOND);
     let row = bed.row(1);
     assert_eq!(
@@ -199,11 +199,11 @@ fn deadline_expires_job_in_any_state() {
         assert_eq!(row.started_at != 0, started);
     }
     // The running jobs are asked to stop, and get a grace period.
-    let told = bed
+    let cancel_requests = bed
         .events
         .iter()
         .filter(|event| matches!(event, Event::CancelAsked { .. }));
-    assert_eq!(told.count(), 2);
+    assert_eq!(cancel_requests.count(), 2);
     assert_eq!(bed.end(3, succeeded()), ReportReply::Accepted(JobState::Succeeded));
     assert_eq!(bed.tick(), 10 * SECOND);
     let row = bed.ended(4);
@@ -233,11 +233,11 @@ fn stopped_job_is_expired_by_deadline_or_cancelled_by_caller() {
     let beating = lease(&bed, 2);
     for _ in 0..4 {
         bed.now += 15 * SECOND;
-        beat(&mut bed, 2, beating);
+        send_heartbeat(&mut bed, 2, beating);
     }
     bed.tick();
     assert!(matches!(
-        beat(&mut bed, 2, beating),
+        send_heartbeat(&mut bed, 2, beating),
         NoteReply::Taken { cancel_asked: true, .. }
     ));
     assert_eq!(

@@ -29,8 +29,8 @@ impl Core {
                 if jobs.len() > JOBS_MAX {
                     return Err(out_of_range("jobs", jobs.len(), "at most 1,000 jobs"));
                 }
-                let met = jobs.into_iter().map(|job| self.run_now(tenant, job));
-                Ok(Reply::RunNow(met.collect()))
+                let previous = jobs.into_iter().map(|job| self.run_now(tenant, job));
+                Ok(Reply::RunNow(previous.collect()))
             }
             OperateCommand::DrainWorker { session } => self.drain_worker(session),
         }
@@ -39,16 +39,16 @@ impl Core {
     /// Makes a job due now and returns its previous state. Returns `None` if the tenant has no such job, or if the job
     /// finished too long ago to be in memory.
     fn run_now(&mut self, tenant: TenantRef, id: JobId) -> Option<JobState> {
-        let (owner, met, _) = self.known(id)?;
+        let (owner, previous, _) = self.known(id)?;
         if owner != tenant || self.merged_into(id).is_some() {
             return None;
         }
         if let Some(number) = self.live_number(id)
-            && matches!(met, JobState::Scheduled | JobState::Retrying)
+            && matches!(previous, JobState::Scheduled | JobState::Retrying)
         {
             self.end_wait(number);
         }
-        Some(met)
+        Some(previous)
     }
 
     /// Makes a scheduled or retrying job due now.

@@ -25,21 +25,21 @@ fn run_now_ends_delay_scheduled_time_and_backoff() {
     bed.enqueue(later(2, Start::After(60_000)));
     bed.enqueue(later(3, Start::At(bed.now + 60_000)));
     assert_eq!(bed.state(1), Some(JobState::Retrying));
-    let met = |states: &[JobState]| Reply::RunNow(states.iter().copied().map(Some).collect());
+    let reply_with = |states: &[JobState]| Reply::RunNow(states.iter().copied().map(Some).collect());
     for (id, waited) in [
         (1, JobState::Retrying),
         (2, JobState::Scheduled),
         (3, JobState::Scheduled),
     ] {
         bed.now += 10;
-        assert_eq!(bed.one(run_now(&[id])), met(&[waited]));
+        assert_eq!(bed.one(run_now(&[id])), reply_with(&[waited]));
         assert_eq!(bed.state(id), Some(JobState::Available), "the worker has no room");
         assert_eq!(bed.row(id).available_at, bed.now);
         bed.report(1, vec![], id as u64 + 1);
         assert_eq!(bed.started(), [id]);
-        assert_eq!(bed.one(run_now(&[id])), met(&[JobState::Running]), "it runs on");
+        assert_eq!(bed.one(run_now(&[id])), reply_with(&[JobState::Running]), "it runs on");
         bed.end(id, succeeded());
-        assert_eq!(bed.one(run_now(&[id])), met(&[JobState::Succeeded]));
+        assert_eq!(bed.one(run_now(&[id])), reply_with(&[JobState::Succeeded]));
     }
     assert_eq!(bed.one(run_now(&[99])), Reply::RunNow(vec![None]));
 }
@@ -113,9 +113,9 @@ fn drained_worker_finishes_its_jobs_and_receives_no_more() {
         let session = SessionId(session);
         Command::from(OperateCommand::DrainWorker { session })
     };
-    let told = Event::WorkerDrained { session: SessionId(1) };
+    let drained = Event::WorkerDrained { session: SessionId(1) };
     assert_eq!(bed.one(drain(1)), Reply::Done);
-    assert_eq!(bed.events, [told]);
+    assert_eq!(bed.events, [drained]);
     assert_eq!(bed.one(drain(1)), Reply::Done);
     assert_eq!(bed.events, [], "it is told once");
     bed.enqueue(job(2));

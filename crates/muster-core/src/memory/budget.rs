@@ -106,7 +106,7 @@ impl Core {
 
     /// Returns the bytes that accepting this job requires, including a stored event that it would receive.
     pub fn memory_needed(&self, tenant: TenantId, spec: &JobSpec) -> u64 {
-        let event = self.waits.kept_for(tenant, spec, self.meta.now);
+        let event = self.waits.retained_event_for(tenant, spec, self.meta.now);
         let event = Demand::copied(event.map_or(0, |event| event.bytes() as u64));
         spec.memory() + spec.copied_bytes() * COPY_SURCHARGE + event.0
     }

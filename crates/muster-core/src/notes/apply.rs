@@ -13,36 +13,36 @@ use crate::protocol::reply::{Event, Reply};
 impl Core {
     /// Applies notes. `said_at` is the time at which the proposing node sent them, by its own clock, and increases with
     /// each command from that node.
-    pub(crate) fn take_notes(&mut self, said_at: Timestamp, notes: Vec<Note>) -> Reply {
-        let taken = notes.into_iter().map(|note| self.take_note(said_at, note));
-        Reply::Noted(taken.collect())
+    pub(crate) fn apply_notes(&mut self, said_at: Timestamp, notes: Vec<Note>) -> Reply {
+        let replies = notes.into_iter().map(|note| self.apply_note(said_at, note));
+        Reply::Noted(replies.collect())
     }
 
-    fn take_note(&mut self, said_at: Timestamp, note: Note) -> NoteReply {
-        let Some(number) = self.number_under(note.job, note.lease) else {
+    fn apply_note(&mut self, said_at: Timestamp, note: Note) -> NoteReply {
+        let Some(number) = self.number_if_leased(note.job, note.lease) else {
             return NoteReply::LeaseLost;
         };
         self.extend_lease(number);
         if let Some(progress) = note.progress {
-            self.keep_progress(number, said_at, progress);
+            self.store_progress(number, said_at, progress);
         }
         if let Some(data) = note.checkpoint {
-            self.keep_checkpoint(number, said_at, data);
+            self.store_checkpoint(number, said_at, data);
         }
         if let Some(lines) = note.lines.filter(|_| !self.is_memory_exhausted()) {
-            self.keep_lines(number, note.lease, said_at, *lines);
+            self.store_lines(number, note.lease, said_at, *lines);
         }
-        self.note_answer(number)
+        self.note_reply(number)
     }
 
     /// Returns the number of the job if it is running under this lease.
-    fn number_under(&self, job: JobId, lease: LeaseId) -> Option<JobRef> {
+    fn number_if_leased(&self, job: JobId, lease: LeaseId) -> Option<JobRef> {
         let number = self.live_number(job)?;
         let run = self.jobs[number].run.as_ref()?;
         (run.lease == lease).then_some(number)
     }
 
-    fn note_answer(&self, number: JobRef) -> NoteReply {
+    fn note_reply(&self, number: JobRef) -> NoteReply {
         let job = &self.jobs[number];
         NoteReply::Taken {
             cancel_asked: job.cancel_asked,
@@ -52,13 +52,13 @@ impl Core {
 
     /// Returns the reply to a note that would change nothing, so that the note does not have to be written to the log.
     /// Returns `None` for a lease that this node does not know, because the lease may be new.
-    pub fn answer_idle_note(&self, note: &Note) -> Option<NoteReply> {
-        let number = self.number_under(note.job, note.lease)?;
+    pub fn reply_to_idle_note(&self, note: &Note) -> Option<NoteReply> {
+        let number = self.number_if_leased(note.job, note.lease)?;
         let changes = self.jobs[number].run.as_ref().is_some_and(|run| run.until != 0);
-        (note.is_heartbeat() && !changes).then(|| self.note_answer(number))
+        (note.is_heartbeat() && !changes).then(|| self.note_reply(number))
     }
 
-    fn keep_checkpoint(&mut self, number: JobRef, said_at: Timestamp, data: Bytes) {
+    fn store_checkpoint(&mut self, number: JobRef, said_at: Timestamp, data: Bytes) {
         let job = self.jobs[number].spec.id;
         let before = self.notes.checkpoints.get(&job);
         let grows = data.len() > before.map_or(0, |before| before.data.len());
@@ -72,9 +72,9 @@ impl Core {
         self.notes.set_checkpoint(JobCheckpointRow { job, said_at, data });
     }
 
-    fn keep_progress(&mut self, number: JobRef, said_at: Timestamp, progress: Progress) {
+    fn store_progress(&mut self, number: JobRef, said_at: Timestamp, progress: Progress) {
         let (now, job) = (self.meta.now, self.jobs[number].spec.id);
-        let before = self.notes.said.get(&job);
+        let before = self.notes.progress.get(&job);
         if before.is_some_and(|before| before.said_at > said_at || before.progress.done > progress.done) {
             return;
         }
@@ -92,7 +92,7 @@ impl Core {
             id(job),
             progress.done ^ progress.total.rotate_left(32) ^ texts,
         );
-        self.notes.set_said(SaidRow {
+        self.notes.set_progress(SaidRow {
             job,
             changed_index: self.entry.index,
             said_at,

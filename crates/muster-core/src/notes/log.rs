@@ -214,13 +214,13 @@ impl From<JobLogRow> for AttemptLog {
 }
 
 impl Core {
-    pub(super) fn keep_lines(&mut self, number: JobRef, lease: LeaseId, said_at: Timestamp, lines: NewLines) {
+    pub(super) fn store_lines(&mut self, number: JobRef, lease: LeaseId, said_at: Timestamp, lines: NewLines) {
         let job = self.jobs[number].spec.id;
         let before = self.notes.logs.get(&(job, lease.fence()));
-        let repeats = before.is_some_and(|before| before.said_at == said_at) && !lines.counted;
+        let is_retry = before.is_some_and(|before| before.said_at == said_at) && !lines.counted;
         let known = before.map_or(0, |before| before.log.end());
         let lines = lines.after(known);
-        if repeats || lines.end() <= known {
+        if is_retry || lines.end() <= known {
             return;
         }
         self.jobs[number].rare();
@@ -243,7 +243,7 @@ impl Core {
     }
 
     /// Adds the logs of a live job's attempts to a row that is returned to a reader.
-    pub(crate) fn show_logs(&self, number: JobRef, row: &mut JobRow) {
+    pub(crate) fn add_logs_to_row(&self, number: JobRef, row: &mut JobRow) {
         if self.jobs[number].rare.is_some() {
             for log in self.notes.logs_of(row.spec.id) {
                 row.changed_index = row.changed_index.max(log.changed_index);

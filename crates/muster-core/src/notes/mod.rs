@@ -28,7 +28,7 @@ use crate::storage::rows::Rows;
 /// is needed for other jobs.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
-    said: Rows<SaidRow>,
+    progress: Rows<SaidRow>,
     checkpoints: Rows<JobCheckpointRow>,
     logs: Rows<JobLogRow>,
     /// The total size of all checkpoints, progress texts and log lines.
@@ -39,12 +39,12 @@ impl Notes {
     /// Returns the approximate memory usage of all notes.
     pub(crate) fn memory(&self) -> u64 {
         const ROW: u64 = 192;
-        self.bytes + (self.said.len() + self.checkpoints.len() + self.logs.len()) as u64 * ROW
+        self.bytes + (self.progress.len() + self.checkpoints.len() + self.logs.len()) as u64 * ROW
     }
 
-    pub(crate) fn restore_said(&mut self, row: SaidRow) -> Result<(), String> {
+    pub(crate) fn restore_progress(&mut self, row: SaidRow) -> Result<(), String> {
         self.bytes += row.bytes();
-        self.said.restore(row)
+        self.progress.restore(row)
     }
 
     pub(crate) fn restore_checkpoint(&mut self, row: JobCheckpointRow) -> Result<(), String> {
@@ -57,21 +57,21 @@ impl Notes {
         self.logs.restore(row)
     }
 
-    fn set_said(&mut self, row: SaidRow) {
-        self.forget_said(row.job);
+    fn set_progress(&mut self, row: SaidRow) {
+        self.forget_progress(row.job);
         self.bytes += row.bytes();
-        self.said.insert(row);
+        self.progress.insert(row);
     }
 
     /// Clears a job's progress for a new attempt, but keeps its checkpoint. The checkpoint's timestamp is reset, so
     /// that the new attempt can replace it even through a node whose clock is behind.
     pub(crate) fn begin_attempt(&mut self, job: JobId) {
-        self.forget_said(job);
+        self.forget_progress(job);
         self.checkpoints.change(&job, |row| row.said_at = 0);
     }
 
-    fn forget_said(&mut self, job: JobId) -> Option<SaidRow> {
-        let row = self.said.remove(&job)?;
+    fn forget_progress(&mut self, job: JobId) -> Option<SaidRow> {
+        let row = self.progress.remove(&job)?;
         self.bytes -= row.bytes();
         Some(row)
     }
@@ -91,7 +91,7 @@ impl Notes {
     /// Removes the checkpoint and progress of a job that has finished, and returns its last progress.
     pub(crate) fn forget(&mut self, job: JobId) -> Option<SaidRow> {
         self.forget_checkpoint(job);
-        self.forget_said(job)
+        self.forget_progress(job)
     }
 
     /// Returns the checkpoint that the job's next attempt receives, which is empty if there is none.
@@ -103,17 +103,17 @@ impl Notes {
     }
 
     pub(crate) fn changes_len(&self) -> usize {
-        self.said.changes_len() + self.checkpoints.changes_len() + self.logs.changes_len()
+        self.progress.changes_len() + self.checkpoints.changes_len() + self.logs.changes_len()
     }
 
     pub(crate) fn take_changes(&mut self, changes: &mut Changes) {
-        self.said.take_changes(changes);
+        self.progress.take_changes(changes);
         self.checkpoints.take_changes(changes);
         self.logs.take_changes(changes);
     }
 
     pub(crate) fn rows(&self) -> impl Iterator<Item = Row> + '_ {
-        let rows = self.said.rows().chain(self.checkpoints.rows());
+        let rows = self.progress.rows().chain(self.checkpoints.rows());
         rows.chain(self.logs.rows())
     }
 }
@@ -121,10 +121,10 @@ impl Notes {
 impl Core {
     /// Allocates the rarely used fields of the restored jobs that have notes.
     pub(crate) fn restore_notes(&mut self) -> Result<(), RestoreError> {
-        let said = self.notes.said.iter().map(|row| row.job);
-        let kept = self.notes.checkpoints.iter().map(|row| row.job);
-        let logged = self.notes.logs.iter().map(|row| row.job);
-        let jobs: Vec<JobId> = said.chain(kept).chain(logged).collect();
+        let with_progress = self.notes.progress.iter().map(|row| row.job);
+        let with_checkpoint = self.notes.checkpoints.iter().map(|row| row.job);
+        let with_logs = self.notes.logs.iter().map(|row| row.job);
+        let jobs: Vec<JobId> = with_progress.chain(with_checkpoint).chain(with_logs).collect();
         for job in jobs {
             match self.live_number(job) {
                 Some(number) => {
@@ -138,11 +138,11 @@ impl Core {
 
     pub(crate) fn check_notes(&self) -> Result<(), String> {
         let notes = &self.notes;
-        let said = notes.said.iter().map(|row| (row.job, row.bytes()));
-        let kept = notes.checkpoints.iter().map(|row| (row.job, row.data.len() as u64));
-        let logged = notes.logs.iter().map(|row| (row.job, row.memory()));
+        let with_progress = notes.progress.iter().map(|row| (row.job, row.bytes()));
+        let with_checkpoint = notes.checkpoints.iter().map(|row| (row.job, row.data.len() as u64));
+        let with_logs = notes.logs.iter().map(|row| (row.job, row.memory()));
         let mut bytes = 0;
-        for (job, own) in said.chain(kept).chain(logged) {
+        for (job, own) in with_progress.chain(with_checkpoint).chain(with_logs) {
             let live = self.live_number(job).map(|number| &self.jobs[number]);
             holds(live.is_some_and(|job| job.rare.is_some()), || {
                 format!("job {job} has progress or logs but is not marked as having them")
@@ -150,7 +150,7 @@ impl Core {
             bytes += own;
         }
         same("bytes of job progress and logs", notes.bytes, bytes)?;
-        for row in notes.said.iter() {
+        for row in notes.progress.iter() {
             holds(row.is_sound(), || {
                 format!("the progress or logs of job {} moved backwards: {row:?}", row.job)
             })?;

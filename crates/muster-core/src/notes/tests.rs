@@ -17,7 +17,7 @@ fn progress(done: u64, total: u64) -> Progress {
     }
 }
 
-fn say(bed: &mut Harness, said_at: u64, note: Note) -> NoteReply {
+fn send_note(bed: &mut Harness, said_at: u64, note: Note) -> NoteReply {
     match bed.one(Command::Notes {
         said_at,
         notes: vec![note],
@@ -41,25 +41,29 @@ fn next_attempt_receives_checkpoint_and_resets_progress() {
         progress: Some(progress(7, 10)),
         ..note(&bed, 1)
     };
-    let taken = say(&mut bed, 1, said.clone());
+    let taken = send_note(&mut bed, 1, said.clone());
     assert!(matches!(taken, NoteReply::Taken { cancel_asked: false, until } if until > bed.now));
     assert!(bed.events.contains(&Event::ProgressMade { job: JobId(1) }));
     bed.end(1, AttemptOutcome::Preempted);
     assert_eq!(done(&bed, 1), Some(7), "shown until the next attempt begins");
-    assert_eq!(say(&mut bed, 2, said.clone()), NoteReply::LeaseLost);
+    assert_eq!(send_note(&mut bed, 2, said.clone()), NoteReply::LeaseLost);
     bed.report(1, vec![], 2);
     let given = bed.events.iter().find_map(|event| match event {
         Event::Assigned(job) => Some(job.checkpoint.clone()),
         _ => None,
     });
     assert_eq!((given.as_deref(), done(&bed, 1)), (Some(&b"page 7"[..]), None));
-    assert_eq!(say(&mut bed, 3, said), NoteReply::LeaseLost, "it was another attempt");
+    assert_eq!(
+        send_note(&mut bed, 3, said),
+        NoteReply::LeaseLost,
+        "it was another attempt"
+    );
     assert_eq!(done(&bed, 1), None);
     let further = Note {
         progress: Some(progress(9, 10)),
         ..note(&bed, 1)
     };
-    say(&mut bed, 4, further);
+    send_note(&mut bed, 4, further);
     bed.end(1, succeeded());
     assert_eq!(bed.ended(1).progress.map(|progress| progress.done), Some(9));
     assert!(
@@ -80,7 +84,7 @@ fn later_attempt_replaces_checkpoint_despite_clock_skew() {
             checkpoint: Some(state.into()),
             ..note(&bed, 1)
         };
-        say(&mut bed, said_at, said);
+        send_note(&mut bed, said_at, said);
         assert_eq!(bed.core.checkpoint_of(JobId(1)), state);
         bed.end(1, AttemptOutcome::Preempted);
     }
@@ -103,11 +107,11 @@ fn decreasing_progress_and_stale_notes_are_ignored() {
         (7, 8, 8, "last"),
     ] {
         let said = with(&bed, said, state);
-        say(&mut bed, said_at, said);
+        send_note(&mut bed, said_at, said);
         assert_eq!(done(&bed, 1), Some(expected), "said at {said_at}");
     }
     let late = with(&bed, 9, "old");
-    say(&mut bed, 6, late);
+    send_note(&mut bed, 6, late);
     assert_eq!(
         (done(&bed, 1), &*bed.core.checkpoint_of(JobId(1))),
         (Some(8), &b"last"[..])
@@ -131,7 +135,7 @@ fn expected_end_uses_progress_or_mean_run_time() {
         progress: Some(progress(25, 100)),
         ..note(&bed, 2)
     };
-    say(&mut bed, 1, quarter);
+    send_note(&mut bed, 1, quarter);
     assert_eq!(bed.row(2).expected_end, began + 40_000);
 }
 
@@ -159,7 +163,7 @@ fn logs(row: &JobRow) -> Vec<(u64, Vec<String>)> {
 
 fn log(bed: &mut Harness, said_at: u64, lines: Option<Box<NewLines>>) {
     let note = Note { lines, ..note(bed, 1) };
-    say(bed, said_at, note);
+    send_note(bed, said_at, note);
 }
 
 #[test]

@@ -16,26 +16,26 @@ impl Core {
     }
 
     /// Adds a job's progress and its estimated completion time to a row that is returned to a reader.
-    pub(crate) fn show_notes(&self, number: JobRef, row: &mut JobRow) {
+    pub(crate) fn add_progress_to_row(&self, number: JobRef, row: &mut JobRow) {
         let job = &self.jobs[number];
-        let said = job.rare.as_ref().and_then(|_| self.notes.said.get(&row.spec.id));
-        if let Some(said) = said {
-            said.tell(row);
+        let reported = job.rare.as_ref().and_then(|_| self.notes.progress.get(&row.spec.id));
+        if let Some(reported) = reported {
+            reported.copy_to_row(row);
         }
         if job.run.is_some() {
             let lane = &self.dispatch.lanes()[job.lane];
             let mean = self.tenants[lane.tenant].kinds.mean_run(lane.kind);
             // The mean run time is no basis for an estimate once the job has exceeded it.
-            let usual = mean.map(|mean| job.started_at.saturating_add(mean));
-            let usual = usual.filter(|at| *at > self.meta.now);
-            row.expected_end = said.and_then(SaidRow::expected_end).or(usual).unwrap_or(0);
+            let by_mean = mean.map(|mean| job.started_at.saturating_add(mean));
+            let by_mean = by_mean.filter(|at| *at > self.meta.now);
+            row.expected_end = reported.and_then(SaidRow::expected_end).or(by_mean).unwrap_or(0);
         }
     }
 }
 
 impl SaidRow {
     /// Copies the progress into a job's row.
-    pub(crate) fn tell(&self, row: &mut JobRow) {
+    pub(crate) fn copy_to_row(&self, row: &mut JobRow) {
         row.progress = Some(Box::new(self.progress.clone()));
         row.progress_at = self.progress_at;
         row.changed_index = row.changed_index.max(self.changed_index);

@@ -496,7 +496,7 @@ impl KindVersions {
     }
 
     /// Returns whether this subscription matches `kind`.
-    pub fn names(&self, kind: &str) -> bool {
+    pub fn matches_kind(&self, kind: &str) -> bool {
         &*self.kind == kind || &*self.kind == ANY_KIND
     }
 }

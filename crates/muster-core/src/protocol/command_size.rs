@@ -13,9 +13,9 @@ use crate::protocol::ids::Name;
 use crate::step::Step;
 
 /// The estimated fixed size of a command, and of each outcome in a report.
-const BASE: usize = 48;
+const BASE_BYTES: usize = 48;
 /// The encoded size of an id in a list.
-const ID: usize = 17;
+const ID_BYTES: usize = 17;
 
 impl Command {
     /// Returns the jobs that the command creates, which all belong to one tenant.
@@ -74,83 +74,97 @@ impl Command {
 
     /// Returns the estimated encoded size in bytes, before compression.
     pub fn encoded_bytes(&self) -> usize {
-        BASE + match self {
-            Self::Enqueue(_) | Self::Redrive { .. } | Self::EnqueueMany { .. } | Self::Batch(_) | Self::Event(_) => {
-                self.new_jobs().iter().map(spec_bytes).sum()
+        BASE_BYTES
+            + match self {
+                Self::Enqueue(_)
+                | Self::Redrive { .. }
+                | Self::EnqueueMany { .. }
+                | Self::Batch(_)
+                | Self::Event(_) => self.new_jobs().iter().map(spec_bytes).sum(),
+                Self::Report { results, .. } => results.iter().map(|report| report.outcome.encoded_bytes()).sum(),
+                Self::Vouch { sessions } => sessions.len() * ID_BYTES,
+                Self::SetPriority { jobs, .. } => jobs.len() * ID_BYTES,
+                Self::Notes { notes, .. } => notes.iter().map(Note::bytes).sum(),
+                Self::Cancelling(command) => match &**command {
+                    CancelCommand::Jobs { jobs, .. } => jobs.len() * ID_BYTES,
+                    CancelCommand::SetGrace { .. } => BASE_BYTES,
+                },
+                Self::KeepStep(report) => report.step.bytes(),
+                Self::Workflow(command) => {
+                    command.jobs().iter().map(spec_bytes).sum::<usize>() + command.result_bytes()
+                }
+                Self::Once { command, .. } => command.encoded_bytes(),
+                Self::Schedule(command) => {
+                    command.template().iter().map(spec_bytes).sum::<usize>() + command.list_bytes()
+                }
+                Self::Audited { call, command } => call.detail.len() + BASE_BYTES + command.encoded_bytes(),
+                Self::Audit(command) => match &**command {
+                    AuditCommand::Note { notes, .. } => {
+                        notes.iter().map(|note| note.call.detail.len() + 3 * BASE_BYTES).sum()
+                    }
+                    AuditCommand::Set(_) => BASE_BYTES,
+                },
+                Self::OpenSession(spec) => session_bytes(spec),
+                Self::Dead(command) => BASE_BYTES + command.payload_bytes(),
+                Self::SetDefaults(command) => {
+                    2 * BASE_BYTES
+                        + pairs_bytes(&command.set.required_labels)
+                        + pairs_bytes(&command.set.preferred_labels)
+                }
+                Self::Detach(detachment) => ID_BYTES + detachment.leases.len() * ID_BYTES,
+                Self::Lease(command) => match &**command {
+                    LeaseCommand::Fetch { session, .. } => session_bytes(session),
+                    _ => BASE_BYTES,
+                },
+                Self::Operate(command) => match &**command {
+                    OperateCommand::RunNow { jobs, .. } => jobs.len() * ID_BYTES,
+                    OperateCommand::DrainWorker { .. } => BASE_BYTES,
+                },
+                Self::History(command) => match &**command {
+                    HistoryCommand::Delete { jobs, .. } => jobs.len() * ID_BYTES,
+                    _ => BASE_BYTES,
+                },
+                Self::Alert(command) => 4 * BASE_BYTES + command.specs().into_iter().map(spec_bytes).sum::<usize>(),
+                Self::Rollout(command) => 2 * BASE_BYTES + command.bytes(),
+                // These commands contain only names and numbers.
+                Self::Bootstrap { .. }
+                | Self::Cancel { .. }
+                | Self::QuietSession { .. }
+                | Self::CloseSession { .. }
+                | Self::LoseSession { .. }
+                | Self::SetTenant { .. }
+                | Self::PauseQueue { .. }
+                | Self::Tick
+                | Self::SetLimit(_)
+                | Self::DeleteLimit(_)
+                | Self::OpenKey { .. }
+                | Self::ReleaseOrder { .. }
+                | Self::Cluster(_)
+                | Self::SetLevel { .. }
+                | Self::PauseKind { .. }
+                | Self::SetQueueWeight { .. }
+                | Self::ChangeTenant { .. }
+                | Self::Identity(_)
+                | Self::Debug(_)
+                | Self::Settings(_)
+                | Self::Tenancy(_) => BASE_BYTES,
             }
-            Self::Report { results, .. } => results.iter().map(|report| report.outcome.encoded_bytes()).sum(),
-            Self::Vouch { sessions } => sessions.len() * ID,
-            Self::SetPriority { jobs, .. } => jobs.len() * ID,
-            Self::Notes { notes, .. } => notes.iter().map(Note::bytes).sum(),
-            Self::Cancelling(command) => match &**command {
-                CancelCommand::Jobs { jobs, .. } => jobs.len() * ID,
-                CancelCommand::SetGrace { .. } => BASE,
-            },
-            Self::KeepStep(report) => report.step.bytes(),
-            Self::Workflow(command) => command.jobs().iter().map(spec_bytes).sum::<usize>() + command.result_bytes(),
-            Self::Once { command, .. } => command.encoded_bytes(),
-            Self::Schedule(command) => command.template().iter().map(spec_bytes).sum::<usize>() + command.list_bytes(),
-            Self::Audited { call, command } => call.detail.len() + BASE + command.encoded_bytes(),
-            Self::Audit(command) => match &**command {
-                AuditCommand::Note { notes, .. } => notes.iter().map(|note| note.call.detail.len() + 3 * BASE).sum(),
-                AuditCommand::Set(_) => BASE,
-            },
-            Self::OpenSession(spec) => session_bytes(spec),
-            Self::Dead(command) => BASE + command.payload_bytes(),
-            Self::SetDefaults(command) => {
-                2 * BASE + pairs_bytes(&command.set.required_labels) + pairs_bytes(&command.set.preferred_labels)
-            }
-            Self::Detach(detachment) => ID + detachment.leases.len() * ID,
-            Self::Lease(command) => match &**command {
-                LeaseCommand::Fetch { session, .. } => session_bytes(session),
-                _ => BASE,
-            },
-            Self::Operate(command) => match &**command {
-                OperateCommand::RunNow { jobs, .. } => jobs.len() * ID,
-                OperateCommand::DrainWorker { .. } => BASE,
-            },
-            Self::History(command) => match &**command {
-                HistoryCommand::Delete { jobs, .. } => jobs.len() * ID,
-                _ => BASE,
-            },
-            Self::Alert(command) => 4 * BASE + command.specs().into_iter().map(spec_bytes).sum::<usize>(),
-            Self::Rollout(command) => 2 * BASE + command.bytes(),
-            // These commands contain only names and numbers.
-            Self::Bootstrap { .. }
-            | Self::Cancel { .. }
-            | Self::QuietSession { .. }
-            | Self::CloseSession { .. }
-            | Self::LoseSession { .. }
-            | Self::SetTenant { .. }
-            | Self::PauseQueue { .. }
-            | Self::Tick
-            | Self::SetLimit(_)
-            | Self::DeleteLimit(_)
-            | Self::OpenKey { .. }
-            | Self::ReleaseOrder { .. }
-            | Self::Cluster(_)
-            | Self::SetLevel { .. }
-            | Self::PauseKind { .. }
-            | Self::SetQueueWeight { .. }
-            | Self::ChangeTenant { .. }
-            | Self::Identity(_)
-            | Self::Debug(_)
-            | Self::Settings(_)
-            | Self::Tenancy(_) => BASE,
-        }
     }
 }
 
 impl AttemptOutcome {
     /// Returns the estimated encoded size in bytes, before compression.
     pub fn encoded_bytes(&self) -> usize {
-        BASE + match self {
-            Self::SucceededWith { result, children } => result.len() + children.iter().map(spec_bytes).sum::<usize>(),
-            Self::Succeeded { result } => result.len(),
-            Self::Failed { error, .. } | Self::Crashed { error } => error.bytes(),
-            Self::Snoozed { why, .. } | Self::Throttled { why, .. } => why.details.len(),
-            Self::Preempted | Self::Cancelled => 0,
-        }
+        BASE_BYTES
+            + match self {
+                Self::SucceededWith { result, children } => {
+                    result.len() + children.iter().map(spec_bytes).sum::<usize>()
+                }
+                Self::Succeeded { result } => result.len(),
+                Self::Failed { error, .. } | Self::Crashed { error } => error.bytes(),
+                Self::Snoozed { why, .. } | Self::Throttled { why, .. } => why.details.len(),
+                Self::Preempted | Self::Cancelled => 0,
+            }
     }
 
     /// Removes the stack trace of the error, which release 0.2 cannot decode.
@@ -174,12 +188,15 @@ fn spec_bytes(spec: &JobSpec) -> usize {
     let extras = spec.extras.as_ref().map_or(0, |extras| {
         let steps: usize = extras.steps.iter().map(Step::bytes).sum();
         let member = extras.member.as_ref();
-        let member = member.map_or(0, |member| ID + 8 + member.name.len() + 4 * member.parents.len());
-        let batch = extras.batch.as_ref().map_or(0, |place| ID * (2 + place.within.len()));
+        let member = member.map_or(0, |member| ID_BYTES + 8 + member.name.len() + 4 * member.parents.len());
+        let batch = extras
+            .batch
+            .as_ref()
+            .map_or(0, |place| ID_BYTES * (2 + place.within.len()));
         let wait = extras
             .wait
             .as_ref()
-            .map_or(0, |wait| ID + wait.name.len() + wait.bytes());
+            .map_or(0, |wait| ID_BYTES + wait.name.len() + wait.bytes());
         steps + member + batch + wait + extras.on_cancel.as_ref().map_or(0, |spec| spec_bytes(spec))
     });
     150 + extras

@@ -181,20 +181,20 @@ pub(crate) fn text(text: &str) -> u64 {
 /// An unseeded hasher for lookup tables whose iteration order is never used. It gives the same results on every node
 /// and is fast for small keys.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Fold(u64);
+pub(crate) struct FoldHasher(u64);
 
-pub(crate) type FixedState = BuildHasherDefault<Fold>;
+pub(crate) type FixedState = BuildHasherDefault<FoldHasher>;
 
 const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
-impl Fold {
+impl FoldHasher {
     fn add(&mut self, word: u64) {
         let product = u128::from(self.0 ^ word ^ MULTIPLIER) * u128::from(0xff51_afd7_ed55_8ccd_u64);
         self.0 = (product as u64) ^ ((product >> 64) as u64);
     }
 }
 
-impl Hasher for Fold {
+impl Hasher for FoldHasher {
     fn write(&mut self, bytes: &[u8]) {
         self.add(xxh3_64(bytes));
     }

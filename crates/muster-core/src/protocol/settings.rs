@@ -88,13 +88,13 @@ impl Core {
 
     pub(crate) fn settings_command(&mut self, command: SettingsCommand) -> Result<Reply, Refusal> {
         self.needs(command.feature())?;
-        let (mut row, print) = (self.settings(), digest(&command));
+        let (mut row, command_digest) = (self.settings(), digest(&command));
         match command {
             SettingsCommand::SetPrices(prices) => row.prices = prices,
             SettingsCommand::InitTokenKey(key) => row.token_key = row.token_key.or(Some(key)),
             SettingsCommand::SetHistoryQuota { tenant, bytes_max } => self.set_history_quota(&tenant, bytes_max)?,
         }
-        self.effects.note(Effect::SettingsSet, print, 0);
+        self.effects.note(Effect::SettingsSet, command_digest, 0);
         self.settings.insert(row);
         Ok(Reply::Done)
     }

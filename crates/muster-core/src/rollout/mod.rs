@@ -149,14 +149,14 @@ impl Core {
     pub(crate) fn serves(&self, class: &WorkerClass, (tenant, level, name): &RolloutKey) -> bool {
         self.tenant_name(*tenant).is_none_or(|tenant| class.accepts(tenant))
             && match level {
-                LimitLevel::Kind => class.kinds.iter().any(|kind| kind.names(name)),
+                LimitLevel::Kind => class.kinds.iter().any(|kind| kind.matches_kind(name)),
                 _ => class.queues.is_empty() || class.queues.iter().any(|queue| crate::dispatch::fits(queue, name)),
             }
     }
 
     pub(crate) fn rollout_command(&mut self, command: RolloutCommand) -> Result<Reply, Refusal> {
         self.needs(Feature::Rollouts)?;
-        let print = digest(&command);
+        let command_digest = digest(&command);
         let tenant = command
             .tenant
             .as_ref()
@@ -183,7 +183,7 @@ impl Core {
             (RolloutAction::RollBack, Some(row)) => self.end_rollout(row, RolloutState::RolledBack),
             (RolloutAction::Delete, Some(_)) => self.rollouts.remove(&key),
         }
-        self.effects.note(Effect::RolloutSet, tenant.0, print);
+        self.effects.note(Effect::RolloutSet, tenant.0, command_digest);
         self.reroute_lanes(&key);
         Ok(Reply::Done)
     }

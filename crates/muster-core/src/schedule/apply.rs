@@ -211,7 +211,7 @@ impl Core {
         self.effects.note(Effect::SchedulePaused, id, note);
         self.note_pause(self.owner(tenant)?, PauseTarget::Schedule, name, paused.is_some());
         let (now, index) = (self.time_of_day(), self.entry.index);
-        let rested = self.schedules.change(id, |row, ticks| {
+        let first_skipped = self.schedules.change(id, |row, ticks| {
             let was = std::mem::replace(&mut row.paused, paused);
             if row.paused.is_some() {
                 ticks.due = NEVER;
@@ -224,7 +224,7 @@ impl Core {
             (ticks.next, ticks.due) = (0, 0);
             (first != 0 && first <= now).then_some(first)
         });
-        if let Some(first) = rested.flatten() {
+        if let Some(first) = first_skipped.flatten() {
             self.record_tick(id, record((first, now), 0, now, Cause::Tick, TickOutcome::Paused));
         }
         if note != 0 {
@@ -235,26 +235,26 @@ impl Core {
     }
 
     fn trigger_schedule(&mut self, id: ScheduleId) -> Result<Reply, Refusal> {
-        let lives = self.schedules.ticks.get(&id).map_or(0, |ticks| ticks.live.len());
-        if lives >= BACKFILL_MAX {
+        let live_runs = self.schedules.ticks.get(&id).map_or(0, |ticks| ticks.live.len());
+        if live_runs >= BACKFILL_MAX {
             let allowed = worded!(
                 self,
                 "at most {BACKFILL_MAX} runs of a schedule at a time",
                 "at most {BACKFILL_MAX} concurrent runs per schedule"
             );
-            return Err(out_of_range("name", lives, &allowed));
+            return Err(out_of_range("name", live_runs, &allowed));
         }
         let instant = self.time_of_day();
         let run = ScheduledRun {
             instant,
-            job: scheduled_job(id, instant, self.occasion()),
+            job: scheduled_job(id, instant, self.next_nonce()),
             cause: Cause::Trigger,
         };
         self.run_schedule(id, run).map(Reply::Enqueued)
     }
 
     /// Returns a new unique, nonzero number.
-    fn occasion(&mut self) -> u64 {
+    fn next_nonce(&mut self) -> u64 {
         self.entry.schedules += 1;
         (self.entry.index << 20) + self.entry.schedules
     }
@@ -279,13 +279,13 @@ impl Core {
             ));
         }
         self.effects.note(Effect::ScheduleFilled, id, digest(&instants));
-        let nth = self.occasion();
+        let nth = self.next_nonce();
         let runs = instants.iter().map(|instant| ScheduledRun {
             instant: *instant,
             job: scheduled_job(id, *instant, nth),
             cause: Cause::Backfill,
         });
-        self.schedules.step(id, |_, ticks| ticks.waiting.extend(runs));
+        self.schedules.change_ticks(id, |_, ticks| ticks.waiting.extend(runs));
         self.run_waiting(id);
         Ok(Reply::Done)
     }
@@ -293,7 +293,7 @@ impl Core {
     fn stop_backfill(&mut self, tenant: &Name, name: &Name) -> Result<Reply, Refusal> {
         self.needs(Feature::StopBackfill)?;
         let id = self.schedule_id(tenant, name)?;
-        let dropped = self.schedules.step(id, |_, ticks| {
+        let dropped = self.schedules.change_ticks(id, |_, ticks| {
             let before = ticks.waiting.len();
             ticks.waiting.retain(|run| run.cause != Cause::Backfill);
             before - ticks.waiting.len()
@@ -330,7 +330,7 @@ impl Core {
         };
         self.schedules.calendars.insert(row);
         let named = |row: &ScheduleRow| row.tenant == tenant && row.spec.except.contains(&name);
-        self.plan_anew(named);
+        self.replan(named);
         Ok(Reply::Done)
     }
 
@@ -360,28 +360,28 @@ impl Core {
         if rules > self.meta.zone_rules {
             self.effects.note(Effect::ZonesSet, text(&rules), 0);
             self.meta.zone_rules = rules;
-            self.plan_anew(|row| !matches!(row.spec.timing, Timing::Every { .. }) || !row.spec.except.is_empty());
+            self.replan(|row| !matches!(row.spec.timing, Timing::Every { .. }) || !row.spec.except.is_empty());
         }
         Reply::Done
     }
 
     /// Rewinds the schedules that have ticked far ahead of the wall-clock time after the clock was set, so that they
     /// continue from the new time.
-    pub(crate) fn follow_clock(&mut self) {
-        let (now, occasion) = (self.time_of_day(), self.occasion());
+    pub(crate) fn rewind_schedules_to_clock(&mut self) {
+        let (now, nonce) = (self.time_of_day(), self.next_nonce());
         let all = self.schedules.ticks.iter();
         let ahead = all.filter(|ticks| ticks.done > now.saturating_add(SET_BACK_MAX));
         let ahead: BTreeSet<ScheduleId> = ahead.map(|ticks| ticks.id).collect();
         for id in &ahead {
             self.schedules
-                .step(*id, |_, ticks| (ticks.done, ticks.set_back) = (now, occasion));
+                .change_ticks(*id, |_, ticks| (ticks.done, ticks.set_back) = (now, nonce));
         }
-        self.plan_anew(|row| ahead.contains(&row.id));
+        self.replan(|row| ahead.contains(&row.id));
     }
 
     /// Makes the leader recompute the next tick of the selected schedules. A tick that is already due still runs, but
     /// the change creates no other tick in the past.
-    fn plan_anew(&mut self, which: impl Fn(&ScheduleRow) -> bool) {
+    fn replan(&mut self, which: impl Fn(&ScheduleRow) -> bool) {
         let (index, now, closes_past) = (
             self.entry.index,
             self.time_of_day(),

@@ -159,7 +159,7 @@ impl Schedules {
     }
 
     /// Modifies only the tick state of a schedule, and updates the index of due times.
-    fn step<T>(&mut self, id: ScheduleId, change: impl FnOnce(&ScheduleRow, &mut TicksRow) -> T) -> Option<T> {
+    fn change_ticks<T>(&mut self, id: ScheduleId, change: impl FnOnce(&ScheduleRow, &mut TicksRow) -> T) -> Option<T> {
         let row = self.rows.get(&id)?;
         self.ticks.change(&id, |ticks| {
             let before = due(row, ticks);
@@ -196,7 +196,12 @@ impl JobSpec {
     /// Like [`Self::scheduled_by`], but also for a redrive of a scheduled job.
     pub(crate) fn run_of(&self) -> Option<(&str, &str)> {
         let is_run = matches!(self.origin, Origin::Schedule | Origin::Redrive);
-        is_run.then(|| Some((self.pair(SCHEDULE_KEY)?, self.pair(SCHEDULED_FOR_KEY)?)))?
+        is_run.then(|| {
+            Some((
+                self.metadata_value(SCHEDULE_KEY)?,
+                self.metadata_value(SCHEDULED_FOR_KEY)?,
+            ))
+        })?
     }
 }
 
@@ -277,13 +282,13 @@ impl Core {
 
     pub(crate) fn check_schedules(&self) -> Result<(), String> {
         let schedules = &self.schedules;
-        let mut again = Schedules::default();
+        let mut rebuilt = Schedules::default();
         for (row, ticks) in schedules.rows.iter().zip(schedules.ticks.iter()) {
             let id = row.id;
             same("schedule and its ticks", id, ticks.id)?;
-            again.names.insert((row.tenant, row.name.clone()), id);
-            again.due.extend(due(row, ticks));
-            again.owned.add(row);
+            rebuilt.names.insert((row.tenant, row.name.clone()), id);
+            rebuilt.due.extend(due(row, ticks));
+            rebuilt.owned.add(row);
             holds(self.tenant_name(row.tenant).is_some(), || {
                 format!("schedule {id} has no owner")
             })?;
@@ -292,8 +297,8 @@ impl Core {
                 format!("schedule {id} moved backwards: {} after {}", ticks.next, ticks.done)
             })?;
             for run in &ticks.live {
-                let lives = self.live_number(run.job).is_some();
-                holds(lives, || {
+                let is_live = self.live_number(run.job).is_some();
+                holds(is_live, || {
                     format!("job {} of schedule {id} has already finished", run.job)
                 })?;
             }
@@ -303,14 +308,14 @@ impl Core {
                 format!("schedule {id} retains too many ticks")
             })?;
             for name in &row.spec.except {
-                let there = schedules.calendars.contains(&(row.tenant, name.clone()));
-                holds(there, || {
+                let exists = schedules.calendars.contains(&(row.tenant, name.clone()));
+                holds(exists, || {
                     format!("schedule {id} refers to calendar {name:?}, which does not exist")
                 })?;
             }
         }
-        same("schedules of tenants", &schedules.owned, &again.owned)?;
-        same("schedules by name", &schedules.names, &again.names)?;
-        same("due schedules", &schedules.due, &again.due)
+        same("schedules of tenants", &schedules.owned, &rebuilt.owned)?;
+        same("schedules by name", &schedules.names, &rebuilt.names)?;
+        same("due schedules", &schedules.due, &rebuilt.due)
     }
 }

@@ -47,7 +47,7 @@ fn view(bed: &Harness) -> ScheduleView {
 
 /// Returns the command that a leader proposes to run the ticks in `run`, with the next tick at the following multiple
 /// of ten seconds.
-fn found(bed: &Harness, run: &[Timestamp]) -> Command {
+fn advance_command(bed: &Harness, run: &[Timestamp]) -> Command {
     let seen = &bed.core.due_schedules(NEVER, 1)[0];
     let last = run.last().copied().unwrap_or(seen.done);
     let found = Advance {
@@ -67,14 +67,14 @@ fn bed(overlap: Overlap) -> Harness {
     bed.open(1, 99);
     assert_eq!(bed.one(set("s", &spec(overlap), true)), Reply::Done);
     assert_eq!(bed.core.next_schedule(), Some(0), "a leader is to look at once");
-    bed.one(found(&bed, &[]));
+    bed.one(advance_command(&bed, &[]));
     bed
 }
 
 /// Advances the time to the next tick, fires the tick, and returns its time.
 fn tick(bed: &mut Harness) -> Timestamp {
     bed.now = bed.core.next_schedule().expect("there is a next one");
-    let command = found(bed, &[bed.now]);
+    let command = advance_command(bed, &[bed.now]);
     assert_eq!(bed.one(command), Reply::Done);
     bed.now
 }
@@ -105,7 +105,7 @@ fn tick_creates_one_job_across_leader_changes() {
     bed.now = bed.core.next_schedule().expect("there is a next one");
     assert_eq!(bed.now, 1_010_000);
     // Two leaders propose the same tick.
-    let command = found(&bed, &[bed.now]);
+    let command = advance_command(&bed, &[bed.now]);
     bed.all(vec![command.clone(), command.clone()]);
     bed.one(command);
     let job = scheduled_job(id, bed.now, 0);
@@ -122,7 +122,7 @@ fn future_and_out_of_order_ticks_are_ignored() {
     let mut bed = bed(Overlap::Allow);
     let next = bed.core.next_schedule().expect("there is a next one");
     for run in [vec![next], vec![next - 10_000, next - 11_000], vec![next - 20_000]] {
-        let command = found(&bed, &run);
+        let command = advance_command(&bed, &run);
         bed.one(command);
     }
     assert_eq!((live(&bed).len(), bed.core.next_schedule()), (0, Some(next)));
@@ -263,7 +263,7 @@ fn run_waits_until_quota_admits_it() {
     bed.end(5, succeeded());
     bed.now = bed.core.next_schedule().expect("it is tried again");
     assert_eq!(bed.now, at + 10_000);
-    let again = found(&bed, &[]);
+    let again = advance_command(&bed, &[]);
     bed.one(again);
     assert_eq!(live(&bed), [scheduled_job(view(&bed).row.id, at, 0)]);
 }
@@ -276,7 +276,7 @@ fn new_timing_applies_from_now_and_keeps_due_tick() {
     other.job.priority = crate::jobs::job::Priority::High;
     bed.one(set("s", &other, false));
     assert_eq!(bed.core.next_schedule(), Some(next), "the times are the same");
-    let stale = found(&bed, &[]);
+    let stale = advance_command(&bed, &[]);
     other.timing = Timing::Every { period: 5_000 };
     bed.now = next + 3;
     bed.one(set("s", &other, false));
@@ -308,16 +308,16 @@ fn newer_zone_rules_and_calendar_changes_recompute_ticks() {
         "a schedule names it"
     );
     let rules = |rules: &str| ScheduleCommand::SetZones { rules: rules.into() }.into();
-    for (change, anew) in [
+    for (change, is_recomputed) in [
         (calendar(&[5, 6]).into(), true),
         (rules("2026a"), true),
         (rules("2025b"), false),
         (rules("2026a"), false),
     ] {
-        let plan = found(&bed, &[]);
+        let plan = advance_command(&bed, &[]);
         bed.one(plan);
         bed.one(change);
-        assert_eq!(bed.core.next_schedule() == Some(0), anew);
+        assert_eq!(bed.core.next_schedule() == Some(0), is_recomputed);
     }
     assert_eq!(&**bed.core.zone_rules(), "2026a");
     bed.one(set("s", &spec(Overlap::Skip), false));
@@ -412,7 +412,7 @@ fn jitter_is_derived_from_schedule_and_tick_time() {
         delays.len() > 30 && delays.iter().all(|delay| *delay < 1_000),
         "{delays:?}"
     );
-    bed.one(found(&bed, &[]));
+    bed.one(advance_command(&bed, &[]));
     assert_eq!(bed.core.next_schedule(), Some(row.due(1_010_000)));
 }
 
@@ -429,11 +429,11 @@ fn unique_key_conflict_does_not_block_later_ticks() {
         false,
     ));
     bed.enqueue(only(1));
-    let met = tick(&mut bed);
+    let conflicting = tick(&mut bed);
     bed.end(1, succeeded());
     tick(&mut bed);
     assert_eq!(bed.started().len(), 1);
-    assert_eq!(outcomes(&bed)[0], (met, TickOutcome::Overlapped));
+    assert_eq!(outcomes(&bed)[0], (conflicting, TickOutcome::Overlapped));
 }
 
 #[test]
@@ -441,7 +441,7 @@ fn simultaneous_runs_of_different_schedules_have_distinct_ids() {
     // Schedule ids and nonces both come from log indexes, so they differ in the same few bits.
     let numbers = || (1..100_u64).map(|index| index << 20);
     let runs: Vec<_> = numbers()
-        .flat_map(|id| numbers().map(move |occasion| scheduled_job(id, 1_000, occasion + 1)))
+        .flat_map(|id| numbers().map(move |nonce| scheduled_job(id, 1_000, nonce + 1)))
         .collect();
     assert_eq!(BTreeSet::from_iter(&runs).len(), runs.len());
 }
@@ -467,15 +467,15 @@ fn number_of_ticks_waiting_for_quota_is_limited() {
         .map(|number| 1_000_000 + number * 10_000)
         .collect();
     for part in instants.chunks(100) {
-        bed.one(found(&bed, part));
+        bed.one(advance_command(&bed, part));
     }
     assert_eq!(view(&bed).ticks.waiting.len(), BACKFILL_MAX);
     assert_eq!(outcomes(&bed), [(bed.now, TickOutcome::Overlapped)]);
 
-    let mut with_room = self::bed(Overlap::Allow);
-    with_room.now = bed.now;
-    with_room.one(found(&with_room, &instants));
-    assert_eq!(live(&with_room).len(), instants.len());
+    let mut unlimited = self::bed(Overlap::Allow);
+    unlimited.now = bed.now;
+    unlimited.one(advance_command(&unlimited, &instants));
+    assert_eq!(live(&unlimited).len(), instants.len());
 }
 
 #[test]
@@ -498,14 +498,14 @@ fn only_large_clock_setback_rewinds_schedule() {
     let mut bed = bed(Overlap::Allow);
     bed.now = 24 * 3_600_000;
     let wrong = bed.now;
-    bed.one(found(&bed, &[wrong]));
+    bed.one(advance_command(&bed, &[wrong]));
     set_back(&mut bed, 3 * 3_600_000);
     assert_eq!(view(&bed).ticks.done, wrong);
     set_back(&mut bed, 4 * 3_600_000);
     assert_eq!(view(&bed).ticks.done, bed.core.time_of_day());
     assert_eq!(bed.core.next_schedule(), Some(0), "a leader is to look at once");
     bed.now += 4 * 3_600_000;
-    bed.one(found(&bed, &[wrong]));
+    bed.one(advance_command(&bed, &[wrong]));
     assert_eq!(
         live(&bed).len(),
         2,
@@ -546,7 +546,7 @@ fn schedules_that_supersede_each_other_keep_running() {
 fn create(bed: &mut Harness, spec: &ScheduleSpec) {
     bed.open(1, 99);
     assert_eq!(bed.one(set("s", spec, true)), Reply::Done);
-    bed.one(found(bed, &[]));
+    bed.one(advance_command(bed, &[]));
 }
 
 fn backfill_three(bed: &mut Harness) {
@@ -567,7 +567,7 @@ fn a_backfill_continues_when_its_tenant_is_resumed() {
         bed.end(first, succeeded());
         bed.one(TenancyCommand::Resume { name: "default".into() }.into());
         if !bed.core.due_schedules(bed.now, 1).is_empty() {
-            bed.one(found(bed, &[]));
+            bed.one(advance_command(bed, &[]));
         }
         bed.run_one_by_one().len()
     });
@@ -604,7 +604,7 @@ fn after_outage(bed: &mut Harness, spec: &ScheduleSpec, ticks: u64) -> Vec<u64> 
     let start = bed.now;
     let instants: Vec<_> = (1..=ticks).map(|nth| start + nth * 20_000).collect();
     bed.now += ticks * 20_000 + 5_000;
-    bed.one(found(bed, &instants));
+    bed.one(advance_command(bed, &instants));
     let number = |job: u128| (JobId(job).minted_at().unwrap() - start) / 20_000;
     bed.run_one_by_one().into_iter().map(number).collect()
 }
@@ -671,10 +671,10 @@ fn skip_counts_a_redriven_run() {
         bed.end(run, failed(false, 0));
         bed.redrive(&bed.ended(run), 5);
         tick(bed);
-        let beside = bed.started().len();
+        let overlapping = bed.started().len();
         bed.end(5, succeeded());
         tick(bed);
-        (beside, bed.started().len())
+        (overlapping, bed.started().len())
     });
     assert_eq!(ticks, ((1, 0), (0, 1)));
 }

@@ -19,7 +19,7 @@ use crate::ranges::BACKFILL_MAX;
 pub(super) const RECORDS_MAX: usize = 16;
 /// The delay before retrying a run that the tenant's quota or the memory limit rejected, or a schedule whose time zone
 /// this leader does not know.
-const TRY_AGAIN: Millis = 10_000;
+const RETRY_DELAY: Millis = 10_000;
 /// The retry interval for the backfill of a suspended tenant. Resuming the tenant continues the backfill immediately.
 const SUSPENDED_RETRY: Millis = 3_600_000;
 
@@ -44,44 +44,44 @@ pub(super) fn record(
 impl Core {
     /// Applies the ticks that a leader computed. Does nothing if the schedule has changed since, which means that the
     /// command is stale or a duplicate.
-    pub(super) fn advance_schedule(&mut self, found: Advance) {
-        let (id, now) = (found.schedule, self.time_of_day());
+    pub(super) fn advance_schedule(&mut self, advance: Advance) {
+        let (id, now) = (advance.schedule, self.time_of_day());
         let (Some(row), Some(ticks)) = (self.schedules.rows.get(&id), self.schedules.ticks.get(&id)) else {
             return;
         };
-        if (row.revision, ticks.done) != (found.revision, found.done) || !found.is_in_order(row, now) {
+        if (row.revision, ticks.done) != (advance.revision, advance.done) || !advance.is_in_order(row, now) {
             return;
         }
-        self.effects.note(Effect::ScheduleAdvanced, id, digest(&found));
+        self.effects.note(Effect::ScheduleAdvanced, id, digest(&advance));
         let (paused, overlaps) = (row.paused.is_some(), row.spec.overlap == Overlap::Allow);
         // Several ticks are due at once after an outage, even if none of them is late enough to count as missed.
-        let backlog = self.has(Feature::ScheduleBacklog) && found.run.len() > 1;
+        let backlog = self.has(Feature::ScheduleBacklog) && advance.run.len() > 1;
         let runs_all = backlog && matches!(row.spec.catch_up, CatchUp::All { .. });
         let superseded = match row.spec.overlap {
             _ if !backlog || runs_all => 0,
-            Overlap::BufferOne if ticks.live.is_empty() => found.run.len() - 2,
-            Overlap::Skip | Overlap::BufferOne => found.run.len() - 1,
+            Overlap::BufferOne if ticks.live.is_empty() => advance.run.len() - 2,
+            Overlap::Skip | Overlap::BufferOne => advance.run.len() - 1,
             Overlap::BufferAll | Overlap::CancelRunning | Overlap::Allow => 0,
         };
-        self.schedules.step(id, |row, ticks| {
+        self.schedules.change_ticks(id, |row, ticks| {
             if paused {
                 ticks.due = NEVER;
                 return;
             }
-            ticks.done = found.last().unwrap_or(ticks.done);
-            ticks.next = found.next;
-            ticks.due = match found.next {
-                0 => now.saturating_add(TRY_AGAIN),
+            ticks.done = advance.last().unwrap_or(ticks.done);
+            ticks.next = advance.next;
+            ticks.due = match advance.next {
+                0 => now.saturating_add(RETRY_DELAY),
                 NEVER => NEVER,
                 next => row.due(next),
             };
         });
         if !paused {
-            if let Some(missed) = found.missed {
+            if let Some(missed) = advance.missed {
                 self.record_tick(id, record(missed, 0, now, Cause::Tick, TickOutcome::Missed));
             }
             // If the overlap policy cannot run all of the ticks, the latest ones run.
-            let (older, latest) = found.run.split_at(superseded);
+            let (older, latest) = advance.run.split_at(superseded);
             if let (Some(first), Some(last)) = (older.first(), older.last()) {
                 let count = older.len() as u32;
                 self.record_tick(
@@ -90,7 +90,7 @@ impl Core {
                 );
             }
             for (nth, instant) in latest.iter().enumerate() {
-                self.take_tick(id, *instant, runs_all.then_some(nth));
+                self.process_tick(id, *instant, runs_all.then_some(nth));
                 // Enqueue each tick immediately, so that only the ticks that lack capacity count as waiting.
                 if overlaps {
                     self.run_waiting(id);
@@ -101,7 +101,7 @@ impl Core {
     }
 
     /// Runs, buffers or skips a due tick. `in_backlog` is its position among several due ticks that all have to run.
-    fn take_tick(&mut self, id: ScheduleId, instant: Timestamp, in_backlog: Option<usize>) {
+    fn process_tick(&mut self, id: ScheduleId, instant: Timestamp, in_backlog: Option<usize>) {
         let now = self.time_of_day();
         let (Some(row), Some(ticks)) = (self.schedules.rows.get(&id), self.schedules.ticks.get(&id)) else {
             return;
@@ -114,14 +114,14 @@ impl Core {
         // Backfill runs never cause a tick to be skipped.
         let of_ticks = |run: &&ScheduledRun| run.cause != Cause::Backfill;
         let waiting = ticks.waiting.iter().filter(of_ticks).count();
-        let lives = ticks.live.iter().any(|run| of_ticks(&run));
+        let has_live_run = ticks.live.iter().any(|run| of_ticks(&run));
         // With `CatchUp::All`, a late tick must not be skipped just because other late ticks are running.
         let is_late = row.due(instant).saturating_add(LATE) < now;
         let catches_up = in_backlog.is_some() || (is_late && matches!(row.spec.catch_up, CatchUp::All { .. }));
         let skipped = match row.spec.overlap {
             _ if waiting >= BACKFILL_MAX => true,
             Overlap::Skip | Overlap::BufferOne if catches_up => false,
-            Overlap::Skip => lives || waiting > 0,
+            Overlap::Skip => has_live_run || waiting > 0,
             Overlap::BufferOne => waiting > 0,
             Overlap::BufferAll | Overlap::CancelRunning | Overlap::Allow => false,
         };
@@ -137,9 +137,9 @@ impl Core {
         if row.spec.overlap == Overlap::CancelRunning && in_backlog.is_none_or(|nth| nth == 0) {
             self.replace_earlier(id);
         }
-        self.schedules.step(id, |_, ticks| {
-            let place = ticks.waiting.iter().position(|run| run.cause == Cause::Backfill);
-            ticks.waiting.insert(place.unwrap_or(ticks.waiting.len()), run);
+        self.schedules.change_ticks(id, |_, ticks| {
+            let position = ticks.waiting.iter().position(|run| run.cause == Cause::Backfill);
+            ticks.waiting.insert(position.unwrap_or(ticks.waiting.len()), run);
         });
     }
 
@@ -167,7 +167,7 @@ impl Core {
     /// Drops the waiting ticks, and records `why` as their outcome.
     pub(super) fn drop_waiting(&mut self, id: ScheduleId, why: &TickOutcome) {
         let now = self.time_of_day();
-        let dropped = self.schedules.step(id, |_, ticks| {
+        let dropped = self.schedules.change_ticks(id, |_, ticks| {
             let dropped: Vec<_> = ticks
                 .waiting
                 .iter()
@@ -196,21 +196,24 @@ impl Core {
             match self.run_schedule(id, run) {
                 // The quota will admit the run once other jobs have finished.
                 Err(Refusal::QuotaExceeded { excess, .. }) if excess.retry_after != 0 => {
-                    let again = now.saturating_add(excess.retry_after.max(TRY_AGAIN));
-                    self.schedules.step(id, |_, ticks| ticks.due = ticks.due.min(again));
+                    let retry_at = now.saturating_add(excess.retry_after.max(RETRY_DELAY));
+                    self.schedules
+                        .change_ticks(id, |_, ticks| ticks.due = ticks.due.min(retry_at));
                     return;
                 }
                 Err(Refusal::MemoryFull(_)) => {
-                    let again = now.saturating_add(TRY_AGAIN);
-                    self.schedules.step(id, |_, ticks| ticks.due = ticks.due.min(again));
+                    let retry_at = now.saturating_add(RETRY_DELAY);
+                    self.schedules
+                        .change_ticks(id, |_, ticks| ticks.due = ticks.due.min(retry_at));
                     return;
                 }
                 // Resuming the tenant continues the backfill.
                 Err(Refusal::TenantSuspended { .. })
                     if run.cause == Cause::Backfill && self.has(Feature::BackfillSurvivesSuspension) =>
                 {
-                    let again = now.saturating_add(SUSPENDED_RETRY);
-                    self.schedules.step(id, |_, ticks| ticks.due = ticks.due.min(again));
+                    let retry_at = now.saturating_add(SUSPENDED_RETRY);
+                    self.schedules
+                        .change_ticks(id, |_, ticks| ticks.due = ticks.due.min(retry_at));
                     return;
                 }
                 Err(refusal) => {
@@ -219,7 +222,7 @@ impl Core {
                 }
                 Ok(_) => {}
             }
-            self.schedules.step(id, |_, ticks| ticks.waiting.pop_front());
+            self.schedules.change_ticks(id, |_, ticks| ticks.waiting.pop_front());
         }
     }
 
@@ -232,12 +235,12 @@ impl Core {
         let enqueued = self.enqueue(spec)?;
         // Otherwise the enqueue resolved to another job, such as the holder of the unique key, and the schedule would
         // not be notified when that job finishes.
-        let is_made = enqueued.job == run.job && !enqueued.existed;
-        if is_made && !overlaps {
-            self.schedules.step(id, |_, ticks| ticks.live.push(run));
+        let is_created = enqueued.job == run.job && !enqueued.existed;
+        if is_created && !overlaps {
+            self.schedules.change_ticks(id, |_, ticks| ticks.live.push(run));
         }
         let (instant, now) = (run.instant, self.time_of_day());
-        let outcome = if is_made {
+        let outcome = if is_created {
             TickOutcome::Fired(run.job)
         } else {
             TickOutcome::Overlapped
@@ -275,7 +278,7 @@ impl Core {
             tick: tick.clone(),
             job,
         })));
-        self.schedules.step(id, |_, ticks| {
+        self.schedules.change_ticks(id, |_, ticks| {
             let fired = matches!(tick.outcome, TickOutcome::Fired(_));
             let alike = |last: &&mut TickRecord| !fired && (last.cause, &last.outcome) == (tick.cause, &tick.outcome);
             if let Some(last) = ticks.records.back_mut().filter(alike) {
@@ -304,7 +307,7 @@ impl Core {
         };
         let waiting: Vec<ScheduleId> = self.schedules.of_tenant(tenant, &"".into()).filter(waits).collect();
         for id in waiting {
-            self.schedules.step(id, |_, ticks| ticks.due = 0);
+            self.schedules.change_ticks(id, |_, ticks| ticks.due = 0);
         }
     }
 
@@ -349,7 +352,7 @@ impl Core {
             job: job.spec.id,
             cause: Cause::Trigger,
         };
-        self.schedules.step(id, |_, ticks| {
+        self.schedules.change_ticks(id, |_, ticks| {
             if ticks.live.len() < BACKFILL_MAX && ticks.live.iter().all(|live| live.job != run.job) {
                 ticks.live.push(run);
             }
@@ -370,15 +373,15 @@ impl Core {
             };
             self.schedules.ticks.change(&id, |ticks| ticks.last_run = Some(run));
         }
-        let is_its = |run: &ScheduledRun| run.job == spec.id;
+        let is_this_run = |run: &ScheduledRun| run.job == spec.id;
         if self
             .schedules
             .ticks
             .get(&id)
-            .is_some_and(|ticks| ticks.live.iter().any(is_its))
+            .is_some_and(|ticks| ticks.live.iter().any(is_this_run))
         {
             self.schedules
-                .step(id, |_, ticks| ticks.live.retain(|run| !is_its(run)));
+                .change_ticks(id, |_, ticks| ticks.live.retain(|run| !is_this_run(run)));
             self.entry.freed_schedules.push(id);
         }
     }
@@ -391,7 +394,7 @@ impl Core {
         // Those runs may have superseded jobs of other schedules, which could cascade indefinitely. Leave these
         // schedules to the leader's next pass.
         for id in std::mem::take(&mut self.entry.freed_schedules) {
-            self.schedules.step(id, |_, ticks| ticks.due = 0);
+            self.schedules.change_ticks(id, |_, ticks| ticks.due = 0);
         }
     }
 }

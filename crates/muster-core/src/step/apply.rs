@@ -9,7 +9,7 @@ use crate::protocol::hash::{Effect, digest};
 use crate::protocol::reply::{Refusal, Reply};
 
 impl Core {
-    pub(crate) fn keep_step(&mut self, report: StepReport) -> Result<Reply, Refusal> {
+    pub(crate) fn store_step(&mut self, report: StepReport) -> Result<Reply, Refusal> {
         self.needs(Feature::Steps)?;
         let number = self.leased_job(&report.tenant, report.job, report.lease)?;
         let job = &self.jobs[number];
@@ -34,7 +34,7 @@ impl Core {
         let id = report.job.0;
         self.effects
             .note(Effect::StepKept, (id >> 64) as u64 ^ id as u64, digest(&report.step));
-        self.change_rare(number, |rare| rare.steps.push(report.step));
+        self.change_cold_fields(number, |rare| rare.steps.push(report.step));
         self.mark_job(number);
         Ok(Reply::Done)
     }

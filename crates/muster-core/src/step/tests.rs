@@ -22,7 +22,7 @@ fn step(job: u128, lease: LeaseId, name: &str, result: &str) -> Command {
     }))
 }
 
-fn given(bed: &Harness) -> Vec<String> {
+fn assigned_steps(bed: &Harness) -> Vec<String> {
     let assigned = bed.events.iter().find_map(|event| match event {
         Event::Assigned(assignment) => Some(&assignment.steps),
         _ => None,
@@ -47,7 +47,7 @@ fn replacing_payload_clears_steps_and_checkpoint() {
     bed.one(Command::Enqueue(
         unique(2, "k", Until::Finished, OnConflict::Replace).into(),
     ));
-    assert_eq!(given(&bed), [""; 0]);
+    assert_eq!(assigned_steps(&bed), [""; 0]);
     assert_eq!(bed.core.notes.checkpoint(JobId(1)), Bytes::new());
 }
 
@@ -64,7 +64,7 @@ fn next_attempt_receives_steps_and_stale_lease_adds_none() {
     assert!(matches!(bed.one(other), Reply::Refused(Refusal::StepKept { .. })));
     bed.end(1, failed(true, 1));
     bed.tick();
-    assert_eq!(given(&bed), ["charge"]);
+    assert_eq!(assigned_steps(&bed), ["charge"]);
     let lost = |reply: Reply| matches!(reply, Reply::Refused(Refusal::LeaseLost { .. }));
     assert!(lost(bed.one(step(1, lease, "ship", ""))));
     let mut foreign = report(&bed, 1, "ship", "");
@@ -87,7 +87,7 @@ fn next_attempt_receives_steps_and_stale_lease_adds_none() {
         by: 0,
     };
     bed.one(redrive);
-    assert_eq!(given(&bed), ["charge", "ship"]);
+    assert_eq!(assigned_steps(&bed), ["charge", "ship"]);
     bed.end(2, succeeded());
     let row = bed.ended(2);
     assert!(

@@ -40,7 +40,7 @@ impl<P: Copy, I: Copy + Ord> DirtySlots<P, I> {
     }
 
     /// Records that an entry was removed, and schedules the deletion of its row if one was written.
-    pub(crate) fn gone(&mut self, id: I, dirty: bool, written: bool) {
+    pub(crate) fn mark_removed(&mut self, id: I, dirty: bool, written: bool) {
         if dirty {
             self.count -= 1;
         }
@@ -50,9 +50,9 @@ impl<P: Copy, I: Copy + Ord> DirtySlots<P, I> {
     }
 
     /// Drops stale marks once they outnumber the valid ones.
-    pub(crate) fn compact(&mut self, there: impl Fn(P, I) -> bool) {
+    pub(crate) fn compact(&mut self, exists: impl Fn(P, I) -> bool) {
         if self.list.len() > 2 * self.count + 4096 {
-            self.list.retain(|(number, id)| there(*number, *id));
+            self.list.retain(|(number, id)| exists(*number, *id));
         }
     }
 
@@ -91,8 +91,8 @@ impl<K> Default for DirtyKeys<K> {
 
 impl<K: Ord + Clone> DirtyKeys<K> {
     /// Marks a row as changed. `exists` is false if the row was removed.
-    pub(crate) fn mark(&mut self, key: K, there: bool) {
-        if there || self.written.contains(&key) {
+    pub(crate) fn mark(&mut self, key: K, exists: bool) {
+        if exists || self.written.contains(&key) {
             self.changed.insert(key);
         } else {
             // The row was created and removed since the changes were last taken, so there is nothing to write.
@@ -312,7 +312,7 @@ impl Core {
             let key = || RowKey::KindCost(tenant.row.id, tenant.kinds[kind].name.clone());
             put_or_delete(&mut changes, row.map(Row::KindCost), key);
         }
-        self.take_rare(&mut changes);
+        self.take_queues_limits_and_orders(&mut changes);
         self.take_dispatch_rows(&mut changes);
         changes
             .put
@@ -371,7 +371,7 @@ impl Core {
         );
     }
 
-    fn take_rare(&mut self, changes: &mut Changes) {
+    fn take_queues_limits_and_orders(&mut self, changes: &mut Changes) {
         let mut queues = std::mem::take(&mut self.dirty.queues);
         for ((tenant, name), row) in queues.take(|(tenant, name)| self.queue_row(*tenant, name)) {
             let owner = self.tenants[tenant].row.id;
@@ -379,7 +379,7 @@ impl Core {
         }
         self.dirty.queues = queues;
         let mut limits = std::mem::take(&mut self.dirty.limits);
-        for (selector, row) in limits.take(|selector| self.dispatch.book().get(selector).cloned()) {
+        for (selector, row) in limits.take(|selector| self.dispatch.rule_set().get(selector).cloned()) {
             put_or_delete(changes, row.map(Row::Limit), || RowKey::Limit(selector));
         }
         self.dirty.limits = limits;
@@ -523,11 +523,11 @@ mod tests {
     #[test]
     fn row_is_deleted_once() {
         let mut marks = DirtyKeys::default();
-        let mut change = |there: &[bool]| {
-            for there in there {
-                marks.mark(7, *there);
+        let mut change = |exists: &[bool]| {
+            for exists in exists {
+                marks.mark(7, *exists);
             }
-            marks.take(|_| there.ends_with(&[true]).then_some("row"))
+            marks.take(|_| exists.ends_with(&[true]).then_some("row"))
         };
         assert_eq!(change(&[true]), [(7, Some("row"))]);
         assert_eq!(change(&[false]), [(7, None)]);

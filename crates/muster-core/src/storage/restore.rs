@@ -25,7 +25,7 @@ pub(crate) fn wrong<T>(text: impl Into<String>) -> Result<T, RestoreError> {
 }
 
 #[derive(Default)]
-struct Sorted {
+struct RowsByKind {
     meta: Option<MetaRow>,
     tenants: Vec<TenantRow>,
     queues: Vec<QueueRow>,
@@ -84,7 +84,7 @@ impl Core {
 
     /// Restores everything that jobs refer to, from all rows except those of jobs.
     fn restore_settings(rows: impl Iterator<Item = Row>) -> Result<Self, RestoreError> {
-        let mut sorted = Sorted::default();
+        let mut sorted = RowsByKind::default();
         let mut core = Self::empty();
 
         for row in rows {
@@ -110,7 +110,7 @@ impl Core {
                 Row::Key(row) => core.identity.restore(row).map_err(RestoreError)?,
                 Row::Request(row) => core.requests.restore(row).map_err(RestoreError)?,
                 Row::History(row) => core.history = History::restored(row),
-                Row::Said(row) => core.notes.restore_said(row).map_err(RestoreError)?,
+                Row::Said(row) => core.notes.restore_progress(row).map_err(RestoreError)?,
                 Row::JobCheckpoint(row) => core.notes.restore_checkpoint(row).map_err(RestoreError)?,
                 Row::Grace(row) => core.graces.restore(row).map_err(RestoreError)?,
                 Row::UniqueKey(row) => core.unique.restore(row).map_err(RestoreError)?,
@@ -214,7 +214,7 @@ impl Core {
                 self.set_queue_paused(number, true, row.note);
             }
             if row.weight != 0 {
-                self.weigh_queue(number, row.weight);
+                self.apply_queue_weight(number, row.weight);
             }
             self.dirty.queues.restored((tenant, row.queue));
         }
@@ -353,7 +353,7 @@ impl Core {
     /// Returns all rows of the state, in the form that `restore` accepts.
     pub fn rows(&self) -> Vec<Row> {
         let mut rows = vec![Row::Meta(self.meta.clone())];
-        rows.extend(self.dispatch.book().rules().cloned().map(Row::Limit));
+        rows.extend(self.dispatch.rule_set().rules().cloned().map(Row::Limit));
         rows.extend(self.gate_rows().map(Row::Gate));
         rows.extend(
             self.orders

@@ -19,7 +19,7 @@ pub(crate) trait Stored: Clone {
 }
 
 #[derive(Debug)]
-struct Held<R> {
+struct TrackedRow<R> {
     row: R,
     /// Whether the row has been taken for writing.
     written: bool,
@@ -28,7 +28,7 @@ struct Held<R> {
 /// All rows of one kind.
 #[derive(Debug)]
 pub(crate) struct Rows<R: Stored> {
-    rows: BTreeMap<R::Key, Held<R>>,
+    rows: BTreeMap<R::Key, TrackedRow<R>>,
     /// The keys of the rows to write, and of written rows that have since been removed.
     changed: BTreeSet<R::Key>,
 }
@@ -44,7 +44,7 @@ impl<R: Stored> Default for Rows<R> {
 
 impl<R: Stored> Rows<R> {
     pub(crate) fn get(&self, key: &R::Key) -> Option<&R> {
-        self.rows.get(key).map(|held| &held.row)
+        self.rows.get(key).map(|tracked| &tracked.row)
     }
 
     pub(crate) fn contains(&self, key: &R::Key) -> bool {
@@ -57,46 +57,48 @@ impl<R: Stored> Rows<R> {
 
     /// Returns the rows in key order.
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &R> {
-        self.rows.values().map(|held| &held.row)
+        self.rows.values().map(|tracked| &tracked.row)
     }
 
     /// Returns the rows whose keys are greater than `key`, or all rows if it is `None`.
     pub(crate) fn after(&self, key: Option<R::Key>) -> impl Iterator<Item = &R> {
         let from = key.map_or(Bound::Unbounded, Bound::Excluded);
-        self.rows.range((from, Bound::Unbounded)).map(|(_, held)| &held.row)
+        self.rows
+            .range((from, Bound::Unbounded))
+            .map(|(_, tracked)| &tracked.row)
     }
 
     /// Returns the rows with keys in `from..to`.
     pub(crate) fn between(&self, from: R::Key, to: R::Key) -> impl DoubleEndedIterator<Item = &R> {
-        self.rows.range(from..to).map(|(_, held)| &held.row)
+        self.rows.range(from..to).map(|(_, tracked)| &tracked.row)
     }
 
     /// Adds a row, or replaces the one with its key.
     pub(crate) fn insert(&mut self, row: R) {
         let key = row.key();
         // A key that is marked as changed but has no row belongs to a row that was written and then removed.
-        let before = self.rows.get(&key).map(|held| held.written);
+        let before = self.rows.get(&key).map(|tracked| tracked.written);
         let written = before.unwrap_or_else(|| self.changed.contains(&key));
         self.changed.insert(key.clone());
-        self.rows.insert(key, Held { row, written });
+        self.rows.insert(key, TrackedRow { row, written });
     }
 
     /// Modifies a row, or returns `None` if it does not exist. `change` must not modify the key.
     pub(crate) fn change<T>(&mut self, key: &R::Key, change: impl FnOnce(&mut R) -> T) -> Option<T> {
-        let held = self.rows.get_mut(key)?;
+        let tracked = self.rows.get_mut(key)?;
         self.changed.insert(key.clone());
-        Some(change(&mut held.row))
+        Some(change(&mut tracked.row))
     }
 
     pub(crate) fn remove(&mut self, key: &R::Key) -> Option<R> {
-        let held = self.rows.remove(key)?;
-        if held.written {
+        let tracked = self.rows.remove(key)?;
+        if tracked.written {
             self.changed.insert(key.clone());
         } else {
             // The row was never written, so there is nothing to delete.
             self.changed.remove(key);
         }
-        Some(held.row)
+        Some(tracked.row)
     }
 
     /// Removes the rows that name this tenant's id as their owner.
@@ -115,7 +117,7 @@ impl<R: Stored> Rows<R> {
     /// Adds a row that was read from disk.
     pub(crate) fn restore(&mut self, row: R) -> Result<(), String> {
         let key = row.key();
-        match self.rows.insert(key.clone(), Held { row, written: true }) {
+        match self.rows.insert(key.clone(), TrackedRow { row, written: true }) {
             None => Ok(()),
             Some(_) => Err(format!("{:?} is stored twice", R::row_key(key))),
         }
@@ -128,9 +130,9 @@ impl<R: Stored> Rows<R> {
 
     pub(crate) fn take_changes(&mut self, changes: &mut Changes) {
         for key in std::mem::take(&mut self.changed) {
-            if let Some(held) = self.rows.get_mut(&key) {
-                held.written = true;
-                changes.put.push(held.row.clone().into_row());
+            if let Some(tracked) = self.rows.get_mut(&key) {
+                tracked.written = true;
+                changes.put.push(tracked.row.clone().into_row());
             } else {
                 changes.delete.push(R::row_key(key));
             }

@@ -21,9 +21,9 @@ use crate::tenants::pauses::PauseTarget;
 
 /// The maximum number of jobs and ordering keys that one command processes, which limits how long it blocks the state
 /// machine.
-const STEP: usize = 1_000;
+const CHUNK_MAX: usize = 1_000;
 /// Separates the name of a purged tenant from its id. User-supplied names cannot contain this character.
-const GONE: char = '~';
+const PURGED_SEPARATOR: char = '~';
 
 impl Core {
     pub(crate) fn tenancy_command(&mut self, command: TenancyCommand) -> Result<Reply, Refusal> {
@@ -113,16 +113,16 @@ impl Core {
         }
         // Sort by id, because the order of leases differs between replicas.
         running.sort_unstable();
-        for job in running.iter().take(STEP) {
+        for job in running.iter().take(CHUNK_MAX) {
             self.cancel(name, *job, None)?;
         }
-        let left = running.len().saturating_sub(STEP) as u64;
+        let left = running.len().saturating_sub(CHUNK_MAX) as u64;
         Ok(Reply::Left { count: left })
     }
 
     fn empty_tenant(&mut self, name: &Name) -> Result<Reply, Refusal> {
         let tenant = self.tenant_to_purge(name)?;
-        let jobs: Vec<JobRef> = self.tenants[tenant].jobs.values().copied().take(STEP).collect();
+        let jobs: Vec<JobRef> = self.tenants[tenant].jobs.values().copied().take(CHUNK_MAX).collect();
         let ended = jobs.len();
         for job in jobs {
             if let Some(run) = &self.jobs[job].run {
@@ -140,14 +140,14 @@ impl Core {
         self.tenants[tenant].row.purged_jobs += ended as u64;
         self.mark_tenant(tenant);
         let held = self.held_orders_of(tenant);
-        for (queue, key) in held.iter().take(STEP - ended).cloned() {
+        for (queue, key) in held.iter().take(CHUNK_MAX - ended).cloned() {
             self.release_order(name.clone(), queue, key)?;
         }
         // Finishing these jobs can create batch callbacks, which must be included in the remaining count.
         self.settle_batches();
         let owner = &self.tenants[tenant];
-        let events = usize::from(self.waits.forget_of(owner.row.id, STEP));
-        let left = owner.jobs.len() + held.len().saturating_sub(STEP - ended) + events;
+        let events = usize::from(self.waits.forget_of(owner.row.id, CHUNK_MAX));
+        let left = owner.jobs.len() + held.len().saturating_sub(CHUNK_MAX - ended) + events;
         Ok(Reply::Left { count: left as u64 })
     }
 
@@ -201,7 +201,7 @@ impl Core {
 
     /// Removes the limit rules that name exactly this tenant, and returns their number.
     fn forget_rules_of(&mut self, name: &Name) -> u64 {
-        let rules = self.dispatch.book().rules();
+        let rules = self.dispatch.rule_set().rules();
         let own = rules.filter(|rule| rule.selector.tenants == *name && rule.selector.level != LimitLevel::Cluster);
         let own: Vec<LimitSelector> = own.map(|rule| rule.selector.clone()).collect();
         for selector in &own {
@@ -248,11 +248,11 @@ impl Core {
 
     fn free_name(&mut self, tenant: TenantRef, name: &Name) {
         let row = &mut self.tenants[tenant].row;
-        row.name = format!("{name}{GONE}{}", row.id.0).into();
+        row.name = format!("{name}{PURGED_SEPARATOR}{}", row.id.0).into();
         row.purged_at = self.meta.now.max(1);
-        let shell = row.name.clone();
+        let tombstone = row.name.clone();
         self.tenant_of.remove(name);
-        self.tenant_of.insert(shell, tenant);
+        self.tenant_of.insert(tombstone, tenant);
         self.mark_tenant(tenant);
     }
 
@@ -263,11 +263,11 @@ impl Core {
             if self.tenant_of.get(&row.name) != Some(&number) {
                 return Err(format!("tenant {:?} is missing from the name index", row.name));
             }
-            let is_gone = row.purged_at != 0;
-            if is_gone != row.name.contains(GONE) {
+            let is_purged = row.purged_at != 0;
+            if is_purged != row.name.contains(PURGED_SEPARATOR) {
                 return Err(format!("tenant {:?} was purged at {}", row.name, row.purged_at));
             }
-            let has_something = || {
+            let has_data = || {
                 tenant.jobs.len() + tenant.queues.len() + tenant.paused_kinds.len() > 0
                     || row.settings != TenantSettings::default()
                     || tenant.kinds.cost_rows(row.id).next().is_some()
@@ -279,7 +279,7 @@ impl Core {
                         .keys()
                         .any(|key| key.grants.iter().any(|grant| grant.tenant == Some(row.id)))
             };
-            if is_gone && has_something() {
+            if is_purged && has_data() {
                 return Err(format!("tenant {:?} was purged but still has data", row.name));
             }
         }
@@ -378,7 +378,7 @@ mod tests {
     }
 
     /// Creates the tenant `shop` with every type of data.
-    fn full(bed: &mut Harness) {
+    fn populate_tenant(bed: &mut Harness) {
         let settings = TenantSettings {
             weight: 7,
             ..TenantSettings::default()
@@ -475,7 +475,7 @@ mod tests {
     #[test]
     fn purge_removes_all_data_and_frees_name() {
         let mut bed = Harness::new();
-        full(&mut bed);
+        populate_tenant(&mut bed);
         bed.enqueue(job(100));
         let id = bed.core.tenant_id("shop").unwrap();
         let empty = || Command::from(TenancyCommand::Empty { name: "shop".into() });

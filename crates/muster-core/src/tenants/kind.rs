@@ -12,7 +12,7 @@ use crate::storage::row::KindCostRow;
 /// The maximum number of kinds per tenant whose run times are tracked. Further kinds are charged the minimum.
 pub(crate) const KINDS_MAX: usize = 1024;
 /// The number of `Kind::mean` units per millisecond.
-pub(crate) const PARTS: u64 = 256;
+pub(crate) const MEAN_UNITS_PER_MS: u64 = 256;
 
 #[derive(Debug)]
 pub(crate) struct Kind {
@@ -116,7 +116,7 @@ impl Kinds {
     /// Returns a kind's mean run time, or `None` if none of its attempts has finished.
     pub(crate) fn mean_run(&self, number: KindRef) -> Option<Millis> {
         let kind = self.get(number).filter(|kind| kind.mean > 0)?;
-        Some((kind.mean / PARTS).max(1))
+        Some((kind.mean / MEAN_UNITS_PER_MS).max(1))
     }
 
     pub(crate) fn cost_row(&self, tenant: TenantId, number: KindRef) -> Option<KindCostRow> {
@@ -173,10 +173,13 @@ mod tests {
         let numbers: Vec<KindRef> = (0..=KINDS_MAX + 1).map(|kind| kinds.hold(&name(kind))).collect();
         assert_eq!(kinds.hold(&name(7)), numbers[7]);
         assert_eq!(kinds.mean_run(KindRef::from_raw(7)), None, "none has ended");
-        let learned = |kinds: &mut Kinds, kind: usize| kinds.learn(numbers[kind], 5 * PARTS);
+        let learned = |kinds: &mut Kinds, kind: usize| kinds.learn(numbers[kind], 5 * MEAN_UNITS_PER_MS);
         assert!((1..=KINDS_MAX).all(|kind| learned(&mut kinds, kind)));
         assert!(!learned(&mut kinds, 0) && !learned(&mut kinds, 1));
-        assert!(kinds.learn(numbers[2], 6 * PARTS), "what is known still changes");
+        assert!(
+            kinds.learn(numbers[2], 6 * MEAN_UNITS_PER_MS),
+            "what is known still changes"
+        );
         assert_eq!([0, 1].map(|kind| kinds.mean_run(numbers[kind])), [None, Some(5)]);
         for number in &numbers {
             kinds.release(*number);

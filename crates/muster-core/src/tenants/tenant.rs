@@ -119,7 +119,7 @@ impl Running {
     }
 
     /// Returns the amount by which the attempts' total advance charges exceed their usage at `now`.
-    pub(crate) fn coming(&self, now: Timestamp) -> Millis {
+    pub(crate) fn unused_charge(&self, now: Timestamp) -> Millis {
         Millis::try_from(self.charged.saturating_sub(self.used(now))).unwrap_or(Millis::MAX)
     }
 }

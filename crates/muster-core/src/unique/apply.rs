@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Key, OnConflict, Taken, key_of, row_key};
+use super::{Key, KeyClaims, OnConflict, key_of, row_key};
 use crate::apply::out_of_range;
 use crate::attempt::Attempts;
 use crate::collections::refs::{JobRef, TenantRef};
@@ -33,7 +33,7 @@ impl Core {
     ///
     /// If `redriven` is true, a conflict is rejected under every policy, because a redrive must not change a job that
     /// was enqueued after the dead one.
-    pub(crate) fn meet_holder(
+    pub(crate) fn resolve_unique_conflict(
         &self,
         tenant: TenantRef,
         spec: &JobSpec,
@@ -43,7 +43,7 @@ impl Core {
         let (Some(unique), Some(key)) = (spec.unique(), key_of(tenant, spec)) else {
             return accepted;
         };
-        let Some(all) = self.holder_now(&key) else {
+        let Some(all) = self.current_claims(&key) else {
             return accepted;
         };
         let Some(taken) = self.claims_against(spec, all) else {
@@ -80,7 +80,7 @@ impl Core {
     /// Removes the unique key from the redrive of `dead` if a job that is blocked behind `dead` holds that key. Otherwise each would wait for
     /// the other. Their ordering key keeps the two from running at the same time.
     pub(crate) fn yield_unique_key(&self, tenant: TenantRef, spec: &mut JobSpec, dead: JobId) {
-        let taken = key_of(tenant, spec).and_then(|key| self.holder_now(&key));
+        let taken = key_of(tenant, spec).and_then(|key| self.current_claims(&key));
         if self.has(Feature::RedriveKeepsOrder)
             && let Some(successor) = taken.and_then(|taken| self.live_number(taken.holder))
             && self.held_order_of(tenant, spec) == Some((self.jobs[successor].order, dead))
@@ -105,7 +105,7 @@ impl Core {
     }
 
     /// Returns the claims on a key. A timed key that has expired counts as free, even if no tick has released it yet.
-    fn holder_now(&self, key: &Key) -> Option<Taken> {
+    fn current_claims(&self, key: &Key) -> Option<KeyClaims> {
         let over = |row: &super::UniqueRow| row.until <= self.meta.now;
         let taken = self.unique.taken.get(key).copied()?;
         let free = taken.next.is_none() && self.unique.timed.get(&row_key(key)).is_some_and(over);
@@ -114,7 +114,7 @@ impl Core {
 
     /// Returns the waiting job that later enqueues modify: the next job in line for the key, or else the holder if it
     /// is not running.
-    fn waiting_for_key(&self, taken: Taken) -> Option<JobRef> {
+    fn waiting_for_key(&self, taken: KeyClaims) -> Option<JobRef> {
         let waits = |number: &JobRef| self.jobs[*number].run.is_none();
         taken.next.or_else(|| self.live_number(taken.holder).filter(waits))
     }
@@ -132,9 +132,9 @@ impl Core {
 
     /// Prepares a unique key for a job that is about to be accepted: cancels the jobs that it displaces, and releases
     /// the key if it has expired.
-    pub(crate) fn make_way(&mut self, tenant: TenantRef, spec: &JobSpec) {
+    pub(crate) fn displace_key_holders(&mut self, tenant: TenantRef, spec: &JobSpec) {
         let Some(key) = key_of(tenant, spec) else { return };
-        if self.holder_now(&key).is_none() {
+        if self.current_claims(&key).is_none() {
             if self.unique.taken.get(&key).is_some() {
                 self.free_unique_key(&key);
             }
@@ -160,7 +160,7 @@ impl Core {
 
     /// Merges an enqueue into a waiting job, which takes the new payload and, if the policy requires it, the new start
     /// time. From then on, the id of the enqueue resolves to that job.
-    pub(crate) fn change_waiting(
+    pub(crate) fn merge_into_waiting(
         &mut self,
         tenant: TenantRef,
         number: JobRef,
@@ -175,9 +175,9 @@ impl Core {
         // The checkpoint and steps of earlier attempts belong to the old payload.
         if job.rare.is_some() {
             self.notes.forget_checkpoint(id);
-            self.change_rare(number, |rare| rare.steps = Vec::new());
+            self.change_cold_fields(number, |rare| rare.steps = Vec::new());
         }
-        let stood = self.before_change(lane);
+        let snapshot = self.before_change(lane);
         self.unindex(number);
         if renews {
             self.reset_attempts(number);
@@ -217,7 +217,7 @@ impl Core {
             };
         }
         self.index(number);
-        self.after_change(lane, stood);
+        self.after_change(lane, snapshot);
         self.lane_changed(id, lane, other, waited);
         self.mark_job(number);
         self.note_changed(tenant, number, fingerprint, previous);
@@ -261,7 +261,7 @@ impl Core {
         let job = &mut self.jobs[number];
         (job.attempts, job.failures, job.crashes) = (0, 0, 0);
         if job.rare.is_some() {
-            self.change_rare(number, |rare| {
+            self.change_cold_fields(number, |rare| {
                 (rare.error, rare.returned, rare.suspect) = (None, None, None);
             });
         }
@@ -323,7 +323,7 @@ impl Core {
 
     /// Returns the job into which the enqueue with this id was merged, if any.
     pub(crate) fn merged_into(&self, id: JobId) -> Option<JobId> {
-        self.lately_ended(id)?.merged_into.as_deref().copied()
+        self.recently_finished(id)?.merged_into.as_deref().copied()
     }
 
     /// Records a merged enqueue as if it were a finished job, so that a retry with the same id or idempotency key
@@ -403,7 +403,7 @@ impl JobSpec {
     }
 }
 
-impl Taken {
+impl KeyClaims {
     fn refuse(self, key: &Key) -> Refusal {
         Refusal::UniqueConflict {
             holder: self.holder,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Key, Taken, key_of, row_key};
+use super::{Key, KeyClaims, key_of, row_key};
 use crate::check::{holds, same};
 use crate::collections::refs::TenantRef;
 use crate::core::Core;
@@ -13,11 +13,11 @@ impl Core {
     /// Checks that at most one job holds each key and at most one waits for it, and that every reserved key has a
     /// holder.
     pub(crate) fn check_unique_keys(&self) -> Result<(), String> {
-        let mut counted: BTreeMap<Key, Taken> = BTreeMap::new();
+        let mut counted: BTreeMap<Key, KeyClaims> = BTreeMap::new();
         for row in self.unique.timed.iter() {
             let key = (TenantRef::of(row.tenant), row.kind.clone(), row.key.clone());
             same("key of a row", &row_key(&key), &Stored::key(row))?;
-            let ended = self.lately_ended(row.job).map(|ended| ended.state);
+            let ended = self.recently_finished(row.job).map(|ended| ended.state);
             holds(ended.is_none_or(|state| state == JobState::Succeeded), || {
                 format!(
                     "unique key {:?} is held by job {}, which is {ended:?}",
@@ -25,7 +25,7 @@ impl Core {
                 )
             })?;
             let (holder, next) = (row.job, None);
-            counted.insert(key, Taken { holder, next });
+            counted.insert(key, KeyClaims { holder, next });
         }
         let jobs = || {
             self.jobs
@@ -34,12 +34,12 @@ impl Core {
         };
         for (_, job, tenant) in jobs().filter(|(_, job, _)| job.holds_key()) {
             let (holder, next) = (job.spec.id, None);
-            let before = key_of(tenant, &job.spec).and_then(|key| counted.insert(key, Taken { holder, next }));
+            let before = key_of(tenant, &job.spec).and_then(|key| counted.insert(key, KeyClaims { holder, next }));
             same("another holder of a unique key", before, None)?;
         }
         for (number, job, tenant) in jobs().filter(|(_, job, _)| job.awaits_key()) {
             let taken = key_of(tenant, &job.spec).and_then(|key| counted.get_mut(&key));
-            let Some(taken @ Taken { next: None, .. }) = taken else {
+            let Some(taken @ KeyClaims { next: None, .. }) = taken else {
                 return Err(format!(
                     "job {} is waiting for a unique key that {taken:?} holds",
                     job.spec.id
@@ -52,6 +52,6 @@ impl Core {
             same("holders of unique keys", self.unique.taken.get(key), Some(taken))?;
         }
         let ends = self.unique.timed.iter().map(|row| (row.until, Stored::key(row)));
-        same("expiry times of unique keys", &self.unique.ends, &ends.collect())
+        same("expiry times of unique keys", &self.unique.expiries, &ends.collect())
     }
 }

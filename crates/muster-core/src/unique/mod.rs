@@ -32,11 +32,11 @@ type Key = (TenantRef, Name, Name);
 
 /// Replaces the expiry of a timed key whose holder is superseded while running. The key is released when the holder
 /// finishes, in any state.
-const UNTIL_ITS_END: Timestamp = Timestamp::MAX;
+const UNTIL_HOLDER_FINISHES: Timestamp = Timestamp::MAX;
 
 /// The claims on a unique key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Taken {
+struct KeyClaims {
     /// The job that holds the key. For a timed key, it may already have finished.
     holder: JobId,
     /// The number of the job that receives the key next.
@@ -46,11 +46,11 @@ struct Taken {
 /// All unique keys that are held.
 #[derive(Debug, Default)]
 pub(crate) struct UniqueKeys {
-    taken: Table<Key, Taken>,
+    taken: Table<Key, KeyClaims>,
     /// The timed keys, which are held for a fixed period.
     pub(crate) timed: Rows<UniqueRow>,
     /// The expiry of each timed key.
-    ends: BTreeSet<(Timestamp, <UniqueRow as Stored>::Key)>,
+    expiries: BTreeSet<(Timestamp, <UniqueRow as Stored>::Key)>,
     /// The memory usage of the timed keys, which outlive their jobs.
     pub(crate) memory: TenantTotals,
 }
@@ -62,17 +62,17 @@ fn memory(row: &UniqueRow) -> u64 {
 
 impl UniqueKeys {
     pub(crate) fn restore(&mut self, row: UniqueRow) -> Result<(), String> {
-        self.ends.insert((row.until, Stored::key(&row)));
+        self.expiries.insert((row.until, Stored::key(&row)));
         self.memory.add(row.tenant, memory(&row));
         self.timed.restore(row)
     }
 
     /// Returns when the next timed key expires.
     pub(crate) fn first_end(&self) -> Option<Timestamp> {
-        self.ends
+        self.expiries
             .first()
             .map(|(until, _)| *until)
-            .filter(|until| *until != UNTIL_ITS_END)
+            .filter(|until| *until != UNTIL_HOLDER_FINISHES)
     }
 }
 
@@ -107,7 +107,7 @@ impl Job {
 
 impl Core {
     /// Returns whether the unique key of `spec` is currently held.
-    pub(crate) fn finds_key_taken(&self, tenant: TenantRef, spec: &JobSpec) -> bool {
+    pub(crate) fn is_key_held(&self, tenant: TenantRef, spec: &JobSpec) -> bool {
         key_of(tenant, spec).is_some_and(|key| self.unique.taken.get(&key).is_some())
     }
 
@@ -131,7 +131,7 @@ impl Core {
             state: self.live_number(holder).map(|holder| self.jobs[holder].state),
             until: timed
                 .map(|row| row.until)
-                .filter(|until| *until != UNTIL_ITS_END)
+                .filter(|until| *until != UNTIL_HOLDER_FINISHES)
                 .unwrap_or_default(),
             key: key.2,
         })
@@ -161,20 +161,25 @@ impl Core {
         }
         for (key, holder) in taken {
             let name = key.2.clone();
-            if self.unique.taken.insert(key, Taken { holder, next: None }).is_some() {
+            if self
+                .unique
+                .taken
+                .insert(key, KeyClaims { holder, next: None })
+                .is_some()
+            {
                 return wrong(format!("two jobs hold the unique key {name:?}"));
             }
         }
         for (key, number) in waiting {
             let before = self.unique.taken.get(&key).copied();
-            let Some(Taken { holder, next: None }) = before else {
+            let Some(KeyClaims { holder, next: None }) = before else {
                 return wrong(format!(
                     "a job is waiting for the unique key {:?}, which {before:?} holds",
                     key.2
                 ));
             };
             let next = Some(number);
-            self.unique.taken.insert(key, Taken { holder, next });
+            self.unique.taken.insert(key, KeyClaims { holder, next });
         }
         Ok(())
     }
@@ -188,7 +193,7 @@ impl Core {
         if job.awaits_key() {
             if let Some(taken) = self.unique.taken.get(&key).copied() {
                 let next = Some(number);
-                self.unique.taken.insert(key, Taken { next, ..taken });
+                self.unique.taken.insert(key, KeyClaims { next, ..taken });
             }
         } else {
             self.take_unique_key(key, number);
@@ -207,15 +212,15 @@ impl Core {
                 job: holder,
                 until: self.meta.now.saturating_add(time),
             };
-            self.unique.ends.insert((row.until, Stored::key(&row)));
+            self.unique.expiries.insert((row.until, Stored::key(&row)));
             self.unique.memory.add(row.tenant, memory(&row));
             self.unique.timed.insert(row);
         }
-        self.unique.taken.insert(key, Taken { holder, next: None });
+        self.unique.taken.insert(key, KeyClaims { holder, next: None });
     }
 
     /// Releases the unique key of a job that has just started, if the job holds it only until it starts.
-    pub(crate) fn start_frees_key(&mut self, tenant: TenantRef, number: JobRef) {
+    pub(crate) fn release_key_on_start(&mut self, tenant: TenantRef, number: JobRef) {
         let spec = &self.jobs[number].spec;
         let until = spec.unique().map(|unique| unique.until);
         if until == Some(Until::Started) {
@@ -226,18 +231,18 @@ impl Core {
 
     /// Releases the unique key of a job that has finished and been removed from the live jobs, where it had this
     /// number. A timed key stays held if the job succeeded.
-    pub(crate) fn end_frees_key(&mut self, tenant: TenantRef, spec: &JobSpec, number: JobRef, state: JobState) {
+    pub(crate) fn release_key_on_finish(&mut self, tenant: TenantRef, spec: &JobSpec, number: JobRef, state: JobState) {
         let Some(key) = key_of(tenant, spec) else { return };
         let Some(taken) = self.unique.taken.get(&key).copied() else {
             return;
         };
         if taken.next == Some(number) {
-            self.unique.taken.insert(key, Taken { next: None, ..taken });
+            self.unique.taken.insert(key, KeyClaims { next: None, ..taken });
             return;
         }
         let timed = self.unique.timed.get(&row_key(&key));
         // A replay does not keep a timed key, because it could no longer yield the key once it has finished.
-        let outlasts = timed.is_some_and(|row| row.until != UNTIL_ITS_END) && !self.treats_as_replay(spec);
+        let outlasts = timed.is_some_and(|row| row.until != UNTIL_HOLDER_FINISHES) && !self.treats_as_replay(spec);
         if !outlasts || state != JobState::Succeeded {
             self.free_if_held(Some(key), spec.id);
         }
@@ -247,9 +252,9 @@ impl Core {
     fn hold_until_end(&mut self, key: &Key) {
         let (key, keys) = (row_key(key), &mut self.unique);
         keys.timed.change(&key, |row| {
-            keys.ends.remove(&(row.until, key.clone()));
-            row.until = UNTIL_ITS_END;
-            keys.ends.insert((row.until, key.clone()));
+            keys.expiries.remove(&(row.until, key.clone()));
+            row.until = UNTIL_HOLDER_FINISHES;
+            keys.expiries.insert((row.until, key.clone()));
         });
     }
 
@@ -263,7 +268,7 @@ impl Core {
     /// Releases a key, and passes it to the job that is waiting for it, if any.
     fn free_unique_key(&mut self, key: &Key) {
         if let Some(row) = self.unique.timed.remove(&row_key(key)) {
-            self.unique.ends.remove(&(row.until, Stored::key(&row)));
+            self.unique.expiries.remove(&(row.until, Stored::key(&row)));
             self.unique.memory.remove(row.tenant, memory(&row));
         }
         let Some(next) = self.unique.taken.remove(key).and_then(|taken| taken.next) else {
@@ -294,7 +299,11 @@ impl Core {
 
     /// Releases the earliest timed key if it has expired. Returns whether a key was released.
     pub(crate) fn free_due_key(&mut self) -> bool {
-        let due = self.unique.ends.first().filter(|(until, _)| *until <= self.meta.now);
+        let due = self
+            .unique
+            .expiries
+            .first()
+            .filter(|(until, _)| *until <= self.meta.now);
         let Some((_, (tenant, kind, name))) = due.cloned() else {
             return false;
         };

@@ -1,7 +1,7 @@
 //! Resolves conflicts on a unique key between a replay and live work. Live work takes the key from a replay under every
 //! conflict policy, and a replay never changes or cancels live work.
 
-use super::{OnConflict, Taken};
+use super::{KeyClaims, OnConflict};
 use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec};
@@ -16,7 +16,7 @@ impl Core {
     }
 
     /// Returns the claims on a key that `spec` has to respect. Live work ignores the claims of replays.
-    pub(super) fn claims_against(&self, spec: &JobSpec, taken: Taken) -> Option<Taken> {
+    pub(super) fn claims_against(&self, spec: &JobSpec, taken: KeyClaims) -> Option<KeyClaims> {
         if self.treats_as_replay(spec) {
             return Some(taken);
         }
@@ -26,9 +26,9 @@ impl Core {
             .is_some_and(|holder| self.is_replay(holder))
         {
             let holder = self.jobs[next?].spec.id;
-            return Some(Taken { holder, next: None });
+            return Some(KeyClaims { holder, next: None });
         }
-        Some(Taken { next, ..taken })
+        Some(KeyClaims { next, ..taken })
     }
 
     /// Returns whether accepting `spec` cancels a job that holds or awaits the same key. `other` is `None` for a holder

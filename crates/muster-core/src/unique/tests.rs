@@ -20,10 +20,10 @@ fn cancel(job: u128) -> Command {
 /// Enqueues a job with the key `k`. Returns the resulting job and whether it already existed, or the holder if there is
 /// a conflict.
 fn call(bed: &mut Harness, id: u128, until: Until, on_conflict: OnConflict) -> Result<(u128, bool), u128> {
-    again(bed, unique(id, "k", until, on_conflict))
+    enqueue_spec(bed, unique(id, "k", until, on_conflict))
 }
 
-fn again(bed: &mut Harness, spec: JobSpec) -> Result<(u128, bool), u128> {
+fn enqueue_spec(bed: &mut Harness, spec: JobSpec) -> Result<(u128, bool), u128> {
     match bed.one(enqueue(spec)) {
         Reply::Enqueued(job) => Ok((job.job.0, job.existed)),
         Reply::Refused(Refusal::UniqueConflict { holder, key }) if &*key == "k" => Err(holder.0),
@@ -109,7 +109,10 @@ fn key_is_scoped_to_tenant_and_kind() {
     };
     bed.enqueue(other(2, |spec| spec.tenant = "acme".into()));
     bed.enqueue(other(3, |spec| spec.kind = "sms".into()));
-    assert_eq!(again(&mut bed, other(4, |spec| spec.queue = "another".into())), Err(1));
+    assert_eq!(
+        enqueue_spec(&mut bed, other(4, |spec| spec.queue = "another".into())),
+        Err(1)
+    );
 }
 
 #[test]
@@ -135,19 +138,19 @@ fn merge_replaces_waiting_payload_and_is_idempotent() {
     let due = bed.row(1).available_at;
     bed.now += 1_000;
     let replace = later(2, OnConflict::Replace, 9_000);
-    assert_eq!(again(&mut bed, replace.clone()), Ok((1, true)));
+    assert_eq!(enqueue_spec(&mut bed, replace.clone()), Ok((1, true)));
     assert_eq!((payload(&bed, 1), bed.row(1).available_at), (Bytes::from("2"), due));
     let mut debounce = later(3, OnConflict::Debounce, 9_000);
     debounce.schema_version = 2;
     debounce.idempotency_key = Some("call-3".into());
-    assert_eq!(again(&mut bed, debounce.clone()), Ok((1, true)));
+    assert_eq!(enqueue_spec(&mut bed, debounce.clone()), Ok((1, true)));
     let row = bed.row(1);
     assert_eq!((&*row.spec.payload.data, row.spec.schema_version), (&b"3"[..], 2));
     assert_eq!(row.available_at, bed.now + 9_000);
     // Retry all three calls, the last one with only its idempotency key in common.
     debounce.id = JobId(4);
     for spec in [later(1, OnConflict::Reject, 5_000), replace.clone(), debounce] {
-        assert_eq!(again(&mut bed, spec), Ok((1, true)));
+        assert_eq!(enqueue_spec(&mut bed, spec), Ok((1, true)));
     }
     assert_eq!(bed.row(1), row);
     let altered = JobSpec {
@@ -168,7 +171,7 @@ fn debouncing_makes_available_job_scheduled_again() {
     assert_eq!(bed.state(1), Some(JobState::Available));
     let mut spec = unique(2, "k", Until::Started, OnConflict::Debounce);
     spec.start = Start::After(700);
-    assert_eq!(again(&mut bed, spec), Ok((1, true)));
+    assert_eq!(enqueue_spec(&mut bed, spec), Ok((1, true)));
     assert_eq!(bed.state(1), Some(JobState::Scheduled));
     bed.open(1, 1);
     assert_eq!((bed.tick(), bed.started()), (700, vec![1]));

@@ -56,8 +56,9 @@ impl Core {
         let known = tenant.kinds.numbers().get(name).copied();
         let kind = known.map(|kind| &tenant.kinds[kind]);
         let classes = self.dispatch.classes().iter().map(|(_, class)| class);
-        let run = classes
-            .filter(|class| class.accepts(&tenant.row.name) && class.what.kinds.iter().any(|kind| kind.names(name)));
+        let run = classes.filter(|class| {
+            class.accepts(&tenant.row.name) && class.what.kinds.iter().any(|kind| kind.matches_kind(name))
+        });
         KindView {
             name: name.clone(),
             paused: gate.and_then(|gate| gate.paused.clone()),

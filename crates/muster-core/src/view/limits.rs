@@ -14,7 +14,7 @@ use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 const LANES_MAX: usize = 100;
 /// The maximum number of lanes that are scanned, including lanes without waiting jobs. The state is locked during the
 /// scan.
-const PASSED_MAX: usize = 2_000;
+const SCANNED_MAX: usize = 2_000;
 /// The maximum number of running jobs that are examined to estimate when the first one finishes.
 const LEASES_MAX: usize = 2_000;
 
@@ -26,22 +26,22 @@ impl Core {
 
     /// Returns all limit rules, ordered by selector.
     pub fn limits(&self) -> Vec<LimitRule> {
-        let mut rules: Vec<_> = self.dispatch.book().rules().cloned().collect();
+        let mut rules: Vec<_> = self.dispatch.rule_set().rules().cloned().collect();
         rules.sort_unstable_by(|a, b| a.selector.cmp(&b.selector));
         rules
     }
 
     /// Returns the rule with exactly this selector.
     pub fn limit(&self, selector: &LimitSelector) -> Option<&LimitRule> {
-        self.dispatch.book().get(selector)
+        self.dispatch.rule_set().get(selector)
     }
 
     /// Returns the current usage of each rule, for one tenant or for all. Examines up to `budget` gates, starting at
     /// `from`.
     pub fn limit_uses(&self, tenant: Option<TenantId>, from: u32, budget: usize) -> LimitUses {
         let mut uses: BTreeMap<&LimitSelector, LimitUse> = BTreeMap::new();
-        for (looked, (number, gate)) in self.dispatch.gates().iter_from(GateRef::from_raw(from)).enumerate() {
-            if looked >= budget {
+        for (examined, (number, gate)) in self.dispatch.gates().iter_from(GateRef::from_raw(from)).enumerate() {
+            if examined >= budget {
                 let uses = uses
                     .into_iter()
                     .map(|(selector, sum)| (selector.clone(), sum))
@@ -94,15 +94,15 @@ impl Core {
         let key = self.gate_of_name(level, tenant, name)?;
         let rules: Vec<LimitRule> = self.rules_of(&key).cloned().collect();
         let number = self.dispatch.gates().number(&key);
-        let without;
+        let temporary;
         let gate = if let Some(number) = number {
             &self.dispatch.gates()[number]
         } else {
-            without = self.as_gate(key);
-            &without
+            temporary = self.temporary_gate(key);
+            &temporary
         };
         let now = self.meta.now;
-        let never = gate.room.never.iter().take(LANES_MAX).copied();
+        let over_burst = gate.wait_list.over_burst.iter().take(LANES_MAX).copied();
         let full = self.is_full(gate);
         let next = gate.admits_at(1);
         Some(LimiterView {
@@ -119,13 +119,13 @@ impl Core {
                 gate.shut_until
             },
             throttled_until: gate.throttled_until,
-            waiters: self.first_jobs(self.lanes_held_up(gate).into_iter(), limit),
-            too_costly: self.first_jobs(never, limit),
+            waiters: self.first_jobs(self.lanes_blocked_by(gate).into_iter(), limit),
+            too_costly: self.first_jobs(over_burst, limit),
         })
     }
 
     /// Builds a temporary gate for a name that has none.
-    fn as_gate(&self, key: GateKey) -> Gate {
+    fn temporary_gate(&self, key: GateKey) -> Gate {
         let (limit, owner) = (self.limit_of(&key), self.in_use(&key));
         let mut gate = Gate::new(key, limit);
         gate.owner = owner.unwrap_or(gate.owner);
@@ -133,7 +133,7 @@ impl Core {
     }
 
     /// Returns whether the gate `key` covers the lane's jobs.
-    fn is_behind(&self, lane: &Lane, key: &GateKey) -> bool {
+    fn gate_covers(&self, lane: &Lane, key: &GateKey) -> bool {
         let tenant = &self.tenants[lane.tenant];
         let named = match key.level {
             LimitLevel::Cluster => return true,
@@ -152,9 +152,9 @@ impl Core {
     /// without parking them, so for those gates they are the ready lanes.
     pub(super) fn lanes_at(&self, gate: &Gate, most: usize) -> Vec<LaneRef> {
         let with_turns = |lanes: &mut dyn Iterator<Item = LaneRef>| -> BTreeSet<(Turn, LaneRef)> {
-            let lanes = lanes.take(PASSED_MAX);
+            let lanes = lanes.take(SCANNED_MAX);
             lanes
-                .filter(|lane| self.dispatch.lanes()[*lane].stand == LaneState::Ready)
+                .filter(|lane| self.dispatch.lanes()[*lane].state == LaneState::Ready)
                 .filter_map(|lane| Some((self.dispatch.lanes()[lane].head?, lane)))
                 .take(most)
                 .collect()
@@ -166,8 +166,10 @@ impl Core {
                 with_turns(&mut queues.flat_map(|queue| self.queues[*queue].lanes.iter().copied()))
             }
             LimitLevel::Queue | LimitLevel::Kind | LimitLevel::Key => {
-                let places = gate.room.places();
-                places.flat_map(|place| gate.room.lanes(place).take(most)).collect()
+                let places = gate.wait_list.group_keys();
+                places
+                    .flat_map(|place| gate.wait_list.lanes(place).take(most))
+                    .collect()
             }
         };
         lanes.into_iter().map(|(_, lane)| lane).collect()
@@ -175,7 +177,7 @@ impl Core {
 
     /// Returns the lanes that a gate is rejecting. The tenant and cluster gates do not park lanes, so their lanes are
     /// filtered to exclude jobs that are only waiting for a worker.
-    fn lanes_held_up(&self, gate: &Gate) -> Vec<LaneRef> {
+    fn lanes_blocked_by(&self, gate: &Gate) -> Vec<LaneRef> {
         let mut lanes = self.lanes_at(gate, LANES_MAX);
         if let LimitLevel::Cluster | LimitLevel::Tenant = gate.key.level {
             lanes.retain(|number| {
@@ -191,13 +193,13 @@ impl Core {
     pub(super) fn first_end(&self, key: &GateKey) -> Option<Timestamp> {
         let leases = self.sessions.iter().flat_map(|(_, session)| &session.leases);
         let mut first: Option<Timestamp> = None;
-        for (looked, job) in leases.enumerate() {
-            if looked >= LEASES_MAX {
+        for (examined, job) in leases.enumerate() {
+            if examined >= LEASES_MAX {
                 return None;
             }
             let job = &self.jobs[*job];
             let lane = &self.dispatch.lanes()[job.lane];
-            if self.is_behind(lane, key) {
+            if self.gate_covers(lane, key) {
                 let mean = self.tenants[lane.tenant].kinds.mean_run(lane.kind)?;
                 let end = job.started_at.saturating_add(mean).max(self.meta.now);
                 first = Some(first.map_or(end, |first| first.min(end)));
@@ -236,16 +238,16 @@ impl Core {
             return (Vec::new(), None);
         };
         let from = after.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Excluded);
-        let (mut found, mut looked, mut last) = (Vec::new(), 0, after);
+        let (mut found, mut examined, mut last) = (Vec::new(), 0, after);
         for (id, number) in self.session_of.range((from, std::ops::Bound::Unbounded)) {
-            if looked >= budget || found.len() >= limit {
+            if examined >= budget || found.len() >= limit {
                 return (found, last);
             }
             last = Some(*id);
             for job in &self.sessions[*number].leases {
-                looked += 1;
+                examined += 1;
                 let job = &self.jobs[*job];
-                if found.len() < limit && self.is_behind(&self.dispatch.lanes()[job.lane], &key) {
+                if found.len() < limit && self.gate_covers(&self.dispatch.lanes()[job.lane], &key) {
                     found.push(job.spec.id);
                 }
             }

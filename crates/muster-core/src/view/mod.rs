@@ -40,16 +40,16 @@ impl Core {
 
     /// Returns all tenants that have not been purged, in order of creation.
     pub fn tenants(&self) -> Vec<TenantView> {
-        let there = self.tenants.values().filter(|tenant| tenant.row.purged_at == 0);
-        there.map(|tenant| self.tenant_view(tenant)).collect()
+        let existing = self.tenants.values().filter(|tenant| tenant.row.purged_at == 0);
+        existing.map(|tenant| self.tenant_view(tenant)).collect()
     }
 
     /// Returns the tenants among the `count` ids after `after`, and the id after which to continue if there are more.
     pub fn tenants_after(&self, after: TenantId, count: usize) -> (Vec<TenantView>, Option<TenantId>) {
         let rest = self.tenants.values().skip(after.0 as usize);
-        let there = rest.clone().take(count).filter(|tenant| tenant.row.purged_at == 0);
+        let existing = rest.clone().take(count).filter(|tenant| tenant.row.purged_at == 0);
         let next = (rest.len() > count).then(|| TenantId(after.0 + count as u64));
-        (there.map(|tenant| self.tenant_view(tenant)).collect(), next)
+        (existing.map(|tenant| self.tenant_view(tenant)).collect(), next)
     }
 
     fn tenant_view(&self, tenant: &Tenant) -> TenantView {
@@ -77,12 +77,12 @@ impl Core {
 
     /// Returns whether an administrative request has been applied and is still recorded, in which case a retry receives
     /// the original reply.
-    pub fn has_done(&self, request: RequestId) -> bool {
+    pub fn has_applied_request(&self, request: RequestId) -> bool {
         self.requests.find(request).is_some()
     }
 
     /// Returns the reply to an administrative request, if it is still recorded.
-    pub fn answer_to(&self, request: RequestId) -> Option<&Reply> {
+    pub fn reply_to_request(&self, request: RequestId) -> Option<&Reply> {
         self.requests.find(request).map(|row| &row.reply)
     }
 
@@ -92,7 +92,7 @@ impl Core {
         let key = spec.idempotency_key.as_ref();
         self.known_number(spec.id).is_some()
             || key.is_some_and(|key| self.job_of_key(tenant, key).is_some())
-            || (spec.unique().is_some() && self.finds_key_taken(TenantRef::of(tenant), spec))
+            || (spec.unique().is_some() && self.is_key_held(TenantRef::of(tenant), spec))
     }
 
     /// Returns a tenant's queues that have jobs or settings, in order of name.
@@ -226,7 +226,7 @@ impl Core {
     pub fn job(&self, id: JobId) -> Option<Arc<JobRow>> {
         let number = self.live_number(id)?;
         let mut row = self.shown_row(number);
-        self.show_logs(number, &mut row);
+        self.add_logs_to_row(number, &mut row);
         Some(Arc::new(row))
     }
 
@@ -248,7 +248,7 @@ impl Core {
             clock_offset: self.meta.clock_offset,
             ..self.job_row(number)
         };
-        self.show_notes(number, &mut row);
+        self.add_progress_to_row(number, &mut row);
         row
     }
 
@@ -273,8 +273,8 @@ impl Core {
         let upper = before.map_or(Unbounded, Excluded);
         let mut found = Vec::new();
         let mut last = before;
-        for (looked, (accepted, number)) in tenant.jobs.range((Unbounded, upper)).rev().enumerate() {
-            if looked >= budget || found.len() >= limit {
+        for (examined, (accepted, number)) in tenant.jobs.range((Unbounded, upper)).rev().enumerate() {
+            if examined >= budget || found.len() >= limit {
                 return (found, last);
             }
             last = Some(*accepted);
@@ -329,8 +329,8 @@ impl Core {
     /// `from`. The second value is the lane at which to continue if there are more.
     pub fn unroutable(&self, from: u32, budget: usize) -> (u64, Option<u32>) {
         let mut lanes = self.dispatch.lanes().iter_from(LaneRef::from_raw(from));
-        let looked_at = lanes.by_ref().take(budget);
-        let unserved = looked_at.filter(|(_, lane)| lane.classes.is_empty());
+        let examined = lanes.by_ref().take(budget);
+        let unserved = examined.filter(|(_, lane)| lane.classes.is_empty());
         let jobs = unserved.map(|(_, lane)| lane.available() as u64).sum();
         (jobs, lanes.next().map(|(number, _)| number.raw()))
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{EndCounts, Need, ParentEnd, ParentRow, WorkflowCommand, WorkflowJob, WorkflowRow};
-use super::{Graph, KEPT_RESULTS_MAX, MemberEnd, NO_JOB, UNKNOWN, capacity, memory, parent_memory};
+use super::{Graph, MemberEnd, NO_JOB, STORED_RESULTS_MAX, UNKNOWN, capacity, memory, parent_memory};
 use crate::apply::out_of_range;
 use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
@@ -31,11 +31,11 @@ impl Core {
 
     fn run_workflow(&mut self, owner: &Name, id: JobId, name: Name, mut jobs: Vec<JobSpec>) -> Result<Reply, Refusal> {
         let tenant = self.tenant_number(owner)?;
-        let of = self.tenants[tenant].row.id;
+        let tenant_id = self.tenants[tenant].row.id;
         check_jobs(owner, id, (jobs.len(), 0), &jobs)?;
         let own = fingerprints(&jobs);
         let fingerprint = fingerprint(&jobs, &own);
-        if let Some(row) = self.workflow(of, id) {
+        if let Some(row) = self.workflow(tenant_id, id) {
             return if row.fingerprint == fingerprint {
                 Ok(Reply::WorkflowRun { existed: true })
             } else {
@@ -44,13 +44,13 @@ impl Core {
         }
         self.check_new(id, &jobs)?;
         for spec in &mut jobs {
-            self.fill_in(spec);
+            self.apply_defaults(spec);
         }
         if let Some(refusals) = self.refuse_all(&jobs) {
             return Ok(Reply::EnqueuedMany(refusals.into_iter().map(Err).collect()));
         }
         let row = WorkflowRow {
-            tenant: of,
+            tenant: tenant_id,
             id,
             name,
             jobs: jobs.len() as u32,
@@ -85,23 +85,23 @@ impl Core {
         revives: &[Option<JobId>],
     ) {
         let tenant = TenantRef::of(row.tenant);
-        let (id, of) = (row.id, row.tenant);
+        let (id, tenant_id) = (row.id, row.tenant);
         let what = digest(&(row.jobs, row.ended, row.retries));
         self.effects.note(Effect::WorkflowBegun, row.fingerprint, what);
-        self.workflows.graphs.insert(id, Graph::new(of, row.jobs));
+        self.workflows.graphs.insert(id, Graph::new(tenant_id, row.jobs));
         self.workflows.put(row);
         self.entry.events.reserve(jobs.len());
         for (at, (spec, fingerprint)) in jobs.into_iter().zip(own).enumerate() {
             let made = self.accept(tenant, spec, *fingerprint, revives.get(at).copied().flatten());
-            self.tell_made(made);
+            self.emit_job_made(made);
         }
     }
 
     fn cancel_workflow(&mut self, owner: &Name, id: JobId, grace: Option<Millis>) -> Result<Reply, Refusal> {
         let tenant = self.tenant_number(owner)?;
-        let of = self.tenants[tenant].row.id;
+        let tenant_id = self.tenants[tenant].row.id;
         check_cancel_grace(grace)?;
-        let row = self.workflow(of, id).ok_or(Refusal::UnknownWorkflow(id))?;
+        let row = self.workflow(tenant_id, id).ok_or(Refusal::UnknownWorkflow(id))?;
         let jobs = if row.ended_at == 0 { row.jobs } else { 0 };
         let (mut cancelled, mut running) = (0, 0);
         for position in 0..jobs as usize {
@@ -135,7 +135,7 @@ impl Core {
     pub(crate) fn has_live_parents(&self, spec: &JobSpec) -> bool {
         let graph = |member: &WorkflowJob| self.workflows.graphs.get(&member.workflow);
         spec.member().is_some_and(|member| {
-            graph(member).is_some_and(|graph| member.parents.iter().any(|parent| graph.lives(parent.position)))
+            graph(member).is_some_and(|graph| member.parents.iter().any(|parent| graph.is_live(parent.position)))
         })
     }
 
@@ -169,23 +169,23 @@ impl Core {
 
     /// Releases or cancels the children of the jobs that finished in this entry. Cancellations cascade to further
     /// descendants.
-    pub(crate) fn follow_workflows(&mut self) {
+    pub(crate) fn resolve_dependants(&mut self) {
         while let Some(end) = self.entry.member_ends.pop_front() {
-            self.follow_member(end);
+            self.resolve_dependants_of(end);
         }
     }
 
-    fn follow_member(&mut self, end: MemberEnd) {
+    fn resolve_dependants_of(&mut self, end: MemberEnd) {
         let spec = Arc::clone(&end.spec);
         let Some(member) = spec.member() else { return };
         let Some(graph) = self.workflows.graphs.get(&member.workflow) else {
             return;
         };
-        let of = graph.tenant;
+        let tenant_id = graph.tenant;
         for child in graph.waiting_for(member.position) {
             self.parent_ended(member, child, end.state);
         }
-        self.keep_parent(ParentRow {
+        self.store_parent_outcome(ParentRow {
             workflow: member.workflow,
             position: member.position,
             end: ParentEnd {
@@ -200,24 +200,24 @@ impl Core {
         });
         self.release_parents(member);
         let now = self.meta.now;
-        let needs_retry = self.has(Feature::RetentionForRetries) && end.state.is_revivable() && !end.skipped;
+        let needs_retry = self.has(Feature::RetentionForRetries) && end.state.is_redrivable() && !end.skipped;
         let window = if needs_retry {
-            self.retention_of(of, &spec, end.state)
+            self.retention_of(tenant_id, &spec, end.state)
         } else {
             0
         };
-        let done = self.workflows.rows.change(&(of, member.workflow), |row| {
+        let done = self.workflows.rows.change(&(tenant_id, member.workflow), |row| {
             row.retry_window = row.retry_window.max(window);
             row.ended.add(end.state, end.skipped);
             if row.ended.total() == row.jobs {
-                self.workflows.memory.remove(of, memory(row));
+                self.workflows.memory.remove(tenant_id, memory(row));
                 row.ended_at = now.max(1);
-                self.workflows.memory.add(of, memory(row));
+                self.workflows.memory.add(tenant_id, memory(row));
             }
             row.ended_at != 0
         });
         if done == Some(true) {
-            self.workflow_ended(of, member.workflow);
+            self.workflow_ended(tenant_id, member.workflow);
         }
     }
 
@@ -318,11 +318,11 @@ impl Core {
     }
 
     /// Stores the outcome of a finished job if the job has unfinished children.
-    pub(super) fn keep_parent(&mut self, mut row: ParentRow) {
+    pub(super) fn store_parent_outcome(&mut self, mut row: ParentRow) {
         let kept_max = if self.is_memory_exhausted() {
             0
         } else {
-            KEPT_RESULTS_MAX
+            STORED_RESULTS_MAX
         };
         let Some(graph) = self.workflows.graphs.get_mut(&row.workflow) else {
             return;
@@ -421,8 +421,8 @@ pub(super) fn check_jobs(
             ));
         }
         next = member.position + 1;
-        let lives = std::iter::successors(Some(id.member(member.position)), |id| Some(id.retried()));
-        if !lives.take(retries as usize + 1).any(|id| id == spec.id) {
+        let run_ids = std::iter::successors(Some(id.member(member.position)), |id| Some(id.retried()));
+        if !run_ids.take(retries as usize + 1).any(|id| id == spec.id) {
             return Err(out_of_range(
                 "jobs.id",
                 spec.id,

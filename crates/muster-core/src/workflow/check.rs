@@ -19,8 +19,8 @@ impl Core {
             ended,
             ..
         } = &self.workflows;
-        let going: BTreeSet<JobId> = rows.iter().filter(|row| row.ended_at == 0).map(|row| row.id).collect();
-        same("unfinished workflows", &graphs.keys().copied().collect(), &going)?;
+        let unfinished: BTreeSet<JobId> = rows.iter().filter(|row| row.ended_at == 0).map(|row| row.id).collect();
+        same("unfinished workflows", &graphs.keys().copied().collect(), &unfinished)?;
         let mut counted: BTreeMap<EndedList, BTreeSet<(Timestamp, JobId)>> = BTreeMap::new();
         for row in rows.iter().filter(|row| row.ended_at != 0) {
             counted.entry(row.list()).or_default().insert((row.ended_at, row.id));
@@ -39,13 +39,13 @@ impl Core {
             };
             let node = &graph.nodes[member.position as usize];
             same("number in a workflow", node.number, number)?;
-            let pending = member.parents.iter().filter(|parent| graph.lives(parent.position));
+            let pending = member.parents.iter().filter(|parent| graph.is_live(parent.position));
             same("parents that a job waits for", node.pending, pending.count() as u32)?;
             same("a job that waits for parents", job.awaits_parents(), node.pending > 0)?;
             live.entry(member.workflow).or_default().push((member.position, number));
             for parent in &member.parents {
                 *children.entry((member.workflow, parent.position)).or_default() += 1;
-                let known = graph.lives(parent.position) || parents.contains(&(member.workflow, parent.position));
+                let known = graph.is_live(parent.position) || parents.contains(&(member.workflow, parent.position));
                 holds(known, || format!("job {id} lost its parent {}", parent.position))?;
             }
         }
@@ -74,7 +74,7 @@ impl Core {
             let needed = children.contains_key(&(row.workflow, row.position));
             let ended = graphs
                 .get(&row.workflow)
-                .is_some_and(|graph| !graph.lives(row.position));
+                .is_some_and(|graph| !graph.is_live(row.position));
             holds(needed && ended, || {
                 format!("the outcome of {} is retained but not needed", row.end.job)
             })?;

@@ -36,7 +36,7 @@ use crate::storage::rows::{Rows, Stored};
 /// the ids without the results.
 pub const PARENT_RESULTS_MAX: usize = 1 << 20;
 /// The maximum size of the parent results that are stored for one workflow.
-const KEPT_RESULTS_MAX: usize = 64 << 20;
+const STORED_RESULTS_MAX: usize = 64 << 20;
 /// The maximum number of finished workflows that are retained per tenant.
 const ENDED_MAX: usize = 1_000;
 /// The maximum number of retryable finished workflows that are retained per tenant. They are counted separately, so
@@ -106,7 +106,7 @@ impl Graph {
         }
     }
 
-    fn lives(&self, position: u32) -> bool {
+    fn is_live(&self, position: u32) -> bool {
         self.nodes[position as usize].number != NO_JOB
     }
 
@@ -133,7 +133,7 @@ impl Graph {
         let mut found = Vec::new();
         let mut at = self.nodes[position as usize].links;
         while let Some(link) = self.links.get(at as usize) {
-            if self.lives(link.child) {
+            if self.is_live(link.child) {
                 found.push(link.child);
             }
             at = link.next;
@@ -248,7 +248,7 @@ impl Core {
         let Some(member) = spec.member() else {
             return Vec::new();
         };
-        let mut room = PARENT_RESULTS_MAX;
+        let mut remaining = PARENT_RESULTS_MAX;
         let parents = member.parents.iter().filter_map(|parent| {
             let mut end = self
                 .workflows
@@ -256,7 +256,7 @@ impl Core {
                 .get(&(member.workflow, parent.position))?
                 .end
                 .clone();
-            end.fit(&mut room);
+            end.fit(&mut remaining);
             Some(end)
         });
         parents.collect()
@@ -274,7 +274,7 @@ impl Core {
         let job = &self.jobs[number];
         let member = job.spec.member().filter(|_| job.awaits_parents())?;
         let graph = self.workflows.graphs.get(&member.workflow)?;
-        let live = member.parents.iter().filter(|parent| graph.lives(parent.position));
+        let live = member.parents.iter().filter(|parent| graph.is_live(parent.position));
         let shown = live.take(SHOWN).map(|parent| {
             let parent = &self.jobs[graph.nodes[parent.position as usize].number];
             (parent.spec.id, parent.state)

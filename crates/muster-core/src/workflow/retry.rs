@@ -73,7 +73,7 @@ impl Core {
         let own = fingerprints(&retry.jobs);
         self.begin_workflow(row, retry.jobs, &own, &retry.revives);
         for parent in retry.parents.into_iter().filter(|parent| parent.workflow == id) {
-            self.keep_parent(parent);
+            self.store_parent_outcome(parent);
         }
         Ok(Reply::WorkflowRetried { jobs })
     }
@@ -106,7 +106,7 @@ impl Core {
             self.end_job(*number, JobState::Cancelled, Bytes::new(), None);
         }
         self.entry.followers = others;
-        self.follow_workflows();
+        self.resolve_dependants();
     }
 
     /// Lets steps return to their original positions in held ordering keys, up to the first step that cannot. That step and all later ones go

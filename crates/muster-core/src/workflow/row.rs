@@ -176,9 +176,9 @@ impl ParentEnd {
     }
 
     /// Subtracts the size of the result and error message from `remaining`, or omits both if they do not fit.
-    pub fn fit(&mut self, room: &mut usize) {
-        if let Some(left) = room.checked_sub(self.bytes()) {
-            *room = left;
+    pub fn fit(&mut self, remaining: &mut usize) {
+        if let Some(left) = remaining.checked_sub(self.bytes()) {
+            *remaining = left;
             return;
         }
         (self.result, self.left_out) = (Bytes::new(), true);

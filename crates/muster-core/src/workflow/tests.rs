@@ -615,7 +615,7 @@ fn retry_replaces_steps_blocked_behind_dead_step_in_order() {
     bed.end(at(0), dead());
     let rows = [bed.ended(at(0)), bed.row(at(1)), bed.row(at(2))];
     let again = |row: &JobRow| {
-        let mut spec = row.revived(row.spec.id.retried(), 1, u64::MAX, LEVEL_MAX);
+        let mut spec = row.redriven(row.spec.id.retried(), 1, u64::MAX, LEVEL_MAX);
         spec.extras.as_mut().unwrap().member = row.spec.member().cloned().map(Box::new);
         spec
     };

@@ -6,7 +6,7 @@ use crate::model::Check;
 
 /// Wraps a command as a node would when it proposes it for a caller, if such calls are audited.
 pub fn audited(command: Command) -> Command {
-    if !leaves_record(&command) {
+    if !is_audited(&command) {
         return command;
     }
     let call = AuditedCall {
@@ -26,7 +26,7 @@ pub fn audited(command: Command) -> Command {
     }
 }
 
-fn leaves_record(command: &Command) -> bool {
+fn is_audited(command: &Command) -> bool {
     matches!(command, Command::Once { .. } | Command::Cancel { .. })
 }
 

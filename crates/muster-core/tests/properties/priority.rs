@@ -65,7 +65,7 @@ fn starts(arrivals: &[Arrival], aging: Millis) -> Vec<usize> {
         results,
         credit_total,
     };
-    let founding = vec![
+    let setup = vec![
         Command::SetTenant {
             name: "default".into(),
             settings,
@@ -74,7 +74,7 @@ fn starts(arrivals: &[Arrival], aging: Millis) -> Vec<usize> {
         Command::OpenSession(Box::new(hello)),
         report(vec![], credits),
     ];
-    apply(now, founding, &mut running);
+    apply(now, setup, &mut running);
     let mut next = 0;
     let mut due = now;
     while next < arrivals.len() || !running.is_empty() {
@@ -122,9 +122,9 @@ proptest! {
         let order = starts(&arrivals, aging);
         let at = times(&arrivals);
         prop_assert_eq!(order.len(), arrivals.len(), "everything starts");
-        for (place, later) in order.iter().enumerate() {
+        for (position, later) in order.iter().enumerate() {
             // The jobs that `later` overtook: they arrived before it and started after it.
-            for earlier in order[place + 1..].iter().filter(|earlier| *earlier < later) {
+            for earlier in order[position + 1..].iter().filter(|earlier| *earlier < later) {
                 let levels = arrivals[*earlier].priority as i64 - arrivals[*later].priority as i64;
                 let bound = at[*earlier] as i64 + levels * aging as i64;
                 prop_assert!(
@@ -143,8 +143,8 @@ proptest! {
         for order in [&strict, &fifo] {
             prop_assert_eq!(order.len(), arrivals.len());
         }
-        for (place, later) in strict.iter().enumerate() {
-            for earlier in strict[place + 1..].iter().filter(|earlier| *earlier < later) {
+        for (position, later) in strict.iter().enumerate() {
+            for earlier in strict[position + 1..].iter().filter(|earlier| *earlier < later) {
                 let (first, second) = (arrivals[*later].priority, arrivals[*earlier].priority);
                 prop_assert!(first < second, "job {} of {} overtook job {} of {}", later, first, earlier, second);
             }

@@ -36,7 +36,7 @@ fn pick<T>(items: &[T], at: usize) -> Option<&T> {
 
 /// Returns the commands that set up a run: its limit rules, its feature level, and its tenants in addition to the
 /// built-in ones.
-pub fn founding(level: u32) -> Vec<Command> {
+pub fn setup_commands(level: u32) -> Vec<Command> {
     let mut commands = [("acme", 300), ("umbra", 100)]
         .map(|(tenant, weight)| Command::SetTenant {
             name: name(tenant),
@@ -66,7 +66,7 @@ impl Resolver {
 
     fn spec(&mut self, job: &Job, tenant: usize, model: &Model, clock: u64) -> JobSpec {
         let spec = self.plain_spec(job, tenant, model, clock);
-        if job.followed { self.followed(spec) } else { spec }
+        if job.followed { self.with_on_cancel(spec) } else { spec }
     }
 
     fn plain_spec(&mut self, job: &Job, tenant: usize, model: &Model, clock: u64) -> JobSpec {
@@ -144,7 +144,7 @@ impl Resolver {
     }
 
     /// Adds an `on_cancel` job to a job.
-    fn followed(&mut self, mut spec: JobSpec) -> JobSpec {
+    fn with_on_cancel(&mut self, mut spec: JobSpec) -> JobSpec {
         let next = JobSpec {
             id: JobId(self.mint()),
             idempotency_key: None,
@@ -161,7 +161,7 @@ impl Resolver {
     fn command(&mut self, act: &Act, model: &Model, clock: u64, floor: u64) -> Option<Command> {
         Some(match act {
             Act::Enqueue(job) => Command::Enqueue(Box::new(self.spec(job, job.tenant, model, clock))),
-            Act::EnqueueForNobody(job) => {
+            Act::EnqueueForUnknownTenant(job) => {
                 let mut spec = self.spec(job, job.tenant, model, clock);
                 spec.tenant = name("nobody");
                 Command::Enqueue(Box::new(spec))
@@ -251,7 +251,7 @@ impl Resolver {
                 // The API itself rejects a job that is no longer in the core's memory if the job cannot be redriven or
                 // belongs to another tenant.
                 let may = |job: &&crate::model::Job| {
-                    job.ended.is_none_or(|index| index >= floor) || (model.may_revive(job) && !by_other)
+                    job.ended.is_none_or(|index| index >= floor) || (model.may_redrive(job) && !by_other)
                 };
                 let jobs: Vec<_> = model
                     .jobs
@@ -268,7 +268,7 @@ impl Resolver {
                 spec.origin = Origin::Redrive;
                 spec.history_searched = model.index;
                 if spec.extras.take().is_some_and(|extras| extras.on_cancel.is_some()) {
-                    spec = self.followed(spec);
+                    spec = self.with_on_cancel(spec);
                 }
                 if *by_other {
                     spec.tenant = name(if &*spec.tenant == "acme" { "default" } else { "acme" });
@@ -467,7 +467,7 @@ impl Resolver {
                     key: hold.group.key.clone(),
                 })
             }
-            Act::Weigh { tenant, queue, weight } => self.request(Command::SetQueueWeight {
+            Act::SetQueueWeight { tenant, queue, weight } => self.request(Command::SetQueueWeight {
                 tenant: name(TENANTS[*tenant]),
                 queue: name(QUEUES[*queue]),
                 weight: *weight,
@@ -497,7 +497,7 @@ impl Resolver {
                     priority: Priority::ALL[*priority],
                 })
             }
-            Act::Say {
+            Act::SendNote {
                 pick: at,
                 late,
                 done,

@@ -9,8 +9,8 @@ use muster_core::{
 
 use crate::audit::{Chain, audited};
 use crate::effort::Effort;
-use crate::model::{Answer, Check, Model, same_past};
-use crate::resolve::{Resolver, founding};
+use crate::model::{Check, MemoryFloors, Model, same_past};
+use crate::resolve::{Resolver, setup_commands};
 use crate::script::{Move, ScriptEntry};
 
 /// The rows that a store would hold after writing the changes taken so far.
@@ -76,7 +76,7 @@ impl Run {
             effort: Effort::default(),
             chain: Chain::default(),
         };
-        run.entry(founding(level))?;
+        run.entry(setup_commands(level))?;
         Ok(run)
     }
 
@@ -157,7 +157,7 @@ impl Run {
             core.skip(self.model.index);
         }
         self.times.insert(self.model.index, self.model.now);
-        self.agree(None)
+        self.check_replicas(None)
     }
 
     fn entry(&mut self, commands: Vec<Command>) -> Check {
@@ -167,7 +167,7 @@ impl Run {
         model.ticked = false;
         self.times.insert(model.index, model.now);
         // Finished jobs and closed sessions are evicted at the end of an entry, so read the floors before applying it.
-        let known = Answer {
+        let known = MemoryFloors {
             ended_floor: self.core.meta().ended_floor,
             closed_floor: self.core.meta().closed_floor,
         };
@@ -197,13 +197,13 @@ impl Run {
                 .command(command, reply, known)
                 .map_err(|fault| format!("{command:?}: {fault}"))?;
             if !repeat {
-                self.answered(reply);
+                self.record_reply(reply);
                 self.effort.command(inner, reply);
             }
         }
         for (job, lease, how) in std::mem::take(&mut self.model.revoked) {
-            let told = |event: &Event| matches!(event, Event::LeaseRevoked { lease: own, .. } if *own == lease);
-            if !applied.events.iter().any(told) {
+            let is_expected = |event: &Event| matches!(event, Event::LeaseRevoked { lease: own, .. } if *own == lease);
+            if !applied.events.iter().any(is_expected) {
                 return Err(format!("no event tells that job {job} lost {lease}"));
             }
             self.effort.count(format!("{how:?} revoked"));
@@ -214,8 +214,8 @@ impl Run {
                 state: self.model.job(spec.id).expect("just made").state(),
                 existed: false,
             };
-            let told = |event: &Event| matches!(event, Event::JobMade { spec, state } if (spec.id, *state) == (made.job, made.state));
-            if !applied.events.iter().any(told) {
+            let is_expected = |event: &Event| matches!(event, Event::JobMade { spec, state } if (spec.id, *state) == (made.job, made.state));
+            if !applied.events.iter().any(is_expected) {
                 return Err(format!("no event tells of {made:?}"));
             }
             self.accepted(made);
@@ -225,19 +225,19 @@ impl Run {
         self.events(&applied)?;
         self.model.take_gathers(&self.core);
         self.model.work_is_conserved(self.core.next_due())?;
-        self.model.wide_jobs_come_to_their_turn()?;
-        self.model.note_shut();
+        self.model.wide_jobs_do_not_starve()?;
+        self.model.record_blocked_jobs();
         self.timers(commands.last())?;
         self.model.compare(&self.core)?;
         let rows = self.core.rows();
         self.model
             .compare_memory(&rows, self.core.meta().ended_floor, |index| self.times[&index])?;
         self.core.check_invariants()?;
-        self.agree(Some((&batch, &applied)))
+        self.check_replicas(Some((&batch, &applied)))
     }
 
     /// Applies the same entry to the other replicas, and checks that they agree with the core.
-    fn agree(&mut self, entry: Option<(&CommandBatch, &Applied)>) -> Check {
+    fn check_replicas(&mut self, entry: Option<(&CommandBatch, &Applied)>) -> Check {
         let index = self.model.index;
         let others = [(2, Some(&mut self.replica)), (3, self.restored.as_mut())];
         for (replica, core) in others
@@ -272,7 +272,7 @@ impl Run {
         Ok(())
     }
 
-    fn answered(&mut self, reply: &Reply) {
+    fn record_reply(&mut self, reply: &Reply) {
         match reply {
             Reply::Enqueued(one) => self.accepted(*one),
             Reply::EnqueuedMany(all) => all.iter().flatten().for_each(|one| self.accepted(*one)),

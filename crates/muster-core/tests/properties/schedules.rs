@@ -98,13 +98,13 @@ pub fn look(core: &Core) -> ScheduleCommand {
         let Timing::Every { period } = due.row.spec.timing else {
             panic!("all have periods")
         };
-        let mut come: Vec<_> = instants(period, due.done, now).collect();
-        let run = come.split_off(come.len().saturating_sub(3));
+        let mut due_ticks: Vec<_> = instants(period, due.done, now).collect();
+        let run = due_ticks.split_off(due_ticks.len().saturating_sub(3));
         Advance {
             schedule: due.row.id,
             revision: due.row.revision,
             done: due.done,
-            missed: come.first().copied().zip(come.last().copied()),
+            missed: due_ticks.first().copied().zip(due_ticks.last().copied()),
             next: (run.last().copied().unwrap_or(due.done) / period + 1) * period,
             run,
         }
@@ -120,7 +120,7 @@ struct Run {
     found: Vec<ScheduleCommand>,
     decided: BTreeSet<(ScheduleId, Timestamp)>,
     /// The live job of each schedule that does not allow overlaps.
-    alone: BTreeMap<ScheduleId, JobId>,
+    exclusive: BTreeMap<ScheduleId, JobId>,
     live: Vec<JobId>,
 }
 
@@ -132,7 +132,7 @@ impl Run {
             now: 1_000_000,
             found: Vec::new(),
             decided: BTreeSet::new(),
-            alone: BTreeMap::new(),
+            exclusive: BTreeMap::new(),
             live: Vec::new(),
         };
         run.entry(Command::SetLevel { level: LEVEL_MAX }).expect("a level");
@@ -164,7 +164,7 @@ impl Run {
             match event {
                 Event::JobEnded(row) => {
                     self.live.retain(|job| *job != row.spec.id);
-                    self.alone.retain(|_, job| *job != row.spec.id);
+                    self.exclusive.retain(|_, job| *job != row.spec.id);
                 }
                 Event::Ticked(ticked) => {
                     let (id, tick) = (ticked.schedule, &ticked.tick);
@@ -174,7 +174,7 @@ impl Run {
                         self.live.push(job);
                         if tick.cause != Cause::Trigger
                             && row.spec.overlap != Overlap::Allow
-                            && let Some(other) = self.alone.insert(id, job)
+                            && let Some(other) = self.exclusive.insert(id, job)
                         {
                             return Err(format!("{job} and {other} run side by side"));
                         }

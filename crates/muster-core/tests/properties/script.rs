@@ -78,7 +78,7 @@ pub enum Act {
         pick: usize,
         altered: bool,
     },
-    EnqueueForNobody(Job),
+    EnqueueForUnknownTenant(Job),
     Cancel {
         pick: usize,
         by_other: bool,
@@ -158,7 +158,7 @@ pub enum Act {
         queue: usize,
         paused: bool,
     },
-    Weigh {
+    SetQueueWeight {
         tenant: usize,
         queue: usize,
         weight: u32,
@@ -174,7 +174,7 @@ pub enum Act {
         by_other: bool,
     },
     /// Sends a note with progress and a job checkpoint, usually for an attempt that is still running.
-    Say {
+    SendNote {
         pick: usize,
         late: u64,
         done: Option<u64>,
@@ -259,7 +259,7 @@ fn act() -> impl Strategy<Value = Act> {
         3 => (vec(job(), 1..6), any::<bool>(), 0..5usize)
             .prop_map(|(jobs, all_or_nothing, twist)| Act::EnqueueMany { jobs, all_or_nothing, twist }),
         2 => (pick(), prop::bool::weighted(0.3)).prop_map(|(pick, altered)| Act::EnqueueAgain { pick, altered }),
-        1 => job().prop_map(Act::EnqueueForNobody),
+        1 => job().prop_map(Act::EnqueueForUnknownTenant),
         3 => (pick(), prop::bool::weighted(0.2), 0..5usize)
             .prop_map(|(pick, by_other, grace)| Act::Cancel { pick, by_other, grace }),
         1 => (0..3usize, any::<bool>(), 0..2usize, 0..5usize)
@@ -293,13 +293,13 @@ fn act() -> impl Strategy<Value = Act> {
         1 => pick().prop_map(Act::ReleaseOrder),
         1 => (0..3usize, 0..2usize, any::<bool>()).prop_map(|(tenant, queue, paused)| Act::Pause { tenant, queue, paused }),
         1 => (0..3usize, 0..2usize, prop_oneof![1 => Just(0u32), 2 => 1..400u32])
-            .prop_map(|(tenant, queue, weight)| Act::Weigh { tenant, queue, weight }),
+            .prop_map(|(tenant, queue, weight)| Act::SetQueueWeight { tenant, queue, weight }),
         1 => (0..3usize, 0..3usize, any::<bool>())
             .prop_map(|(tenant, kind, paused)| Act::PauseKind { tenant, kind, paused }),
         2 => (vec(pick(), 1..4), 0..5usize, prop::bool::weighted(0.1))
             .prop_map(|(picks, priority, by_other)| Act::SetPriority { picks, priority, by_other }),
         4 => (pick(), prop_oneof![3 => Just(0u64), 1 => 1..5_000u64], prop::option::of(0..6u64), prop::option::of(0..3u8))
-            .prop_map(|(pick, late, done, checkpoint)| Act::Say { pick, late, done, checkpoint }),
+            .prop_map(|(pick, late, done, checkpoint)| Act::SendNote { pick, late, done, checkpoint }),
         1 => prop_oneof![1 => Just(0u64), 2 => 1..50_000u64].prop_map(Act::Keep),
         1 => (0..4usize).prop_map(Act::RedriveMany),
         1 => pick().prop_map(Act::StopRedrive),

@@ -74,7 +74,7 @@ struct Job {
     started: bool,
     ended: Option<JobState>,
     /// The time at which the job acquired its key.
-    took: Option<Timestamp>,
+    acquired_at: Option<Timestamp>,
     superseded: bool,
     /// True if cancellation of the running attempt was requested.
     cancelled: bool,
@@ -87,11 +87,11 @@ impl Job {
 
     fn holds(&self, now: Timestamp) -> bool {
         let live = self.ended.is_none();
-        self.took.is_some_and(|took| match self.unique().until {
+        self.acquired_at.is_some_and(|acquired_at| match self.unique().until {
             Until::Finished => live,
             Until::Started => live && !self.started,
             Until::For(_) if self.superseded => live,
-            Until::For(time) => now < took + time && (live || self.ended == Some(JobState::Succeeded)),
+            Until::For(time) => now < acquired_at + time && (live || self.ended == Some(JobState::Succeeded)),
         })
     }
 }
@@ -118,11 +118,11 @@ impl Run {
             calls: Vec::new(),
         };
         run.entry(vec![Command::SetLevel { level: LEVEL_MAX }]);
-        run.greet();
+        run.open_session();
         run
     }
 
-    fn greet(&mut self) {
+    fn open_session(&mut self) {
         let session = SessionId(self.session);
         let hello = plain_session(session, 2);
         let credits = Command::Report {
@@ -155,12 +155,12 @@ impl Run {
         self.core
             .check_invariants()
             .expect("what is kept follows from the jobs");
-        applied.events.iter().for_each(|event| self.hear(event));
+        applied.events.iter().for_each(|event| self.on_event(event));
         self.hand_over();
         applied.replies.pop().expect("one for each command")
     }
 
-    fn hear(&mut self, event: &Event) {
+    fn on_event(&mut self, event: &Event) {
         match event {
             Event::Assigned(given) => {
                 let job = self.job(given.spec.id);
@@ -193,7 +193,7 @@ impl Run {
     }
 
     fn next(&self, key: &str) -> Option<JobId> {
-        let waits = |job: &&Job| &*job.unique().key == key && job.ended.is_none() && job.took.is_none();
+        let waits = |job: &&Job| &*job.unique().key == key && job.ended.is_none() && job.acquired_at.is_none();
         let next: Vec<JobId> = self.jobs.iter().filter(waits).map(|job| job.spec.id).collect();
         assert!(next.len() < 2, "{next:?} wait for {key:?}");
         next.first().copied()
@@ -203,7 +203,7 @@ impl Run {
     fn hand_over(&mut self) {
         for key in ["a", "b", "c"] {
             if let (None, Some(next)) = (self.holder(key), self.next(key)) {
-                self.job(next).took = Some(self.now);
+                self.job(next).acquired_at = Some(self.now);
             }
         }
     }
@@ -256,7 +256,7 @@ impl Run {
             && let Some(holder) = self.holder(&key).map(|holder| self.job(holder))
         {
             holder.superseded = true;
-            holder.took = holder.took.filter(|_| holder.ended.is_none());
+            holder.acquired_at = holder.acquired_at.filter(|_| holder.ended.is_none());
         }
         if !existed {
             self.jobs.push(Job {
@@ -265,7 +265,7 @@ impl Run {
                 lease: None,
                 started: false,
                 ended: None,
-                took: None,
+                acquired_at: None,
                 superseded: false,
                 cancelled: false,
             });
@@ -352,7 +352,7 @@ impl Run {
                     Command::CloseSession { session }
                 }]);
                 self.session += 1;
-                self.greet();
+                self.open_session();
             }
         }
     }

@@ -16,7 +16,7 @@ use crate::error::Error;
 
 use crate::node::open_session;
 
-use crate::propose::{Answer, insist};
+use crate::propose::{RetryOutcome, propose_with_retries};
 use crate::session::{SessionEnd, SessionHandle, SessionHello, SessionInput};
 
 /// The timeout for committing the `Detach` command. If the session ends without being detached, its jobs are released.
@@ -25,7 +25,7 @@ const DETACH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for the free slots to be committed, even if the caller's wait is shorter, and the interval at which
 /// that is checked.
 const DISPATCH_TIMEOUT: Duration = Duration::from_secs(2);
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A guard that releases the session's jobs, without counting their attempts, if the caller disconnects before
 /// receiving them.
@@ -43,7 +43,7 @@ pub(super) async fn fetch(
     lease_for: Millis,
     until: Instant,
 ) -> Result<Vec<Assignment>, Error> {
-    let (slots, life) = (worker.class.slots, Duration::from_millis(worker.ttl) / 3);
+    let (slots, heartbeat_interval) = (worker.class.slots, Duration::from_millis(worker.ttl) / 3);
     let mut fetch = Fetch(open_session(context, worker, false).await?);
     // Only the session's first output reaches the caller, so a job that others could overtake would be released on
     // every fetch.
@@ -54,7 +54,7 @@ pub(super) async fn fetch(
         ..SessionInput::default()
     };
     if fetch.0.send(credits).await.is_err() {
-        return Err(over(fetch.0.end()));
+        return Err(end_error(fetch.0.end()));
     }
     // However short the wait is, an empty result is valid only after dispatch has seen the free slots.
     let stays_empty = || read(&*context.consensus, |core| core.free_slots(session)).flatten() == Some(slots.into());
@@ -72,12 +72,16 @@ pub(super) async fn fetch(
                 _ => return Ok(Vec::new()),
             }
         }
-        let look_at = if now < until { until.min(now + life) } else { now + LOOK };
-        match tokio::time::timeout_at(look_at, fetch.0.next()).await {
+        let wake_at = if now < until {
+            until.min(now + heartbeat_interval)
+        } else {
+            now + POLL_INTERVAL
+        };
+        match tokio::time::timeout_at(wake_at, fetch.0.next()).await {
             Ok(Some(output)) if !output.jobs.is_empty() => break output.jobs,
             Ok(Some(output)) if output.leave => return Err(Error::Drained),
             Ok(Some(_)) => {}
-            Ok(None) => return Err(over(fetch.0.end())),
+            Ok(None) => return Err(end_error(fetch.0.end())),
             // The caller is still waiting, so send a heartbeat on its behalf.
             Err(_) => {
                 let _over = fetch.0.send(SessionInput::default()).await;
@@ -95,16 +99,16 @@ async fn detach(context: &Context, session: SessionId, jobs: &[Assignment], leas
         lease_for,
     }));
     failpoint!("fetch.detach.before");
-    match insist(context, command, Some(Instant::now() + DETACH_TIMEOUT)).await {
-        Answer::Reply(Reply::Refused(refusal)) => Err(Error::Refused(refusal)),
-        Answer::Reply(_) => Ok(()),
-        Answer::None => Err(Error::Propose(ProposeError::NotDone {
+    match propose_with_retries(context, command, Some(Instant::now() + DETACH_TIMEOUT)).await {
+        RetryOutcome::Reply(Reply::Refused(refusal)) => Err(Error::Refused(refusal)),
+        RetryOutcome::Reply(_) => Ok(()),
+        RetryOutcome::None => Err(Error::Propose(ProposeError::NotDone {
             reason: "the job assignment was not committed in time; the jobs are returned to the queue".to_owned(),
         })),
     }
 }
 
-fn over(end: Option<SessionEnd>) -> Error {
+fn end_error(end: Option<SessionEnd>) -> Error {
     match end {
         Some(SessionEnd::Shutdown) => Error::Stopping,
         Some(SessionEnd::Drained) => Error::Drained,

@@ -22,8 +22,8 @@ use crate::consensus::read;
 use crate::context::Context;
 use crate::error::Error;
 use crate::metrics;
-use crate::notes::settle;
-use crate::propose::{Answer, insist};
+use crate::notes::flush_notes_of;
+use crate::propose::{RetryOutcome, propose_with_retries};
 use crate::session::{ReportAck, SessionHello, with_payload};
 
 /// Time for a fetch to commit and be applied on this node.
@@ -76,7 +76,9 @@ impl Drop for Undelivered<'_> {
     fn drop(&mut self) {
         if let Some(session) = self.1 {
             let context = Arc::clone(self.0);
-            tokio::spawn(async move { insist(&context, LeaseCommand::AbandonFetch { session }.into(), None).await });
+            tokio::spawn(async move {
+                propose_with_retries(&context, LeaseCommand::AbandonFetch { session }.into(), None).await
+            });
         }
     }
 }
@@ -98,24 +100,24 @@ async fn lease(context: &Arc<Context>, worker: &SessionHello, lease_for: Millis)
         Error::Propose(ProposeError::NotDone { reason })
     };
     let mut undelivered = Undelivered(context, Some(id));
-    let leased = match insist(
+    let leased = match propose_with_retries(
         context,
         LeaseCommand::Fetch { session, lease_for }.into(),
         Some(deadline),
     )
     .await
     {
-        Answer::Reply(Reply::Fetched { index }) => {
+        RetryOutcome::Reply(Reply::Fetched { index }) => {
             let caught_up = tokio::time::timeout_at(deadline, applied.wait_for(|applied| *applied >= index));
             caught_up.await.map_err(|_| too_late())?.map_err(|_| Error::Stopping)?;
             read(context.consensus.as_ref(), |core| core.assignments(id)).unwrap_or_default()
         }
-        Answer::Reply(Reply::Refused(refusal)) if refusal != Refusal::SessionClosed => {
+        RetryOutcome::Reply(Reply::Refused(refusal)) if refusal != Refusal::SessionClosed => {
             return Err(Error::Refused(refusal));
         }
         // The command duplicated an earlier fetch that found no jobs.
-        Answer::Reply(_) => Vec::new(),
-        Answer::None => return Err(too_late()),
+        RetryOutcome::Reply(_) => Vec::new(),
+        RetryOutcome::None => return Err(too_late()),
     };
     let now = context.consensus.clock();
     metrics::waited(leased.iter().map(|job| now.saturating_sub(job.available_at)));
@@ -145,7 +147,7 @@ pub(crate) async fn report(
     let (job, lease) = (report.job, report.lease);
     let results = vec![report];
     // An attempt's last notes count only while its lease is active, so commit them before the report.
-    let settled = tokio::time::timeout_at(deadline, settle(context, &results)).await;
+    let settled = tokio::time::timeout_at(deadline, flush_notes_of(context, &results)).await;
     if settled.is_err() {
         let reason = "the job's latest progress and logs were not committed in time".to_owned();
         return Err(ProposeError::NotDone { reason });

@@ -12,13 +12,13 @@ use super::address::PrivateAddress;
 use super::connections::Connections;
 use super::handler::{HandlerError, JobContext};
 use super::http::CONNECT_TIMEOUT;
-use super::outcome::{Answer, judge};
+use super::outcome::{EndpointResponse, outcome_of};
 
 /// Maximum size of a response body that is stored as the job's result.
 const RESULT_MAX: usize = 64 << 10;
 /// A connection that was closed for being idle fails within this time. A later close means that the application had
 /// started on the job.
-const CLOSES_WITHIN: Duration = Duration::from_secs(1);
+const IDLE_CLOSE_WINDOW: Duration = Duration::from_secs(1);
 
 /// The time limit of one request.
 pub(super) struct Limit {
@@ -83,8 +83,8 @@ pub(super) async fn call(
             "the response exceeds {RESULT_MAX} bytes and was not stored as the result"
         );
     }
-    let answer = Answer { status, headers, body };
-    judge(answer, &job.job, job.attempt, SystemTime::now())
+    let completed = EndpointResponse { status, headers, body };
+    outcome_of(completed, &job.job, job.attempt, SystemTime::now())
 }
 
 /// Returns whether a response body is only a code such as Slack's `channel_not_found`, which reveals nothing about the
@@ -96,7 +96,7 @@ fn is_error_code(body: &[u8], url: &Url) -> bool {
 
 /// Sends the request, and retries if the application closed the idle connection at the same moment.
 async fn send(request: RequestBuilder, connections: &Connections) -> Result<Response, reqwest::Error> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         // Cloning the request shares its body without copying it.
         let Some(copy) = request.try_clone() else {
@@ -104,10 +104,10 @@ async fn send(request: RequestBuilder, connections: &Connections) -> Result<Resp
         };
         match copy.send().await {
             Ok(response) => {
-                connections.answered(&response);
+                connections.note_response(&response);
                 return Ok(response);
             }
-            Err(error) if connections.was_closed(&error) && begun.elapsed() < CLOSES_WITHIN => {}
+            Err(error) if connections.was_closed(&error) && started.elapsed() < IDLE_CLOSE_WINDOW => {}
             Err(error) => return Err(error),
         }
     }

@@ -16,7 +16,7 @@ pub(super) struct Connections(Mutex<HashSet<SocketAddr>>);
 
 impl Connections {
     /// Records that a connection delivered a response.
-    pub(super) fn answered(&self, response: &reqwest::Response) {
+    pub(super) fn note_response(&self, response: &reqwest::Response) {
         if let Some(info) = response.extensions().get::<HttpInfo>() {
             self.0.lock().insert(info.local_addr());
         }

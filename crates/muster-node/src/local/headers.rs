@@ -70,16 +70,16 @@ pub(super) fn headers(job: &JobContext) -> HeaderMap {
 
 /// Encodes as many parents as fit into the header, and then as many of their results as fit.
 fn parents(ends: &[ParentEnd]) -> String {
-    let mut room = PARENTS_MAX - 1;
+    let mut budget = PARENTS_MAX - 1;
     let named = ends.iter().map_while(|end| {
         let state = format!("{:?}", end.state).to_lowercase();
-        let told = json!({ "name": &*end.name, "job_id": end.job.to_string(), "state": state, "left_out": true });
-        room = room.checked_sub(printable(&told).len() + 1)?;
-        Some(told)
+        let entry = json!({ "name": &*end.name, "job_id": end.job.to_string(), "state": state, "left_out": true });
+        budget = budget.checked_sub(printable(&entry).len() + 1)?;
+        Some(entry)
     });
     let mut named: Vec<Value> = named.collect();
-    for (told, end) in named.iter_mut().zip(ends).filter(|(_, end)| !end.left_out) {
-        add_data(told, "result", &end.result, &mut room);
+    for (entry, end) in named.iter_mut().zip(ends).filter(|(_, end)| !end.left_out) {
+        add_data(entry, "result", &end.result, &mut budget);
     }
     printable(&named.into())
 }
@@ -87,20 +87,20 @@ fn parents(ends: &[ParentEnd]) -> String {
 /// Encodes the event that the job waited for, if it arrived.
 fn event(wait: &EventWait) -> Option<String> {
     let event = wait.event.as_ref()?;
-    let mut told = json!({ "name": &*wait.name, "id": &*event.id, "left_out": true });
-    let mut room = EVENT_MAX.saturating_sub(printable(&told).len());
-    add_data(&mut told, "payload", &event.payload.data, &mut room);
-    Some(printable(&told))
+    let mut entry = json!({ "name": &*wait.name, "id": &*event.id, "left_out": true });
+    let mut budget = EVENT_MAX.saturating_sub(printable(&entry).len());
+    add_data(&mut entry, "payload", &event.payload.data, &mut budget);
+    Some(printable(&entry))
 }
 
 /// Adds `data` to the JSON object as base64, if it fits into the remaining budget.
-fn add_data(told: &mut Value, field: &str, data: &[u8], room: &mut usize) {
+fn add_data(entry: &mut Value, field: &str, data: &[u8], budget: &mut usize) {
     // Four quotes, a comma, a colon, and one byte because `false` is longer than `true`.
-    const AROUND: usize = 7;
-    if let Some(left) = room.checked_sub(AROUND + field.len() + data.len().div_ceil(3) * 4) {
-        *room = left;
-        told[field] = BASE64_STANDARD.encode(data).into();
-        told["left_out"] = false.into();
+    const OVERHEAD: usize = 7;
+    if let Some(left) = budget.checked_sub(OVERHEAD + field.len() + data.len().div_ceil(3) * 4) {
+        *budget = left;
+        entry[field] = BASE64_STANDARD.encode(data).into();
+        entry["left_out"] = false.into();
     }
 }
 
@@ -154,10 +154,13 @@ mod tests {
             left_out: false,
             error: None,
         };
-        let told: Value = serde_json::from_str(&parents(&[end(60_000), end(3)])).unwrap();
-        assert_eq!((&told[0]["left_out"], &told[0]["result"]), (&json!(true), &Value::Null));
+        let entry: Value = serde_json::from_str(&parents(&[end(60_000), end(3)])).unwrap();
         assert_eq!(
-            (&told[1]["left_out"], &told[1]["result"]),
+            (&entry[0]["left_out"], &entry[0]["result"]),
+            (&json!(true), &Value::Null)
+        );
+        assert_eq!(
+            (&entry[1]["left_out"], &entry[1]["result"]),
             (&json!(false), &json!("YWFh"))
         );
         for (count, bytes) in [(10_000, 0), (25, 1), (20, 30), (3, 700), (1, 2_217)] {

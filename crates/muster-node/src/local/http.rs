@@ -99,7 +99,7 @@ impl std::fmt::Debug for Secret {
 impl HttpWorkerOptions {
     /// Validates the options without contacting the endpoint.
     pub fn validate(&self) -> Result<(), Error> {
-        let refuse = |field, value: &str, reason: String| {
+        let reject = |field, value: &str, reason: String| {
             Err(Error::Option {
                 field,
                 value: value.to_owned(),
@@ -107,7 +107,7 @@ impl HttpWorkerOptions {
             })
         };
         if self.kinds.is_empty() {
-            return refuse("http_worker.kinds", "[]", "must contain at least one kind".to_owned());
+            return reject("http_worker.kinds", "[]", "must contain at least one kind".to_owned());
         }
         let pattern = |name: &&Name| !is_name(name.strip_suffix('*').unwrap_or(name)) && &***name != "*";
         let kind = |name: &&Name| !is_name(name) && &***name != ANY_KIND;
@@ -123,28 +123,28 @@ impl HttpWorkerOptions {
             if let Some(name) = name {
                 let reason = "must be 1 to 128 characters from A-Z a-z 0-9 . _ -; a queue may end with *, and the kind * \
                      matches all kinds";
-                return refuse(field, name, reason.to_owned());
+                return reject(field, name, reason.to_owned());
             }
         }
         if let Some(build) = self.build.as_ref().filter(|build| !is_name(build)) {
             let reason = "must be 1 to 128 characters from A-Z a-z 0-9 . _ -";
-            return refuse("http_worker.build", &format!("{build:?}"), reason.to_owned());
+            return reject("http_worker.build", &format!("{build:?}"), reason.to_owned());
         }
         if !(1..=10_000).contains(&self.concurrency) {
             let value = self.concurrency.to_string();
-            return refuse("http_worker.concurrency", &value, "must be 1 to 10,000".to_owned());
+            return reject("http_worker.concurrency", &value, "must be 1 to 10,000".to_owned());
         }
         if self.secret.0.is_empty() {
-            return refuse("http_worker.secret", "\"\"", "must not be empty".to_owned());
+            return reject("http_worker.secret", "\"\"", "must not be empty".to_owned());
         }
         above_zero("http_worker.timeout", self.timeout)?;
         let url = match self.url.parse::<Url>() {
             Ok(url) if matches!(url.scheme(), "http" | "https") && url.has_host() => url,
-            Ok(_) => return refuse("http_worker.url", &self.url, "must be an http or https URL".to_owned()),
-            Err(error) => return refuse("http_worker.url", &self.url, error.to_string()),
+            Ok(_) => return reject("http_worker.url", &self.url, "must be an http or https URL".to_owned()),
+            Err(error) => return reject("http_worker.url", &self.url, error.to_string()),
         };
         if let (false, Err(private)) = (self.allow_private, check_host(&url)) {
-            return refuse("http_worker.url", &self.url, private.to_string());
+            return reject("http_worker.url", &self.url, private.to_string());
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ const WAIT_MAX: Duration = Duration::from_hours(24);
 const LIMIT_KEY: &str = "muster-limit-key";
 
 /// A response from the endpoint, with its body read.
-pub(super) struct Answer {
+pub(super) struct EndpointResponse {
     pub status: StatusCode,
     pub headers: HeaderMap,
     /// The body, or `None` if it exceeded the size limit. The job can still succeed, but no result is stored.
@@ -27,8 +27,8 @@ pub(super) struct Answer {
 
 /// Maps the response to the outcome of the job's attempt number `attempt`. A 429 throttles one of the job's limit keys,
 /// if it has any.
-pub(super) fn judge(answer: Answer, job: &JobSpec, attempt: u32, now: SystemTime) -> AttemptOutcome {
-    let Answer { status, headers, body } = answer;
+pub(super) fn outcome_of(response: EndpointResponse, job: &JobSpec, attempt: u32, now: SystemTime) -> AttemptOutcome {
+    let EndpointResponse { status, headers, body } = response;
     if status.is_success() {
         return AttemptOutcome::Succeeded {
             result: body.unwrap_or_default(),
@@ -55,7 +55,7 @@ pub(super) fn judge(answer: Answer, job: &JobSpec, attempt: u32, now: SystemTime
     }
     let retry_after = match status {
         StatusCode::SERVICE_UNAVAILABLE => wait.unwrap_or_default(),
-        StatusCode::TOO_MANY_REQUESTS => lengthen(job, attempt),
+        StatusCode::TOO_MANY_REQUESTS => min_retry_delay(job, attempt),
         _ => Duration::ZERO,
     };
     HandlerError::Failed {
@@ -67,7 +67,7 @@ pub(super) fn judge(answer: Answer, job: &JobSpec, attempt: u32, now: SystemTime
 }
 
 /// Returns the minimum delay if the job's own backoff is shorter. Otherwise returns zero, which selects the backoff.
-fn lengthen(job: &JobSpec, attempt: u32) -> Duration {
+fn min_retry_delay(job: &JobSpec, attempt: u32) -> Duration {
     let own = Duration::from_millis(job.options.backoff.wait(attempt, job.seed));
     if own < WAIT_MIN { WAIT_MIN } else { Duration::ZERO }
 }
@@ -132,7 +132,7 @@ mod tests {
     const NOW: &str = "Wed, 21 Oct 2026 07:28:00 GMT";
 
     fn outcome(status: u16, headers: &[(HeaderName, &str)], job: &JobSpec) -> AttemptOutcome {
-        let answer = Answer {
+        let response = EndpointResponse {
             status: StatusCode::from_u16(status).unwrap(),
             headers: headers
                 .iter()
@@ -140,7 +140,7 @@ mod tests {
                 .collect(),
             body: Some(Bytes::from_static(b"why\nmore")),
         };
-        judge(answer, job, 1, httpdate::parse_http_date(NOW).unwrap())
+        outcome_of(response, job, 1, httpdate::parse_http_date(NOW).unwrap())
     }
 
     fn check(status: u16, retry_after: Option<&str>, expected: &str) {

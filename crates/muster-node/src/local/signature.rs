@@ -8,7 +8,7 @@ use sha2::Sha256;
 use super::handler::JobContext;
 
 /// The prefix of a secret whose key is base64-encoded, as defined by Standard Webhooks.
-const ENCODED: &str = "whsec_";
+const BASE64_SECRET_PREFIX: &str = "whsec_";
 
 /// Returns the value of the `muster-signature` header: `t=<unix seconds>,v1=<hex HMAC-SHA256 of "t.body">`.
 ///
@@ -27,7 +27,9 @@ pub(super) fn webhook_signature(key: &[u8], id: &str, unix_seconds: u64, body: &
 
 /// Derives the key from a secret: the decoded text after `whsec_`, or else the bytes of the secret itself.
 pub(super) fn webhook_key(secret: &str) -> Vec<u8> {
-    let encoded = secret.strip_prefix(ENCODED).map(|key| key.trim_end_matches('='));
+    let encoded = secret
+        .strip_prefix(BASE64_SECRET_PREFIX)
+        .map(|key| key.trim_end_matches('='));
     let key = encoded.and_then(|key| base64::engine::general_purpose::STANDARD_NO_PAD.decode(key).ok());
     key.filter(|key| !key.is_empty())
         .unwrap_or_else(|| secret.as_bytes().to_vec())

@@ -24,7 +24,7 @@ use crate::task::OwnedTask;
 /// The TTL of local sessions. It expires only if the node hangs.
 const TTL: Duration = Duration::from_secs(10);
 /// The delay before another attempt to open a session.
-const OPEN_AGAIN: Duration = Duration::from_millis(500);
+const OPEN_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How long a handler has to return after a cancellation request.
 const CANCEL_GRACE: Duration = Duration::from_secs(10);
 /// Maximum size of a job's result.
@@ -40,9 +40,9 @@ pub(crate) enum WorkerMsg {
     /// The session has output for the worker.
     Output(SessionOutput),
     /// A session heartbeat is due.
-    Beat,
+    Heartbeat,
     /// A heartbeat for a running attempt is due.
-    Lives(Note),
+    AttemptHeartbeat(Note),
     /// An attempt has finished.
     Done { lease: LeaseId, outcome: AttemptOutcome },
     /// The session has ended.
@@ -146,8 +146,8 @@ impl Actor for LocalWorker {
             }
             WorkerMsg::Opened(handle) => state.opened(*handle, &myself).await,
             WorkerMsg::Output(output) => state.output(output, &myself).await,
-            WorkerMsg::Beat => state.say(SessionInput::default()).await,
-            WorkerMsg::Lives(note) => state.lives(note).await,
+            WorkerMsg::Heartbeat => state.send_input(SessionInput::default()).await,
+            WorkerMsg::AttemptHeartbeat(note) => state.send_note(note).await,
             WorkerMsg::Done { lease, outcome } => state.done(lease, outcome, &myself).await,
             WorkerMsg::Over => {
                 // The leases are lost, so abort the running attempts by dropping them.
@@ -204,7 +204,7 @@ async fn open(context: Arc<Context>, definition: WorkerDefinition, worker: Actor
             Err(Error::Stopping) => return,
             Err(error) => tracing::debug!(worker = %definition.name, %error, "opening the session of a local worker"),
         }
-        tokio::time::sleep(OPEN_AGAIN).await;
+        tokio::time::sleep(OPEN_RETRY_DELAY).await;
     }
 }
 
@@ -217,7 +217,7 @@ async fn pump(mut receiver: SessionReceiver, worker: ActorRef<WorkerMsg>) {
                 Some(output) => WorkerMsg::Output(output),
                 None => WorkerMsg::Over,
             },
-            _ = beat.tick() => WorkerMsg::Beat,
+            _ = beat.tick() => WorkerMsg::Heartbeat,
         };
         let over = matches!(message, WorkerMsg::Over);
         if worker.cast(message).is_err() || over {
@@ -239,7 +239,7 @@ impl WorkerState {
             self.hand_back().await;
             return;
         }
-        self.say(SessionInput {
+        self.send_input(SessionInput {
             credits: self.definition.concurrency,
             ..SessionInput::default()
         })
@@ -247,14 +247,14 @@ impl WorkerState {
     }
 
     /// Sends input to the session. Errors are ignored, because `pump` reports the end of the session.
-    async fn say(&self, input: SessionInput) {
+    async fn send_input(&self, input: SessionInput) {
         if let Some(session) = &self.session {
             let _ = session.sender.send(input).await;
         }
     }
 
-    async fn lives(&self, note: Note) {
-        self.say(SessionInput {
+    async fn send_note(&self, note: Note) {
+        self.send_input(SessionInput {
             notes: vec![note],
             ..SessionInput::default()
         })
@@ -281,7 +281,7 @@ impl WorkerState {
             }
         }
         if freed > 0 {
-            self.say(SessionInput {
+            self.send_input(SessionInput {
                 credits: freed,
                 ..SessionInput::default()
             })
@@ -309,7 +309,7 @@ impl WorkerState {
             lease,
             outcome,
         };
-        self.say(SessionInput {
+        self.send_input(SessionInput {
             reports: vec![report],
             credits: running.slots,
             ..SessionInput::default()
@@ -322,7 +322,7 @@ impl WorkerState {
     async fn leave(&mut self, myself: &ActorRef<WorkerMsg>) {
         let Some(session) = &mut self.session else { return };
         session.leaving = true;
-        self.say(SessionInput {
+        self.send_input(SessionInput {
             quiet: true,
             ..SessionInput::default()
         })
@@ -355,7 +355,7 @@ impl WorkerState {
                 outcome: AttemptOutcome::Preempted,
             })
             .collect();
-        self.say(SessionInput {
+        self.send_input(SessionInput {
             reports,
             bye: true,
             ..SessionInput::default()
@@ -397,7 +397,7 @@ fn start(handler: &Arc<dyn Handler>, job: &Assignment, worker: ActorRef<WorkerMs
 async fn heartbeats(worker: &ActorRef<WorkerMsg>, alive: Note, timeout: Millis) -> Infallible {
     loop {
         tokio::time::sleep(Duration::from_millis(timeout) / 3).await;
-        let _ = worker.cast(WorkerMsg::Lives(alive.clone()));
+        let _ = worker.cast(WorkerMsg::AttemptHeartbeat(alive.clone()));
     }
 }
 

@@ -7,13 +7,13 @@ use muster_failpoint::failpoint;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::time::Instant;
 
-use super::inbox::{Flight, NextProposal};
+use super::inbox::{NextProposal, ReportBatch};
 use super::outages::Outages;
 use super::shared::{Departure, SharedSession};
 use super::types::SessionEnd;
 use crate::context::Context;
-use crate::notes::settle;
-use crate::propose::{Answer, insist};
+use crate::notes::flush_notes_of;
+use crate::propose::{RetryOutcome, propose_with_retries};
 use crate::task::OwnedTask;
 
 /// Messages to a session actor.
@@ -22,7 +22,7 @@ pub(crate) enum SessionMsg {
     /// There may be something to propose.
     Drive,
     /// A batch of reports has received its replies.
-    Landed { flight: u64, replies: Vec<ReportReply> },
+    Replied { batch: u64, replies: Vec<ReportReply> },
     /// The `QuietSession` command has been committed.
     Quieted,
     /// The session has ended.
@@ -58,7 +58,7 @@ impl Actor for SessionActor {
         args: SessionArgs,
     ) -> Result<SessionState, ActorProcessingErr> {
         args.link.recover();
-        args.link.actor.occupy(myself.clone());
+        args.link.actor.set_actor(myself.clone());
         myself.cast(SessionMsg::Drive)?;
         Ok(SessionState {
             context: args.context,
@@ -76,7 +76,7 @@ impl Actor for SessionActor {
     ) -> Result<(), ActorProcessingErr> {
         match message {
             SessionMsg::Drive => state.link.unpoke(),
-            SessionMsg::Landed { flight, replies } => state.link.landed(flight, &replies),
+            SessionMsg::Replied { batch, replies } => state.link.complete_batch(batch, &replies),
             SessionMsg::Quieted => state.link.quieted(),
             SessionMsg::Over => {
                 state.context.hub.unregister(state.link.id);
@@ -115,25 +115,25 @@ async fn propose(
     actor: ActorRef<SessionMsg>,
 ) {
     let session = link.id;
-    if let NextProposal::Report(flight) = &step {
+    if let NextProposal::Report(batch) = &step {
         // An attempt's last notes count only while its lease is active, so commit them before the reports.
-        settle(&context, &flight.reports).await;
+        flush_notes_of(&context, &batch.reports).await;
     }
     let command = match &step {
-        NextProposal::Report(flight) => Command::Report {
+        NextProposal::Report(batch) => Command::Report {
             session,
-            results: flight.reports.as_ref().clone(),
-            credit_total: flight.credit_total,
+            results: batch.reports.as_ref().clone(),
+            credit_total: batch.credit_total,
         },
         NextProposal::Quiet => Command::QuietSession { session },
-        NextProposal::Close(end) => closing(&context, &outages, &link, *end),
+        NextProposal::Close(end) => close_command(&context, &outages, &link, *end),
     };
     match &step {
         NextProposal::Report(_) => failpoint!("report.propose.before"),
         NextProposal::Quiet => failpoint!("session.quiet.before"),
         NextProposal::Close(_) => failpoint!("session.close.before"),
     }
-    let Answer::Reply(reply) = insist(&context, command, None).await else {
+    let RetryOutcome::Reply(reply) = propose_with_retries(&context, command, None).await else {
         // Raft has stopped, so the node and its sessions are shutting down.
         link.finish(SessionEnd::Shutdown);
         let _ = actor.cast(SessionMsg::Over);
@@ -141,9 +141,9 @@ async fn propose(
     };
     // Sending fails only if the actor is gone, in which case the restarted actor repeats the proposal.
     let _ = match step {
-        NextProposal::Report(flight) => {
+        NextProposal::Report(batch) => {
             failpoint!("report.propose.after");
-            actor.cast(landed(&flight, reply, &link))
+            actor.cast(replied_message(&batch, reply, &link))
         }
         NextProposal::Quiet => actor.cast(SessionMsg::Quieted),
         NextProposal::Close(end) => {
@@ -156,7 +156,7 @@ async fn propose(
 
 /// Returns the command that ends a session. Leases count as crashes only if the worker received them and then
 /// disappeared without an outage.
-fn closing(context: &Context, outages: &Outages, link: &SharedSession, end: SessionEnd) -> Command {
+fn close_command(context: &Context, outages: &Outages, link: &SharedSession, end: SessionEnd) -> Command {
     let (session, Departure { at, delivered }) = (link.id, link.departure());
     if end != SessionEnd::Lost || outages.explain(at, link.ttl) {
         Command::CloseSession { session }
@@ -167,7 +167,7 @@ fn closing(context: &Context, outages: &Outages, link: &SharedSession, end: Sess
     }
 }
 
-fn landed(flight: &Flight, reply: Reply, link: &SharedSession) -> SessionMsg {
+fn replied_message(batch: &ReportBatch, reply: Reply, link: &SharedSession) -> SessionMsg {
     let replies = match reply {
         Reply::Reported(replies) => replies,
         Reply::Refused(Refusal::SessionClosed) => {
@@ -179,8 +179,8 @@ fn landed(flight: &Flight, reply: Reply, link: &SharedSession) -> SessionMsg {
             Vec::new()
         }
     };
-    SessionMsg::Landed {
-        flight: flight.number,
+    SessionMsg::Replied {
+        batch: batch.number,
         replies,
     }
 }
@@ -196,8 +196,8 @@ pub(crate) async fn close_without_actor(
     let session = link.id;
     // The close is applied before the reply arrives, so record the reason first.
     let end = link.close_as(end);
-    let command = closing(context, outages, link, end);
-    insist(context, command, Some(until)).await;
+    let command = close_command(context, outages, link, end);
+    propose_with_retries(context, command, Some(until)).await;
     link.finish(end);
     context.hub.unregister(session);
 }

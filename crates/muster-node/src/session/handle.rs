@@ -8,7 +8,7 @@ use muster_core::SessionId;
 use super::shared::SharedSession;
 use super::types::{SessionEnd, SessionInput, SessionOutput};
 use crate::context::Context;
-use crate::notes::{NoteRecipient, say};
+use crate::notes::{NoteRecipient, queue_note};
 
 /// The session is closing or has ended, and the frame was not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -96,7 +96,7 @@ impl SessionSender {
     pub async fn send(&self, mut input: SessionInput) -> Result<(), SessionOver> {
         // Queue the notes before the reports, which may end the same attempts.
         for note in std::mem::take(&mut input.notes) {
-            say(&self.context, note, NoteRecipient::Session(self.link.id)).await;
+            queue_note(&self.context, note, NoteRecipient::Session(self.link.id)).await;
         }
         if self.link.send(input).await {
             Ok(())

@@ -10,14 +10,14 @@ use muster_core::AttemptReport;
 use super::types::{SessionEnd, SessionInput};
 
 /// Maximum number of report batches in flight. The second keeps the log busy while the first awaits its reply.
-const FLIGHTS_MAX: usize = 2;
+const IN_FLIGHT_MAX: usize = 2;
 /// Maximum size of one batch of reports, unless a single report is larger. Child jobs make reports large and slow to
 /// apply.
-const FLIGHT_BYTES_MAX: usize = 2 << 20;
+const BATCH_BYTES_MAX: usize = 2 << 20;
 
 /// The reports and credits of one proposal.
 #[derive(Clone, Debug)]
-pub(crate) struct Flight {
+pub(crate) struct ReportBatch {
     /// Identifies the batch within its session.
     pub number: u64,
     pub reports: Arc<Vec<AttemptReport>>,
@@ -29,24 +29,24 @@ pub(crate) struct Flight {
 pub(crate) struct Inbox {
     reports: Vec<AttemptReport>,
     credit_total: u64,
-    credit_flown: u64,
-    flights: BTreeMap<u64, Flight>,
-    next_flight: u64,
+    credit_proposed: u64,
+    in_flight: BTreeMap<u64, ReportBatch>,
+    next_batch_number: u64,
     quiet: Option<Progress>,
     close: Option<(SessionEnd, Progress)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
-    Asked,
-    UnderWay,
+    Requested,
+    InFlight,
     Done,
 }
 
 /// The next proposal to make.
 #[derive(Clone, Debug)]
 pub(crate) enum NextProposal {
-    Report(Flight),
+    Report(ReportBatch),
     Quiet,
     Close(SessionEnd),
 }
@@ -69,19 +69,19 @@ impl Inbox {
     }
 
     /// Queues reports for attempts that were never delivered to the worker, and returns their slots as credits.
-    pub(crate) fn refuse(&mut self, reports: Vec<AttemptReport>, slots: u64) {
+    pub(crate) fn queue_undelivered(&mut self, reports: Vec<AttemptReport>, slots: u64) {
         self.reports.extend(reports);
         self.credit_total = self.credit_total.saturating_add(slots);
     }
 
     /// Requests that the session receive no more jobs. Its running jobs continue.
     pub(crate) fn quieten(&mut self) {
-        self.quiet.get_or_insert(Progress::Asked);
+        self.quiet.get_or_insert(Progress::Requested);
     }
 
     /// Requests that the session be closed. The first request determines the reason.
     pub(crate) fn close(&mut self, end: SessionEnd) {
-        self.close.get_or_insert((end, Progress::Asked));
+        self.close.get_or_insert((end, Progress::Requested));
     }
 
     pub(crate) fn is_closing(&self) -> bool {
@@ -95,26 +95,26 @@ impl Inbox {
 
     /// Returns the next proposal to make now, if any, and marks it as in flight.
     pub(crate) fn next(&mut self, batch_max: usize) -> Option<NextProposal> {
-        if let Some(flight) = self.next_flight(batch_max) {
-            return Some(NextProposal::Report(flight));
+        if let Some(batch) = self.next_batch(batch_max) {
+            return Some(NextProposal::Report(batch));
         }
-        if self.quiet == Some(Progress::Asked) {
-            self.quiet = Some(Progress::UnderWay);
+        if self.quiet == Some(Progress::Requested) {
+            self.quiet = Some(Progress::InFlight);
             return Some(NextProposal::Quiet);
         }
         let (end, progress) = self.close?;
         // Commit the worker's remaining reports before its leases are revoked.
-        if progress != Progress::Asked || !self.flights.is_empty() || !self.reports.is_empty() {
+        if progress != Progress::Requested || !self.in_flight.is_empty() || !self.reports.is_empty() {
             return None;
         }
-        self.close = Some((end, Progress::UnderWay));
+        self.close = Some((end, Progress::InFlight));
         Some(NextProposal::Close(end))
     }
 
-    fn next_flight(&mut self, batch_max: usize) -> Option<Flight> {
+    fn next_batch(&mut self, batch_max: usize) -> Option<ReportBatch> {
         // Credits of a closing session would only attract jobs that no worker runs.
-        let new_credit = self.credit_total > self.credit_flown && self.close.is_none();
-        if self.flights.len() >= FLIGHTS_MAX || (self.reports.is_empty() && !new_credit) {
+        let new_credit = self.credit_total > self.credit_proposed && self.close.is_none();
+        if self.in_flight.len() >= IN_FLIGHT_MAX || (self.reports.is_empty() && !new_credit) {
             return None;
         }
         let mut bytes = 0;
@@ -125,26 +125,26 @@ impl Inbox {
             .enumerate()
             .take_while(|(at, report)| {
                 bytes += report.outcome.encoded_bytes();
-                *at == 0 || bytes <= FLIGHT_BYTES_MAX
+                *at == 0 || bytes <= BATCH_BYTES_MAX
             });
         let rest = self.reports.split_off(fitting.count());
         let reports = std::mem::replace(&mut self.reports, rest);
         if new_credit {
-            self.credit_flown = self.credit_total;
+            self.credit_proposed = self.credit_total;
         }
-        let flight = Flight {
-            number: self.next_flight,
+        let batch = ReportBatch {
+            number: self.next_batch_number,
             reports: Arc::new(reports),
-            credit_total: self.credit_flown,
+            credit_total: self.credit_proposed,
         };
-        self.next_flight += 1;
-        self.flights.insert(flight.number, flight.clone());
-        Some(flight)
+        self.next_batch_number += 1;
+        self.in_flight.insert(batch.number, batch.clone());
+        Some(batch)
     }
 
     /// Removes a batch that has received its reply. Returns `None` if the batch was already removed.
-    pub(crate) fn landed(&mut self, number: u64) -> Option<Flight> {
-        self.flights.remove(&number)
+    pub(crate) fn complete_batch(&mut self, number: u64) -> Option<ReportBatch> {
+        self.in_flight.remove(&number)
     }
 
     pub(crate) fn quieted(&mut self) {
@@ -155,24 +155,24 @@ impl Inbox {
     /// identified by their lease and credits are cumulative.
     pub(crate) fn recover(&mut self) {
         let mut reports = Vec::new();
-        for flight in std::mem::take(&mut self.flights).into_values() {
-            reports.extend(flight.reports.iter().cloned());
+        for batch in std::mem::take(&mut self.in_flight).into_values() {
+            reports.extend(batch.reports.iter().cloned());
         }
         reports.append(&mut self.reports);
         self.reports = reports;
-        self.credit_flown = 0;
-        if self.quiet == Some(Progress::UnderWay) {
-            self.quiet = Some(Progress::Asked);
+        self.credit_proposed = 0;
+        if self.quiet == Some(Progress::InFlight) {
+            self.quiet = Some(Progress::Requested);
         }
         if let Some((_, progress)) = &mut self.close {
-            *progress = Progress::Asked;
+            *progress = Progress::Requested;
         }
     }
 
     /// Returns the leases whose report is queued or in flight.
     pub(crate) fn reported(&self) -> impl Iterator<Item = muster_core::LeaseId> {
-        let flying = self.flights.values().flat_map(|flight| flight.reports.iter());
-        flying.chain(&self.reports).map(|report| report.lease)
+        let in_flight = self.in_flight.values().flat_map(|batch| batch.reports.iter());
+        in_flight.chain(&self.reports).map(|report| report.lease)
     }
 }
 
@@ -198,9 +198,9 @@ mod tests {
         }
     }
 
-    fn flight(inbox: &mut Inbox) -> Flight {
+    fn expect_batch(inbox: &mut Inbox) -> ReportBatch {
         match inbox.next(100) {
-            Some(NextProposal::Report(flight)) => flight,
+            Some(NextProposal::Report(batch)) => batch,
             other => panic!("expected a flight, not {other:?}"),
         }
     }
@@ -209,17 +209,17 @@ mod tests {
     fn frames_merge_while_two_batches_are_in_flight() {
         let mut inbox = Inbox::default();
         inbox.take(frame(0..2, 5));
-        let first = flight(&mut inbox);
+        let first = expect_batch(&mut inbox);
         assert_eq!((first.reports.len(), first.credit_total), (2, 5));
         inbox.take(frame(2..3, 1));
-        let second = flight(&mut inbox);
+        let second = expect_batch(&mut inbox);
         assert_eq!((second.reports.len(), second.credit_total), (1, 6));
         inbox.take(frame(3..5, 2));
         inbox.take(frame(5..9, 4));
         assert!(inbox.next(100).is_none());
-        assert!(inbox.landed(first.number).is_some());
-        assert!(inbox.landed(first.number).is_none());
-        let third = flight(&mut inbox);
+        assert!(inbox.complete_batch(first.number).is_some());
+        assert!(inbox.complete_batch(first.number).is_none());
+        let third = expect_batch(&mut inbox);
         assert_eq!((third.reports.len(), third.credit_total), (6, 12));
     }
 
@@ -228,9 +228,9 @@ mod tests {
         let mut inbox = Inbox::default();
         inbox.take(frame(0..5, 0));
         let mut sizes = Vec::new();
-        while let Some(NextProposal::Report(flight)) = inbox.next(2) {
-            sizes.push(flight.reports.iter().map(|r| r.lease.index).collect::<Vec<_>>());
-            inbox.landed(flight.number);
+        while let Some(NextProposal::Report(batch)) = inbox.next(2) {
+            sizes.push(batch.reports.iter().map(|r| r.lease.index).collect::<Vec<_>>());
+            inbox.complete_batch(batch.number);
         }
         assert_eq!(sizes, [vec![0, 1], vec![2, 3], vec![4]]);
     }
@@ -243,10 +243,10 @@ mod tests {
             ..frame(0..1, 3)
         });
         assert!(!inbox.take(frame(1..2, 0)));
-        let last = flight(&mut inbox);
+        let last = expect_batch(&mut inbox);
         assert_eq!(last.credit_total, 0, "a session that closes asks for no jobs");
         assert!(inbox.next(100).is_none());
-        inbox.landed(last.number);
+        inbox.complete_batch(last.number);
         assert!(matches!(inbox.next(100), Some(NextProposal::Close(SessionEnd::Bye))));
         assert!(inbox.next(100).is_none());
     }
@@ -258,16 +258,16 @@ mod tests {
             quiet: true,
             ..frame(0..2, 4)
         });
-        let _lost = flight(&mut inbox);
+        let _lost = expect_batch(&mut inbox);
         assert!(matches!(inbox.next(100), Some(NextProposal::Quiet)));
         inbox.take(frame(2..3, 1));
         inbox.recover();
         assert_eq!(inbox.reported().count(), 3);
-        let again = flight(&mut inbox);
+        let again = expect_batch(&mut inbox);
         assert_eq!((again.reports.len(), again.credit_total), (3, 5));
         assert!(matches!(inbox.next(100), Some(NextProposal::Quiet)));
         inbox.quieted();
-        inbox.landed(again.number);
+        inbox.complete_batch(again.number);
         inbox.take(SessionInput {
             bye: true,
             ..SessionInput::default()

@@ -16,9 +16,9 @@ const JOBS_MAX: usize = 1_000;
 /// Maximum total size of the jobs in one output. A larger job is sent alone.
 const JOB_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of acknowledgements, and separately of stops, in one output.
-const NOTES_MAX: usize = 10_000;
+const NOTICES_MAX: usize = 10_000;
 /// An upper bound on the encoded size of an acknowledgement or a stop.
-const NOTE_BYTES: usize = 64;
+const NOTICE_BYTES: usize = 64;
 /// An upper bound on the framing overhead of a message.
 const FRAMING: usize = 64;
 
@@ -53,9 +53,9 @@ pub(crate) struct Outbox {
     /// leases.
     unsent: HashSet<LeaseId>,
     /// Jobs whose payloads have yet to be downloaded.
-    away: VecDeque<Assignment>,
+    to_download: VecDeque<Assignment>,
     /// The leases of those jobs, and of the job whose payload is being downloaded.
-    coming: HashSet<LeaseId>,
+    awaiting_payload: HashSet<LeaseId>,
     /// The lease of the job whose payload is being downloaded or is waiting to be sent. There is only one at a time, so
     /// that a slow worker cannot fill the node's memory.
     fetched: Option<LeaseId>,
@@ -80,8 +80,8 @@ impl Outbox {
             stops: VecDeque::new(),
             held: HashMap::new(),
             unsent: HashSet::new(),
-            away: VecDeque::new(),
-            coming: HashSet::new(),
+            to_download: VecDeque::new(),
+            awaiting_payload: HashSet::new(),
             fetched: None,
             in_order: false,
             leave: false,
@@ -120,7 +120,7 @@ impl Outbox {
     }
 
     /// Queues a stop for a lost lease, even if this outbox does not know the lease.
-    pub(crate) fn tell_lost(&mut self, job: JobId, lease: LeaseId) {
+    pub(crate) fn notify_lease_lost(&mut self, job: JobId, lease: LeaseId) {
         self.held.remove(&lease);
         let reason = StopReason::LeaseLost;
         let stop = Stop { job, lease, reason };
@@ -152,7 +152,7 @@ impl Outbox {
             ..SessionOutput::default()
         };
         let mut bytes = 0;
-        while output.jobs.len() < JOBS_MAX && (!self.in_order || self.coming.is_empty()) {
+        while output.jobs.len() < JOBS_MAX && (!self.in_order || self.awaiting_payload.is_empty()) {
             let Some(next) = self.jobs.pop_front() else { break };
             let size = message_bytes(&next);
             if size > self.bytes_max {
@@ -160,9 +160,9 @@ impl Outbox {
                 self.too_large.push(next);
                 continue;
             }
-            if next.spec.bytes_away() > 0 {
-                self.coming.insert(next.lease);
-                self.away.push_back(next);
+            if next.spec.bytes_to_fetch() > 0 {
+                self.awaiting_payload.insert(next.lease);
+                self.to_download.push_back(next);
                 continue;
             }
             if bytes > 0 && bytes + size > JOB_BYTES_MAX.min(self.bytes_max) {
@@ -174,17 +174,17 @@ impl Outbox {
             self.sent = self.sent.max(next.lease.index);
             output.jobs.push(next);
         }
-        let notes = (self.bytes_max - bytes) / NOTE_BYTES;
-        let acks = self.acks.len().min(NOTES_MAX).min(notes);
+        let notices = (self.bytes_max - bytes) / NOTICE_BYTES;
+        let acks = self.acks.len().min(NOTICES_MAX).min(notices);
         output.acks.extend(self.acks.drain(..acks));
         // A stop must not overtake its job.
         if self.jobs.is_empty() {
-            let stops = NOTES_MAX.min(notes - acks);
+            let stops = NOTICES_MAX.min(notices - acks);
             let mut later = VecDeque::new();
             while output.stops.len() < stops
                 && let Some(stop) = self.stops.pop_front()
             {
-                if self.coming.contains(&stop.lease) {
+                if self.awaiting_payload.contains(&stop.lease) {
                     later.push_back(stop);
                 } else {
                     output.stops.push(stop);
@@ -207,7 +207,7 @@ impl Outbox {
     /// [`Self::withdraw`].
     pub(crate) fn next_to_fetch(&mut self) -> Option<Assignment> {
         while self.fetched.is_none() && !self.closed {
-            let job = self.away.pop_front()?;
+            let job = self.to_download.pop_front()?;
             if self.held.contains_key(&job.lease) {
                 self.fetched = Some(job.lease);
                 return Some(job);
@@ -219,7 +219,7 @@ impl Outbox {
 
     /// Clears the download state of a job that will not be delivered.
     fn forget(&mut self, lease: LeaseId) {
-        self.coming.remove(&lease);
+        self.awaiting_payload.remove(&lease);
         self.fetched.take_if(|fetched| *fetched == lease);
         self.stops.retain(|stop| stop.lease != lease);
     }
@@ -227,7 +227,7 @@ impl Outbox {
     /// Queues a job whose payload has been downloaded.
     pub(crate) fn arrive(&mut self, job: Assignment) {
         if self.held.contains_key(&job.lease) {
-            self.coming.remove(&job.lease);
+            self.awaiting_payload.remove(&job.lease);
             self.jobs.push_front(job);
         } else {
             self.forget(job.lease);
@@ -259,7 +259,7 @@ impl Outbox {
     }
 
     /// Notifies the worker, only once, that an operator has drained it.
-    pub(crate) fn tell_drained(&mut self) {
+    pub(crate) fn notify_drained(&mut self) {
         self.drained.get_or_insert(true);
     }
 
@@ -341,9 +341,9 @@ mod tests {
     fn drain_notice_is_sent_once() {
         let mut outbox = Outbox::new(usize::MAX);
         assert!(outbox.take().is_none());
-        outbox.tell_drained();
+        outbox.notify_drained();
         assert!(outbox.take().is_some_and(|output| output.drained));
-        outbox.tell_drained();
+        outbox.notify_drained();
         assert!(outbox.take().is_none());
     }
 
@@ -357,8 +357,8 @@ mod tests {
 
     #[test]
     fn outputs_respect_worker_message_limit() {
-        const TAKES: usize = 64 << 10;
-        let mut outbox = Outbox::new(TAKES);
+        const MESSAGE_MAX: usize = 64 << 10;
+        let mut outbox = Outbox::new(MESSAGE_MAX);
         let now = Instant::now();
         outbox.deliver(vec![assignment(1, 0)], Vec::new(), now);
         assert!(outbox.take().is_some());
@@ -367,7 +367,7 @@ mod tests {
             lease: LeaseId { index: 1, position: 0 },
             reply: muster_core::ReportReply::Repeated,
         };
-        let payloads = [TAKES - 1_000, TAKES, 100, 40_000, 40_000];
+        let payloads = [MESSAGE_MAX - 1_000, MESSAGE_MAX, 100, 40_000, 40_000];
         let jobs = payloads
             .into_iter()
             .zip(2..)
@@ -380,8 +380,8 @@ mod tests {
         assert_eq!(jobs, [2, 4, 5, 6]);
         for output in &outputs {
             let jobs: usize = output.jobs.iter().map(message_bytes).sum();
-            let bytes = jobs + NOTE_BYTES * (output.acks.len() + output.stops.len());
-            assert!(bytes <= TAKES, "{bytes} bytes");
+            let bytes = jobs + NOTICE_BYTES * (output.acks.len() + output.stops.len());
+            assert!(bytes <= MESSAGE_MAX, "{bytes} bytes");
         }
         let acks: usize = outputs.iter().map(|output| output.acks.len()).sum();
         let stops: Vec<_> = outputs.iter().flat_map(|output| &output.stops).collect();

@@ -56,7 +56,7 @@ pub(crate) async fn with_payload(
     if message_bytes(&job) > bytes_max {
         return Err(too_large(&job, bytes_max));
     }
-    if job.spec.bytes_away() == 0 {
+    if job.spec.bytes_to_fetch() == 0 {
         return Ok(job);
     }
     match load(source, &job).await {
@@ -64,7 +64,7 @@ pub(crate) async fn with_payload(
             let spec = Arc::new(job.spec.with_payload_at(data));
             Ok(Assignment { spec, ..job })
         }
-        Err(fault) => Err(not_here(&job, fault)),
+        Err(fault) => Err(payload_fault_report(&job, fault)),
     }
 }
 
@@ -79,7 +79,7 @@ pub(super) async fn load(source: Option<&PayloadSource>, job: &Assignment) -> Re
 }
 
 /// Returns the report that ends an attempt whose payload could not be loaded.
-pub(super) fn not_here(job: &Assignment, fault: PayloadFault) -> AttemptReport {
+pub(super) fn payload_fault_report(job: &Assignment, fault: PayloadFault) -> AttemptReport {
     let error = |message: String| JobError {
         class: "PayloadNotHere".into(),
         message: message.into(),

@@ -77,9 +77,9 @@ pub(crate) async fn reconcile(context: &Context) {
     }
     for (id, link) in links {
         let jobs = leased.remove(&id).unwrap_or_default();
-        let in_force: HashSet<_> = jobs.iter().map(|job| job.lease).collect();
+        let active: HashSet<_> = jobs.iter().map(|job| job.lease).collect();
         let mut gone = held.remove(&id).unwrap_or_default();
-        gone.retain(|(lease, _)| !in_force.contains(lease));
+        gone.retain(|(lease, _)| !active.contains(lease));
         let stops = jobs
             .iter()
             .filter(|job| cancelled.contains(&job.lease))

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::actor::SessionMsg;
 use super::inbox::{Inbox, NextProposal};
 use super::outbox::{Delivery, Held, Outbox};
-use super::payloads::{PayloadSource, load, not_here};
+use super::payloads::{PayloadSource, load, payload_fault_report};
 use super::size::too_large;
 use super::types::{ReportAck, SessionEnd, SessionInput, SessionOutput, Stop, StopReason};
 use crate::mailbox::Mailbox;
@@ -45,17 +45,17 @@ pub(crate) struct SharedSession {
     outbox: Mutex<Outbox>,
     ready: Notify,
     /// Each report holds one permit from `send` until the stream takes its acknowledgement.
-    room: Semaphore,
-    room_max: usize,
+    report_permits: Semaphore,
+    reports_max: usize,
     /// The number of frames that are waiting for permits. While there are any, the node is slow and the worker does not
     /// count as silent.
     waiting: AtomicUsize,
     poked: AtomicBool,
-    born: Instant,
-    /// When the worker was last seen, in milliseconds since `born`. The next field uses the same unit for the last
+    created_at: Instant,
+    /// When the worker was last seen, in milliseconds since `created_at`. The next field uses the same unit for the last
     /// renewal.
-    heard: AtomicU64,
-    vouched: AtomicU64,
+    last_seen: AtomicU64,
+    last_renewed: AtomicU64,
     /// True once the session has been committed to the log.
     open: AtomicBool,
     /// The deadline for the worker to move to another node.
@@ -76,13 +76,13 @@ impl SharedSession {
             inbox: Mutex::default(),
             outbox: Mutex::new(Outbox::new(message_bytes_max)),
             ready: Notify::new(),
-            room: Semaphore::new(reports_max),
-            room_max: reports_max,
+            report_permits: Semaphore::new(reports_max),
+            reports_max: reports_max,
             waiting: AtomicUsize::new(0),
             poked: AtomicBool::new(false),
-            born: Instant::now(),
-            heard: AtomicU64::new(0),
-            vouched: AtomicU64::new(0),
+            created_at: Instant::now(),
+            last_seen: AtomicU64::new(0),
+            last_renewed: AtomicU64::new(0),
             open: AtomicBool::new(false),
             leave_by: Mutex::new(None),
             departure: OnceLock::new(),
@@ -103,8 +103,8 @@ impl SharedSession {
     pub(crate) async fn send(&self, mut input: SessionInput) -> bool {
         self.touch();
         self.find_jobs(&mut input.reports);
-        while input.reports.len() > self.room_max {
-            let rest = input.reports.split_off(self.room_max);
+        while input.reports.len() > self.reports_max {
+            let rest = input.reports.split_off(self.reports_max);
             let reports = std::mem::replace(&mut input.reports, rest);
             let part = SessionInput {
                 reports,
@@ -118,22 +118,22 @@ impl SharedSession {
     }
 
     async fn send_part(&self, input: SessionInput) -> bool {
-        let room = {
+        let acquired = {
             let _waiting = Waiting::new(&self.waiting);
-            self.room.acquire_many(input.reports.len() as u32).await
+            self.report_permits.acquire_many(input.reports.len() as u32).await
         };
         self.touch();
-        let Ok(permits) = room else {
+        let Ok(permits) = acquired else {
             return false;
         };
-        let says_something = !input.reports.is_empty() || input.credits > 0 || input.quiet || input.bye;
+        let has_work = !input.reports.is_empty() || input.credits > 0 || input.quiet || input.bye;
         failpoint!("session.input.received");
         if !self.inbox.lock().take(input) {
             return false;
         }
         // The permits are returned when the acknowledgements are taken.
         permits.forget();
-        if says_something {
+        if has_work {
             self.poke();
         }
         true
@@ -143,20 +143,20 @@ impl SharedSession {
     pub(crate) async fn next(self: &Arc<Self>) -> Option<SessionOutput> {
         loop {
             let ready = self.ready.notified();
-            let (output, too_large, away, closed) = {
+            let (output, too_large, to_download, closed) = {
                 let mut outbox = self.outbox.lock();
                 let (output, too_large) = (outbox.take(), outbox.take_too_large());
                 (output, too_large, outbox.next_to_fetch(), outbox.is_closed())
             };
-            if let Some(job) = away {
+            if let Some(job) = to_download {
                 tokio::spawn(Arc::clone(self).fetch(job));
             }
             if !too_large.is_empty() {
-                self.refuse(&too_large);
+                self.fail_oversized(&too_large);
             }
             if let Some(output) = output {
                 failpoint!("session.output.before_send");
-                self.room.add_permits(output.acks.len());
+                self.report_permits.add_permits(output.acks.len());
                 return Some(output);
             }
             if closed {
@@ -175,7 +175,10 @@ impl SharedSession {
             }
             Err(fault) => {
                 if self.outbox.lock().withdraw(job.lease) {
-                    self.end_unsent(vec![not_here(&job, fault)], u64::from(job.spec.options.slots));
+                    self.end_unsent(
+                        vec![payload_fault_report(&job, fault)],
+                        u64::from(job.spec.options.slots),
+                    );
                 }
             }
         }
@@ -193,14 +196,14 @@ impl SharedSession {
 
     /// Fails the attempts of jobs that are too large for the worker. Their slots are credited back, because the worker
     /// does not know that they were used.
-    fn refuse(&self, jobs: &[Assignment]) {
+    fn fail_oversized(&self, jobs: &[Assignment]) {
         let reports = jobs.iter().map(|job| too_large(job, self.message_bytes_max));
         let slots = jobs.iter().map(|job| u64::from(job.spec.options.slots)).sum();
         self.end_unsent(reports.collect(), slots);
     }
 
     fn end_unsent(&self, reports: Vec<AttemptReport>, slots: u64) {
-        self.inbox.lock().refuse(reports, slots);
+        self.inbox.lock().queue_undelivered(reports, slots);
         self.poke();
     }
 
@@ -263,7 +266,7 @@ impl SharedSession {
             let mut outbox = self.outbox.lock();
             outbox.deliver(delivery.jobs, delivery.stops, now);
             if delivery.drained {
-                outbox.tell_drained();
+                outbox.notify_drained();
             }
         }
         self.ready.notify_one();
@@ -292,9 +295,9 @@ impl SharedSession {
     }
 
     /// Completes a batch of reports and queues the acknowledgements for the worker.
-    pub(crate) fn landed(&self, number: u64, replies: &[muster_core::ReportReply]) {
+    pub(crate) fn complete_batch(&self, number: u64, replies: &[muster_core::ReportReply]) {
         failpoint!("report.answer.before");
-        let Some(flight) = self.inbox.lock().landed(number) else {
+        let Some(batch) = self.inbox.lock().complete_batch(number) else {
             return;
         };
         // The core replies to every report. If a reply is missing anyway, the worker must not wait forever.
@@ -302,7 +305,7 @@ impl SharedSession {
             .iter()
             .copied()
             .chain(std::iter::repeat(muster_core::ReportReply::LeaseLost));
-        let acks: Vec<_> = flight
+        let acks: Vec<_> = batch
             .reports
             .iter()
             .zip(replies)
@@ -338,7 +341,7 @@ impl SharedSession {
         });
         self.inbox.lock().close(end);
         self.outbox.lock().close();
-        self.room.close();
+        self.report_permits.close();
         self.ready.notify_one();
     }
 
@@ -352,8 +355,8 @@ impl SharedSession {
 
     pub(crate) fn opened(&self) {
         self.touch();
-        self.vouched
-            .store(self.heard.load(Ordering::Acquire), Ordering::Release);
+        self.last_renewed
+            .store(self.last_seen.load(Ordering::Acquire), Ordering::Release);
         self.open.store(true, Ordering::Release);
     }
 
@@ -382,7 +385,7 @@ impl SharedSession {
     /// Stops an attempt that sent a note under a lost lease. The worker may have received that lease through another
     /// session.
     pub(crate) fn lease_lost(&self, job: JobId, lease: LeaseId) {
-        self.outbox.lock().tell_lost(job, lease);
+        self.outbox.lock().notify_lease_lost(job, lease);
         self.ready.notify_one();
     }
 
@@ -405,11 +408,11 @@ impl SharedSession {
     // ---- heartbeats and renewal ----
 
     fn touch(&self) {
-        self.heard.store(self.age(Instant::now()), Ordering::Release);
+        self.last_seen.store(self.age(Instant::now()), Ordering::Release);
     }
 
     fn age(&self, now: Instant) -> u64 {
-        now.saturating_duration_since(self.born).as_millis() as u64
+        now.saturating_duration_since(self.created_at).as_millis() as u64
     }
 
     /// Returns the time at which the worker will have been silent for its TTL.
@@ -417,16 +420,16 @@ impl SharedSession {
         if self.waiting.load(Ordering::Acquire) > 0 {
             self.touch();
         }
-        self.born + Duration::from_millis(self.heard.load(Ordering::Acquire)) + self.ttl
+        self.created_at + Duration::from_millis(self.last_seen.load(Ordering::Acquire)) + self.ttl
     }
 
     /// Returns when the session should next be renewed with the leader.
-    pub(crate) fn vouch_at(&self) -> Instant {
-        self.born + Duration::from_millis(self.vouched.load(Ordering::Acquire)) + self.ttl / 3
+    pub(crate) fn renew_at(&self) -> Instant {
+        self.created_at + Duration::from_millis(self.last_renewed.load(Ordering::Acquire)) + self.ttl / 3
     }
 
     pub(crate) fn vouched(&self, now: Instant) {
-        self.vouched.store(self.age(now), Ordering::Release);
+        self.last_renewed.store(self.age(now), Ordering::Release);
     }
 }
 

@@ -23,7 +23,7 @@ pub fn message_bytes(job: &Assignment) -> usize {
         .iter()
         .map(|step| FRAMING + step.name.len() + step.result.len());
     let parents: usize = job.parents.iter().map(parent_bytes).sum();
-    let data = spec.payload.data.len() + job.checkpoint.len() + spec.bytes_away() as usize;
+    let data = spec.payload.data.len() + job.checkpoint.len() + spec.bytes_to_fetch() as usize;
     let batch = spec.batch().map_or(0, |_| FRAMING + 36);
     let event = spec.wait().and_then(event_bytes).unwrap_or_default();
     FIXED + batch + event + names + pairs + keys + ordering + data + steps.sum::<usize>() + parents

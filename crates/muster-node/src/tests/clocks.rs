@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tokio::time::Instant;
 
 use crate::clock::wall_clock;
-use crate::testing::{PATIENCE, eventually, open, options, output, spec};
+use crate::testing::{TEST_TIMEOUT, eventually, open, options, output, spec};
 use crate::{HandlerRegistry, Node, NodeHub, NodeOptions};
 
 const HOUR: u64 = 3_600_000;
@@ -52,7 +52,7 @@ impl Member {
 
     async fn enqueue(&self, spec: JobSpec) {
         let command = Command::Enqueue(Box::new(spec));
-        let reply = self.raft.propose(command, Instant::now() + PATIENCE).await.unwrap();
+        let reply = self.raft.propose(command, Instant::now() + TEST_TIMEOUT).await.unwrap();
         assert!(matches!(reply, Reply::Enqueued(_)), "{reply:?}");
     }
 }
@@ -88,7 +88,7 @@ async fn leader_clock_jump_does_not_start_expire_or_rerun_jobs() {
     wrong.ahead.store(YEAR, Ordering::Relaxed);
     // Keep the leader stamping entries until another node takes over.
     let mut id = 10;
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TEST_TIMEOUT;
     while wrong.leads() {
         assert!(Instant::now() < until, "the lead was not handed over");
         other.enqueue(spec(id, "nobody")).await;
@@ -97,7 +97,7 @@ async fn leader_clock_jump_does_not_start_expire_or_rerun_jobs() {
     wrong.ahead.store(0, Ordering::Relaxed);
     other.enqueue(spec(id, "nobody")).await;
 
-    other.raft.linearize(Instant::now() + PATIENCE).await.unwrap();
+    other.raft.linearize(Instant::now() + TEST_TIMEOUT).await.unwrap();
     let ahead = other.raft.read(|core| core.meta().now).saturating_sub(wall_clock());
     assert!(ahead < 1_000, "time is {ahead} ms ahead");
     let job = |id| other.raft.read(|core| core.job(spec(id, "").id)).unwrap();

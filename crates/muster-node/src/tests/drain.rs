@@ -22,29 +22,29 @@ fn hello() -> SessionHello {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn worker_is_asked_to_leave_and_its_job_continues() {
-    let (node, stand) = start_with(options(), HandlerRegistry::default()).await;
+    let (node, fake) = start_with(options(), HandlerRegistry::default()).await;
     let mut session = open(&node, 10_000, 2).await;
-    let job = stand.enqueue(spec(1, "work"));
+    let job = fake.enqueue(spec(1, "work"));
     let held = output(&mut session).await.jobs;
     assert_eq!(held.len(), 1);
-    stand.drain(true);
+    fake.drain(true);
     assert!(output(&mut session).await.leave);
-    let refused = node.open_session(hello()).await;
-    assert!(matches!(refused, Err(Error::Drained)), "{refused:?}");
+    let rejected = node.open_session(hello()).await;
+    assert!(matches!(rejected, Err(Error::Drained)), "{rejected:?}");
     // No new job is delivered, although a slot is free.
     eventually("the session is quiet", || {
-        stand.with(|core| core.sessions().iter().all(|view| view.row.quiet))
+        fake.with(|core| core.sessions().iter().all(|view| view.row.quiet))
     })
     .await;
-    let other = stand.enqueue(spec(2, "work"));
+    let other = fake.enqueue(spec(2, "work"));
     succeed(&session, &held[0], 0).await;
     assert_eq!(
         output(&mut session).await.acks[0].reply,
         ReportReply::Accepted(JobState::Succeeded)
     );
-    assert!(stand.job(job).is_none(), "it ended");
-    assert_eq!(stand.job(other).map(|row| row.state), Some(JobState::Available));
-    stand.drain(false);
+    assert!(fake.job(job).is_none(), "it ended");
+    assert_eq!(fake.job(other).map(|row| row.state), Some(JobState::Available));
+    fake.drain(false);
     let mut session = open(&node, 10_000, 1).await;
     assert_eq!(output(&mut session).await.jobs[0].spec.id, other);
     node.shutdown().await;
@@ -56,14 +56,14 @@ async fn worker_that_stays_is_closed_without_counting_attempt() {
         session_drain: Duration::from_millis(200),
         ..options()
     };
-    let (node, stand) = start_with(options, HandlerRegistry::default()).await;
+    let (node, fake) = start_with(options, HandlerRegistry::default()).await;
     let mut session = open(&node, 10_000, 1).await;
-    let job = stand.enqueue(spec(1, "work"));
+    let job = fake.enqueue(spec(1, "work"));
     assert_eq!(output(&mut session).await.jobs.len(), 1);
-    stand.drain(true);
+    fake.drain(true);
     while session.next().await.is_some() {}
     assert_eq!(session.end(), Some(SessionEnd::Drained));
-    let row = stand.job(job).unwrap();
+    let row = fake.job(job).unwrap();
     assert_eq!((row.state, row.attempts, row.crashes), (JobState::Available, 0, 0));
     node.shutdown().await;
 }
@@ -73,13 +73,13 @@ async fn local_worker_pauses_while_node_is_drained() {
     let worker = EmbeddedWorker::new("embedded")
         .concurrency(1)
         .handle("work", |_| async { Ok(Bytes::new()) });
-    let (node, stand) = start_with(options(), HandlerRegistry::default().with(worker)).await;
-    run(&node, &stand, spec(1, "work")).await;
-    stand.drain(true);
-    eventually("its session ends", || stand.sessions().is_empty()).await;
-    let job = stand.enqueue(spec(2, "work"));
-    assert_eq!(stand.job(job).map(|row| row.state), Some(JobState::Available));
-    stand.drain(false);
-    eventually("the job is done", || stand.job(job).is_none()).await;
+    let (node, fake) = start_with(options(), HandlerRegistry::default().with(worker)).await;
+    run(&node, &fake, spec(1, "work")).await;
+    fake.drain(true);
+    eventually("its session ends", || fake.sessions().is_empty()).await;
+    let job = fake.enqueue(spec(2, "work"));
+    assert_eq!(fake.job(job).map(|row| row.state), Some(JobState::Available));
+    fake.drain(false);
+    eventually("the job is done", || fake.job(job).is_none()).await;
     node.shutdown().await;
 }

@@ -39,14 +39,14 @@ impl Request {
 }
 
 impl Server {
-    async fn start(answer: impl Fn(usize, std::net::SocketAddr) -> Option<String> + Send + Sync + 'static) -> Self {
+    async fn start(respond: impl Fn(usize, std::net::SocketAddr) -> Option<String> + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let requests = Arc::new(Mutex::new(Vec::new()));
-        let (kept, answer) = (Arc::clone(&requests), Arc::new(answer));
+        let (recorded, respond) = (Arc::clone(&requests), Arc::new(respond));
         let task = crate::task::OwnedTask::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(serve(stream, Arc::clone(&kept), Arc::clone(&answer), address));
+                tokio::spawn(serve(stream, Arc::clone(&recorded), Arc::clone(&respond), address));
             }
         });
         Self {
@@ -59,24 +59,24 @@ impl Server {
 
 async fn serve(
     mut stream: TcpStream,
-    kept: Arc<Mutex<Vec<Request>>>,
-    answer: Arc<impl Fn(usize, std::net::SocketAddr) -> Option<String>>,
+    recorded: Arc<Mutex<Vec<Request>>>,
+    respond: Arc<impl Fn(usize, std::net::SocketAddr) -> Option<String>>,
     address: std::net::SocketAddr,
 ) {
     let Some(request) = receive(&mut stream).await else {
         return;
     };
     let number = {
-        let mut kept = kept.lock();
-        kept.push(request);
-        kept.len()
+        let mut recorded = recorded.lock();
+        recorded.push(request);
+        recorded.len()
     };
-    match answer(number, address) {
-        Some(answer) => {
-            let _ = stream.write_all(answer.as_bytes()).await;
-            if answer.contains(HANG_UP) {
+    match respond(number, address) {
+        Some(response) => {
+            let _ = stream.write_all(response.as_bytes()).await;
+            if response.contains(HANG_UP) {
                 let next = receive(&mut stream).await;
-                kept.lock().extend(next);
+                recorded.lock().extend(next);
             }
         }
         // Never respond.
@@ -109,7 +109,7 @@ pub(super) async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> Option<Req
     Some(request)
 }
 
-pub(super) fn answer(status: &str, headers: &str, body: &str) -> String {
+pub(super) fn response(status: &str, headers: &str, body: &str) -> String {
     let length = body.len();
     format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\nconnection: close\r\n{headers}\r\n{body}")
 }
@@ -141,10 +141,10 @@ async fn start(worker: HttpWorkerOptions) -> (Node, Arc<FakeConsensus>) {
 
 /// Runs one job to completion on the given worker.
 pub(super) async fn call(worker: HttpWorkerOptions, max_attempts: u32) -> Arc<JobRow> {
-    let (node, stand) = start(worker).await;
+    let (node, fake) = start(worker).await;
     let mut job = spec(1, "call");
     job.options.max_attempts = max_attempts;
-    let row = run(&node, &stand, job).await;
+    let row = run(&node, &fake, job).await;
     node.shutdown().await;
     row
 }
@@ -159,8 +159,8 @@ pub(super) fn error_message(row: &JobRow) -> &str {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn request_is_signed_and_response_is_the_result() {
-    let server = Server::start(|_, _| Some(answer("200 OK", "", "fine"))).await;
-    let (node, stand) = start(worker(format!("http://{}/jobs", server.address))).await;
+    let server = Server::start(|_, _| Some(response("200 OK", "", "fine"))).await;
+    let (node, fake) = start(worker(format!("http://{}/jobs", server.address))).await;
     let mut job = spec(1, "call");
     job.payload.data = Bytes::from_static(b"{\"a\":1}");
     job.payload.content_type = "application/json".into();
@@ -170,7 +170,7 @@ async fn request_is_signed_and_response_is_the_result() {
         ("order id".into(), "17".into()),
     ];
     let id = job.id;
-    let row = run(&node, &stand, job).await;
+    let row = run(&node, &fake, job).await;
     assert_eq!((row.state, &*row.result), (JobState::Succeeded, &b"fine"[..]));
     let request = server.requests.lock()[0].clone();
     assert!(request.head.starts_with("POST /jobs HTTP/1.1\r\n"), "{}", request.head);
@@ -220,9 +220,9 @@ async fn request_is_signed_and_response_is_the_result() {
 async fn server_errors_are_retried() {
     let server = Server::start(|number, _| {
         Some(match number {
-            1 => answer("500 Internal Server Error", "", "oops"),
-            2 => answer("503 Service Unavailable", "retry-after: 0\r\n", ""),
-            _ => answer("200 OK", "", ""),
+            1 => response("500 Internal Server Error", "", "oops"),
+            2 => response("503 Service Unavailable", "retry-after: 0\r\n", ""),
+            _ => response("200 OK", "", ""),
         })
     })
     .await;
@@ -232,7 +232,7 @@ async fn server_errors_are_retried() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejected_request_is_not_retried() {
-    let server = Server::start(|_, _| Some(answer("422 Unprocessable Entity", "", "no such thing"))).await;
+    let server = Server::start(|_, _| Some(response("422 Unprocessable Entity", "", "no such thing"))).await;
     let row = call(worker(format!("http://{}/", server.address)), 5).await;
     assert_eq!(
         (row.state, row.attempts, error_class(&row)),
@@ -245,8 +245,8 @@ async fn rejected_request_is_not_retried() {
 async fn throttling_snoozes_without_counting_attempt() {
     let server = Server::start(|number, _| {
         Some(match number {
-            1 => answer("429 Too Many Requests", "retry-after: 1\r\n", ""),
-            _ => answer("200 OK", "", ""),
+            1 => response("429 Too Many Requests", "retry-after: 1\r\n", ""),
+            _ => response("200 OK", "", ""),
         })
     })
     .await;
@@ -258,7 +258,7 @@ async fn throttling_snoozes_without_counting_attempt() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn throttling_without_future_retry_after_counts_as_attempt() {
-    let server = Server::start(|_, _| Some(answer("429 Too Many Requests", "retry-after: 0\r\n", "busy"))).await;
+    let server = Server::start(|_, _| Some(response("429 Too Many Requests", "retry-after: 0\r\n", "busy"))).await;
     let row = call(worker(format!("http://{}/", server.address)), 1).await;
     assert_eq!((row.state, row.attempts), (JobState::Dead, 1));
     assert_eq!(error_message(&row), "endpoint returned 429 Too Many Requests: busy");
@@ -267,9 +267,9 @@ async fn throttling_without_future_retry_after_counts_as_attempt() {
 #[tokio::test(flavor = "multi_thread")]
 async fn closed_idle_connection_costs_no_attempt() {
     let server = Server::start(|_, _| Some(format!("HTTP/1.1 204 No Content\r\n{HANG_UP}\r\n\r\n"))).await;
-    let (node, stand) = start(worker(format!("http://{}/", server.address))).await;
+    let (node, fake) = start(worker(format!("http://{}/", server.address))).await;
     for id in 1..=5 {
-        let row = run(&node, &stand, spec(id, "call")).await;
+        let row = run(&node, &fake, spec(id, "call")).await;
         assert_eq!((row.state, row.attempts), (JobState::Succeeded, 1), "{:?}", row.error);
     }
     node.shutdown().await;
@@ -291,12 +291,12 @@ async fn hang_up_on_new_connection_fails_attempt() {
 async fn redirects_are_rejected_unless_allowed() {
     let redirect = |number: usize, address| {
         Some(match number {
-            1 => answer(
+            1 => response(
                 "307 Temporary Redirect",
                 &format!("location: http://{address}/other\r\n"),
                 "",
             ),
-            _ => answer("200 OK", "", "moved"),
+            _ => response("200 OK", "", "moved"),
         })
     };
     let server = Server::start(redirect).await;
@@ -318,7 +318,7 @@ async fn redirects_are_rejected_unless_allowed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn private_addresses_are_rejected_as_literals_and_names() {
-    let server = Server::start(|_, _| Some(answer("200 OK", "", ""))).await;
+    let server = Server::start(|_, _| Some(response("200 OK", "", ""))).await;
     let literal = HttpWorkerOptions {
         allow_private: false,
         ..worker(format!("http://{}/", server.address))
@@ -340,11 +340,11 @@ async fn private_addresses_are_rejected_as_literals_and_names() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unresponsive_or_unreachable_endpoint_fails_attempt() {
     let server = Server::start(|_, _| None).await;
-    let impatient = HttpWorkerOptions {
+    let short_timeout = HttpWorkerOptions {
         timeout: Duration::from_millis(200),
         ..worker(format!("http://{}/", server.address))
     };
-    let row = call(impatient, 2).await;
+    let row = call(short_timeout, 2).await;
     assert_eq!(
         (row.state, row.attempts, error_class(&row)),
         (JobState::Dead, 2, "timeout")
@@ -354,8 +354,8 @@ async fn unresponsive_or_unreachable_endpoint_fails_attempt() {
         message.ends_with("within 200ms, the timeout of the HTTP worker; the attempt timeout was 10m"),
         "{message}"
     );
-    let nobody = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
-    let row = call(worker(format!("http://{nobody}/")), 2).await;
+    let closed_port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let row = call(worker(format!("http://{closed_port}/")), 2).await;
     assert_eq!(
         (row.state, row.attempts, error_class(&row)),
         (JobState::Dead, 2, "connect")
@@ -364,7 +364,7 @@ async fn unresponsive_or_unreachable_endpoint_fails_attempt() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_response_succeeds_without_result() {
-    let server = Server::start(|_, _| Some(answer("200 OK", "", &"x".repeat(100_000)))).await;
+    let server = Server::start(|_, _| Some(response("200 OK", "", &"x".repeat(100_000)))).await;
     let row = call(worker(format!("http://{}/", server.address)), 1).await;
     assert_eq!((row.state, row.result.len()), (JobState::Succeeded, 0));
 }
@@ -372,11 +372,11 @@ async fn oversized_response_succeeds_without_result() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cancellation_aborts_request() {
     let server = Server::start(|_, _| None).await;
-    let (node, stand) = start(worker(format!("http://{}/", server.address))).await;
+    let (node, fake) = start(worker(format!("http://{}/", server.address))).await;
     let watch = node.watch_job(JobId(1));
-    let id = stand.enqueue(spec(1, "call"));
+    let id = fake.enqueue(spec(1, "call"));
     eventually("the call", || !server.requests.lock().is_empty()).await;
-    stand.apply(Command::Cancel {
+    fake.apply(Command::Cancel {
         tenant: muster_core::DEFAULT_TENANT.into(),
         job: id,
     });
@@ -424,8 +424,8 @@ fn options_are_parsed_and_validated() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn request_includes_parent_results() {
-    let server = Server::start(|_, _| Some(answer("200 OK", "", "fine"))).await;
-    let (node, stand) = start(worker(format!("http://{}/jobs", server.address))).await;
+    let server = Server::start(|_, _| Some(response("200 OK", "", "fine"))).await;
+    let (node, fake) = start(worker(format!("http://{}/jobs", server.address))).await;
     let id = JobId(1 << 100);
     let member = |position: u32| {
         let mut job = spec(id.member(position).0, "call");
@@ -441,8 +441,8 @@ async fn request_includes_parent_results() {
         );
         job
     };
-    stand.apply(Command::SetLevel { level: LEVEL_MAX });
-    stand.apply(
+    fake.apply(Command::SetLevel { level: LEVEL_MAX });
+    fake.apply(
         WorkflowCommand::Run {
             tenant: "default".into(),
             id,

@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-use super::http::{answer, call, error_message, receive, worker};
+use super::http::{call, error_message, receive, response, worker};
 use crate::HttpWorkerOptions;
 use crate::task::OwnedTask;
 
@@ -38,7 +38,7 @@ async fn endpoint() -> (u16, OwnedTask) {
                 continue;
             };
             if receive(&mut stream).await.is_some() {
-                let _ = stream.write_all(answer("200 OK", "", "fine").as_bytes()).await;
+                let _ = stream.write_all(response("200 OK", "", "fine").as_bytes()).await;
                 let _ = stream.shutdown().await;
             }
         }
@@ -49,15 +49,15 @@ async fn endpoint() -> (u16, OwnedTask) {
 #[tokio::test(flavor = "multi_thread")]
 async fn private_ca_is_trusted_only_when_configured() {
     let (port, _task) = endpoint().await;
-    let stranger = worker(format!("https://localhost:{port}/"));
-    let row = call(stranger.clone(), 1).await;
+    let without_ca = worker(format!("https://localhost:{port}/"));
+    let row = call(without_ca.clone(), 1).await;
     assert_eq!(row.state, JobState::Dead);
     assert!(error_message(&row).contains("UnknownIssuer"), "{}", error_message(&row));
-    let known = HttpWorkerOptions {
+    let with_ca = HttpWorkerOptions {
         ca: Some(fixture("authority.pem")),
-        ..stranger
+        ..without_ca
     };
-    let row = call(known, 1).await;
+    let row = call(with_ca, 1).await;
     assert_eq!((row.state, &*row.result), (JobState::Succeeded, &b"fine"[..]));
 }
 

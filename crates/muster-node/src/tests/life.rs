@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use muster_core::{AttemptOutcome, AttemptReport, Command, JobState, ReportReply};
 
-use crate::testing::{PATIENCE, eventually, open, output, spec, start};
+use crate::testing::{TEST_TIMEOUT, eventually, open, output, spec, start};
 use crate::{JobChange, SessionEnd, SessionHandle, SessionInput, StopReason};
 
 /// Reports that a job succeeded.
@@ -25,11 +25,11 @@ pub(super) async fn succeed(session: &SessionHandle, job: &muster_core::Assignme
 
 #[tokio::test(flavor = "multi_thread")]
 async fn job_runs_through_session_and_notifies_watcher() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let mut session = open(&node, 10_000, 1).await;
     let id = spec(1, "work").id;
     let mut watch = node.watch_job(id);
-    stand.enqueue(spec(1, "work"));
+    fake.enqueue(spec(1, "work"));
     let jobs = output(&mut session).await.jobs;
     assert_eq!(jobs.len(), 1);
     assert_eq!(jobs[0].spec.id, id);
@@ -37,7 +37,7 @@ async fn job_runs_through_session_and_notifies_watcher() {
     let acks = output(&mut session).await.acks;
     assert_eq!(acks.len(), 1);
     assert_eq!(acks[0].reply, ReportReply::Accepted(JobState::Succeeded));
-    let ended = tokio::time::timeout(PATIENCE, async {
+    let ended = tokio::time::timeout(TEST_TIMEOUT, async {
         loop {
             if let Some(JobChange::Ended(row)) = watch.next().await {
                 return row;
@@ -51,7 +51,7 @@ async fn job_runs_through_session_and_notifies_watcher() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_job_fails_without_affecting_other_jobs() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let hello = crate::SessionHello {
         name: "small".into(),
         class: crate::testing::class("work"),
@@ -65,17 +65,17 @@ async fn oversized_job_fails_without_affecting_other_jobs() {
         ..SessionInput::default()
     };
     session.send(credits).await.unwrap();
-    stand.enqueue(spec(1, "work"));
+    fake.enqueue(spec(1, "work"));
     let held = output(&mut session).await.jobs;
     let mut large = spec(2, "work");
     large.payload.data = vec![0; 64 << 10].into();
     let mut watch = node.watch_job(large.id);
-    stand.enqueue(large);
+    fake.enqueue(large);
     // The oversized job fails while the session's output is read. The worker gets the next job once that slot is freed.
-    let next = stand.enqueue(spec(3, "work"));
+    let next = fake.enqueue(spec(3, "work"));
     assert_eq!(output(&mut session).await.jobs[0].spec.id, next);
     succeed(&session, &held[0], 1).await;
-    let ended = tokio::time::timeout(PATIENCE, async {
+    let ended = tokio::time::timeout(TEST_TIMEOUT, async {
         loop {
             tokio::select! {
                 change = watch.next() => if let Some(JobChange::Ended(row)) = change {
@@ -96,9 +96,9 @@ async fn oversized_job_fails_without_affecting_other_jobs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn report_without_job_id_is_matched_by_lease() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let mut session = open(&node, 10_000, 1).await;
-    let id = stand.enqueue(spec(1, "work"));
+    let id = fake.enqueue(spec(1, "work"));
     let job = output(&mut session).await.jobs.remove(0);
     let report = |lease| AttemptReport {
         job: muster_core::JobId(0),
@@ -120,16 +120,16 @@ async fn report_without_job_id_is_matched_by_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn credits_limit_delivered_jobs() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let mut session = open(&node, 10_000, 3).await;
     for id in 1..=10 {
-        stand.enqueue(spec(id, "work"));
+        fake.enqueue(spec(id, "work"));
     }
     let mut held = Vec::new();
     while held.len() < 3 {
         held.extend(output(&mut session).await.jobs);
     }
-    assert_eq!(stand.with(|core| core.live().running), 3);
+    assert_eq!(fake.with(|core| core.live().running), 3);
     let mut seen = held.len();
     while seen < 10 {
         for job in held.drain(..) {
@@ -144,9 +144,9 @@ async fn credits_limit_delivered_jobs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn quiet_stops_delivery_and_bye_releases_running_jobs() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let mut session = open(&node, 10_000, 2).await;
-    stand.enqueue(spec(1, "work"));
+    fake.enqueue(spec(1, "work"));
     let job = output(&mut session).await.jobs.remove(0);
     let quiet = SessionInput {
         quiet: true,
@@ -154,11 +154,11 @@ async fn quiet_stops_delivery_and_bye_releases_running_jobs() {
     };
     session.send(quiet).await.unwrap();
     eventually("the session is quiet", || {
-        stand.with(|core| core.sessions().iter().all(|view| view.row.quiet))
+        fake.with(|core| core.sessions().iter().all(|view| view.row.quiet))
     })
     .await;
-    let second = stand.enqueue(spec(2, "work"));
-    assert_eq!(stand.job(second).unwrap().state, JobState::Available);
+    let second = fake.enqueue(spec(2, "work"));
+    assert_eq!(fake.job(second).unwrap().state, JobState::Available);
     let bye = SessionInput {
         bye: true,
         ..SessionInput::default()
@@ -167,17 +167,17 @@ async fn quiet_stops_delivery_and_bye_releases_running_jobs() {
     while session.next().await.is_some() {}
     assert_eq!(session.end(), Some(SessionEnd::Bye));
     assert!(session.send(SessionInput::default()).await.is_err());
-    let row = stand.job(job.spec.id).unwrap();
+    let row = fake.job(job.spec.id).unwrap();
     assert_eq!((row.state, row.attempts, row.crashes), (JobState::Available, 0, 0));
-    assert!(stand.sessions().is_empty());
+    assert!(fake.sessions().is_empty());
     node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reports_sent_with_bye_are_committed() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let mut session = open(&node, 10_000, 1).await;
-    stand.enqueue(spec(1, "work"));
+    fake.enqueue(spec(1, "work"));
     let job = output(&mut session).await.jobs.remove(0);
     let report = AttemptReport {
         job: job.spec.id,
@@ -193,17 +193,17 @@ async fn reports_sent_with_bye_are_committed() {
     let acks = output(&mut session).await.acks;
     assert_eq!(acks[0].reply, ReportReply::Accepted(JobState::Succeeded));
     assert!(session.next().await.is_none());
-    assert_eq!(stand.with(|core| core.live().total()), 0);
+    assert_eq!(fake.with(|core| core.live().total()), 0);
     node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cancellation_reaches_worker() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let mut session = open(&node, 10_000, 1).await;
-    let id = stand.enqueue(spec(1, "work"));
+    let id = fake.enqueue(spec(1, "work"));
     let job = output(&mut session).await.jobs.remove(0);
-    stand.apply(Command::Cancel {
+    fake.apply(Command::Cancel {
         tenant: muster_core::DEFAULT_TENANT.into(),
         job: id,
     });
@@ -214,12 +214,12 @@ async fn cancellation_reaches_worker() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn delayed_job_starts_when_due() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let mut session = open(&node, 10_000, 1).await;
     let due = crate::clock::wall_clock() + 300;
     let mut later = spec(1, "work");
     later.available_at = due;
-    stand.enqueue(later);
+    fake.enqueue(later);
     assert_eq!(output(&mut session).await.jobs.len(), 1);
     assert!(crate::clock::wall_clock() >= due);
     node.shutdown().await;
@@ -227,14 +227,14 @@ async fn delayed_job_starts_when_due() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stopping_node_closes_its_sessions() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let mut session = open(&node, 10_000, 1).await;
-    stand.enqueue(spec(1, "work"));
+    fake.enqueue(spec(1, "work"));
     let job = output(&mut session).await.jobs.remove(0);
     node.shutdown().await;
     while session.next().await.is_some() {}
     assert_eq!(session.end(), Some(SessionEnd::Shutdown));
-    let row = stand.job(job.spec.id).unwrap();
+    let row = fake.job(job.spec.id).unwrap();
     assert_eq!((row.state, row.attempts), (JobState::Available, 0));
     let again = node.open_session(crate::SessionHello {
         name: "late".into(),

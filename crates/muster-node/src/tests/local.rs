@@ -11,7 +11,7 @@ use ractor::ActorCell;
 use super::crash::find;
 use crate::local::{LocalWorkersMsg, WorkerMsg};
 use crate::supervisor::Part;
-use crate::testing::{FakeConsensus, PATIENCE, eventually, options, spec, start_with};
+use crate::testing::{FakeConsensus, TEST_TIMEOUT, eventually, options, spec, start_with};
 use crate::{EmbeddedWorker, HandlerError, HandlerRegistry, JobChange, JobWatch, Node};
 
 pub(super) async fn ended(mut watch: JobWatch) -> Arc<JobRow> {
@@ -24,13 +24,13 @@ pub(super) async fn ended(mut watch: JobWatch) -> Arc<JobRow> {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, end).await.unwrap()
+    tokio::time::timeout(TEST_TIMEOUT, end).await.unwrap()
 }
 
 /// Enqueues a job and waits for it to finish.
-pub(super) async fn run(node: &Node, stand: &FakeConsensus, job: muster_core::JobSpec) -> Arc<JobRow> {
+pub(super) async fn run(node: &Node, fake: &FakeConsensus, job: muster_core::JobSpec) -> Arc<JobRow> {
     let watch = node.watch_job(job.id);
-    stand.enqueue(job);
+    fake.enqueue(job);
     ended(watch).await
 }
 
@@ -57,37 +57,37 @@ fn registry() -> HandlerRegistry {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn handler_results_errors_and_panics_map_to_outcomes() {
-    let (node, stand) = start_with(options(), registry()).await;
+    let (node, fake) = start_with(options(), registry()).await;
     let mut echo = spec(1, "echo");
     echo.payload.data = Bytes::from_static(b"hello");
-    let row = run(&node, &stand, echo).await;
+    let row = run(&node, &fake, echo).await;
     assert_eq!((row.state, &*row.result), (JobState::Succeeded, &b"hello"[..]));
-    let row = run(&node, &stand, spec(2, "fatal")).await;
+    let row = run(&node, &fake, spec(2, "fatal")).await;
     assert_eq!((row.state, row.failures), (JobState::Dead, 1));
     assert_eq!(&*row.error.clone().unwrap().class, "Bad");
-    let row = run(&node, &stand, spec(3, "panic")).await;
+    let row = run(&node, &fake, spec(3, "panic")).await;
     assert_eq!((row.state, row.attempts, row.failures), (JobState::Succeeded, 2, 1));
     let mut early = spec(4, "early");
     early.options.max_attempts = 1;
-    let row = run(&node, &stand, early).await;
+    let row = run(&node, &fake, early).await;
     let error = row.error.clone().unwrap();
     assert_eq!((row.state, &*error.class), (JobState::Dead, "panic"));
     assert_eq!(&*error.message, "before there is a future");
-    let row = run(&node, &stand, spec(5, "huge")).await;
+    let row = run(&node, &fake, spec(5, "huge")).await;
     assert_eq!(&*row.error.clone().unwrap().class, "result_too_large");
     node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cancellation_reaches_handler() {
-    let (node, stand) = start_with(options(), registry()).await;
+    let (node, fake) = start_with(options(), registry()).await;
     let watch = node.watch_job(JobId(1));
-    let id = stand.enqueue(spec(1, "wait"));
+    let id = fake.enqueue(spec(1, "wait"));
     eventually("it runs", || {
-        stand.job(id).is_some_and(|row| row.state == JobState::Running)
+        fake.job(id).is_some_and(|row| row.state == JobState::Running)
     })
     .await;
-    stand.apply(Command::Cancel {
+    fake.apply(Command::Cancel {
         tenant: DEFAULT_TENANT.into(),
         job: id,
     });
@@ -97,14 +97,14 @@ async fn cancellation_reaches_handler() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn timed_out_attempt_frees_its_slot() {
-    let (node, stand) = start_with(options(), registry()).await;
+    let (node, fake) = start_with(options(), registry()).await;
     for id in 1..=2 {
         let mut hang = spec(id, "hang");
         hang.options.attempt_timeout = 100;
         hang.options.max_attempts = 1;
-        stand.enqueue(hang);
+        fake.enqueue(hang);
     }
-    let row = run(&node, &stand, spec(3, "echo")).await;
+    let row = run(&node, &fake, spec(3, "echo")).await;
     assert_eq!(row.state, JobState::Succeeded);
     node.shutdown().await;
 }
@@ -113,16 +113,16 @@ async fn timed_out_attempt_frees_its_slot() {
 async fn stopping_node_releases_running_local_jobs() {
     let mut options = options();
     options.local_drain = Duration::from_millis(50);
-    let (node, stand) = start_with(options, registry()).await;
-    let id = stand.enqueue(spec(1, "hang"));
+    let (node, fake) = start_with(options, registry()).await;
+    let id = fake.enqueue(spec(1, "hang"));
     eventually("it runs", || {
-        stand.job(id).is_some_and(|row| row.state == JobState::Running)
+        fake.job(id).is_some_and(|row| row.state == JobState::Running)
     })
     .await;
     node.shutdown().await;
-    let row = stand.job(id).unwrap();
+    let row = fake.job(id).unwrap();
     assert_eq!((row.state, row.attempts, row.crashes), (JobState::Available, 0, 0));
-    assert!(stand.sessions().is_empty());
+    assert!(fake.sessions().is_empty());
 }
 
 async fn worker(node: &Node) -> Option<ActorCell> {
@@ -146,9 +146,9 @@ async fn crashed_local_worker_restarts_and_reruns_its_jobs() {
             Ok(Bytes::new())
         }
     });
-    let (node, stand) = start_with(options(), HandlerRegistry::default().with(hang_once)).await;
+    let (node, fake) = start_with(options(), HandlerRegistry::default().with(hang_once)).await;
     let watch = node.watch_job(JobId(1));
-    stand.enqueue(spec(1, "once"));
+    fake.enqueue(spec(1, "once"));
     eventually("it runs", || calls.load(Ordering::SeqCst) == 1).await;
     let actor = worker(&node).await.unwrap();
     actor.send_message(WorkerMsg::Panic).unwrap();
@@ -160,11 +160,11 @@ async fn crashed_local_worker_restarts_and_reruns_its_jobs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_sends_heartbeats_for_local_handlers() {
-    let (node, stand) = start_with(options(), registry()).await;
+    let (node, fake) = start_with(options(), registry()).await;
     let mut hang = spec(1, "hang");
     hang.extras.get_or_insert_default().heartbeat_timeout = 5_000;
     (hang.options.attempt_timeout, hang.options.max_attempts) = (6_000, 1);
-    let row = run(&node, &stand, hang).await;
+    let row = run(&node, &fake, hang).await;
     assert_eq!((row.failures, row.crashes), (1, 0), "it ran until its timeout");
     node.shutdown().await;
 }

@@ -14,17 +14,17 @@ use crate::{SessionEnd, SessionInput, StopReason};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_change_is_transparent_to_worker() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let mut session = open(&node, 10_000, 4).await;
     for id in 1..=4 {
-        stand.enqueue(spec(id, "work"));
+        fake.enqueue(spec(id, "work"));
     }
     let mut jobs = Vec::new();
     while jobs.len() < 4 {
         jobs.extend(output(&mut session).await.jobs);
     }
-    stand.cut.store(true, Ordering::SeqCst);
-    stand.set_role(Role::Follower { term: 2, leader: None });
+    fake.disconnected.store(true, Ordering::SeqCst);
+    fake.set_role(Role::Follower { term: 2, leader: None });
     for job in &jobs {
         succeed(&session, job, 1).await;
     }
@@ -33,8 +33,8 @@ async fn leader_change_is_transparent_to_worker() {
         early.is_err(),
         "nothing may be acknowledged that is not durable: {early:?}"
     );
-    stand.set_role(Role::Leader { term: 3 });
-    stand.cut.store(false, Ordering::SeqCst);
+    fake.set_role(Role::Leader { term: 3 });
+    fake.disconnected.store(false, Ordering::SeqCst);
     let mut acks = Vec::new();
     while acks.len() < 4 {
         acks.extend(output(&mut session).await.acks);
@@ -42,34 +42,34 @@ async fn leader_change_is_transparent_to_worker() {
     let accepted = ReportReply::Accepted(JobState::Succeeded);
     assert!(acks.iter().all(|ack| ack.reply == accepted), "{acks:?}");
     // The credits were also applied, exactly once.
-    let credits = stand.with(|core| core.sessions()[0].row.credit_total);
+    let credits = fake.with(|core| core.sessions()[0].row.credit_total);
     assert_eq!(credits, 8);
     node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retry_after_lost_reply_is_idempotent() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let mut session = open(&node, 10_000, 1).await;
-    stand.enqueue(spec(1, "work"));
+    fake.enqueue(spec(1, "work"));
     let job = output(&mut session).await.jobs.remove(0);
-    stand.forget.store(2, Ordering::SeqCst);
+    fake.replies_to_drop.store(2, Ordering::SeqCst);
     succeed(&session, &job, 1).await;
     let acks = output(&mut session).await.acks;
     assert_eq!(acks[0].reply, ReportReply::Repeated);
-    let row = stand.with(|core| core.sessions()[0].row.clone());
+    let row = fake.with(|core| core.sessions()[0].row.clone());
     assert_eq!((row.credit_total, row.granted_total), (2, 1));
     node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn late_report_gets_lease_lost() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let mut session = open(&node, 10_000, 1).await;
     let mut short = spec(1, "work");
     short.options.attempt_timeout = 50;
     short.options.backoff = muster_core::Backoff::Fixed { delay: 600_000 };
-    stand.enqueue(short);
+    fake.enqueue(short);
     let job = output(&mut session).await.jobs.remove(0);
     let stops = output(&mut session).await.stops;
     assert_eq!(stops[0].reason, StopReason::LeaseLost);
@@ -81,15 +81,15 @@ async fn late_report_gets_lease_lost() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions_are_reconciled_after_snapshot() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let mut gone = open(&node, 10_000, 0).await;
     let mut kept = open(&node, 10_000, 2).await;
-    let revoked = stand.enqueue(spec(1, "work"));
+    let revoked = fake.enqueue(spec(1, "work"));
     let first = output(&mut kept).await.jobs.remove(0);
     // The node misses three events: a session closes, one lease ends and another is granted.
-    stand.deaf.store(true, Ordering::SeqCst);
-    stand.apply(Command::CloseSession { session: gone.id });
-    stand.apply(Command::Report {
+    fake.events_suppressed.store(true, Ordering::SeqCst);
+    fake.apply(Command::CloseSession { session: gone.id });
+    fake.apply(Command::Report {
         session: kept.id,
         results: vec![AttemptReport {
             job: revoked,
@@ -100,8 +100,8 @@ async fn sessions_are_reconciled_after_snapshot() {
         }],
         credit_total: 2,
     });
-    let granted = stand.enqueue(spec(2, "work"));
-    stand.deaf.store(false, Ordering::SeqCst);
+    let granted = fake.enqueue(spec(2, "work"));
+    fake.events_suppressed.store(false, Ordering::SeqCst);
     node.context().hub.restored();
     assert!(gone.next().await.is_none());
     assert_eq!(gone.end(), Some(SessionEnd::Lost));
@@ -120,10 +120,10 @@ async fn sessions_are_reconciled_after_snapshot() {
 async fn reports_above_session_limit_apply_backpressure() {
     let mut options = crate::testing::options();
     options.session_reports_max = 10;
-    let (node, stand) = crate::testing::start_with(options, crate::HandlerRegistry::default()).await;
+    let (node, fake) = crate::testing::start_with(options, crate::HandlerRegistry::default()).await;
     let session = open(&node, 10_000, 0).await;
     let (sender, mut receiver) = session.split();
-    stand.cut.store(true, Ordering::SeqCst);
+    fake.disconnected.store(true, Ordering::SeqCst);
     let reports = |from: u64, count: u64| SessionInput {
         reports: (from..from + count)
             .map(|index| AttemptReport {
@@ -143,7 +143,7 @@ async fn reports_above_session_limit_apply_backpressure() {
     let hub = &node.context().hub;
     let link = hub.links().remove(0);
     assert!(!more.is_finished());
-    stand.cut.store(false, Ordering::SeqCst);
+    fake.disconnected.store(false, Ordering::SeqCst);
     let mut acks = 0;
     while acks < 35 {
         acks += receiver.next().await.unwrap().acks.len();
@@ -157,14 +157,14 @@ async fn reports_above_session_limit_apply_backpressure() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cancellation_in_snapshot_reaches_worker() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let mut session = open(&node, 60_000, 1).await;
-    let job = stand.enqueue(spec(1, "work"));
+    let job = fake.enqueue(spec(1, "work"));
     output(&mut session).await;
-    stand.deaf.store(true, Ordering::SeqCst);
+    fake.events_suppressed.store(true, Ordering::SeqCst);
     let tenant = muster_core::DEFAULT_TENANT.into();
-    stand.apply(Command::Cancel { tenant, job });
-    stand.deaf.store(false, Ordering::SeqCst);
+    fake.apply(Command::Cancel { tenant, job });
+    fake.events_suppressed.store(false, Ordering::SeqCst);
     node.context().hub.restored();
     let stop = output(&mut session).await.stops.remove(0);
     assert_eq!((stop.job, stop.reason), (job, StopReason::Cancel));
@@ -174,33 +174,33 @@ async fn cancellation_in_snapshot_reaches_worker() {
 /// The proposer drops a command whose deadline has passed, so a tick cannot outlast an outage.
 #[tokio::test(flavor = "multi_thread")]
 async fn tick_expires_sooner_than_any_lease() {
-    let (node, stand) = start().await;
-    stand.enqueue(JobSpec {
+    let (node, fake) = start().await;
+    fake.enqueue(JobSpec {
         start: Start::After(50),
         ..spec(1, "work")
     });
-    eventually("a tick is proposed", || stand.tick_timeout.lock().is_some()).await;
-    assert!(*stand.tick_timeout.lock() <= Some(DECISION_TIMEOUT));
+    eventually("a tick is proposed", || fake.tick_timeout.lock().is_some()).await;
+    assert!(*fake.tick_timeout.lock() <= Some(DECISION_TIMEOUT));
     node.shutdown().await;
 }
 
 /// The test has one thread, so blocking it pauses the whole node.
 #[tokio::test]
 async fn paused_node_counts_no_crashes() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let (mut waiting, mut leaving) = (open(&node, 2_000, 1).await, open(&node, 2_000, 1).await);
-    stand.enqueue(spec(1, "work"));
-    stand.enqueue(spec(2, "work"));
+    fake.enqueue(spec(1, "work"));
+    fake.enqueue(spec(2, "work"));
     let kept = output(&mut waiting).await.jobs.remove(0);
     let returned = output(&mut leaving).await.jobs.remove(0).spec.id;
     // The fake consensus does not detect outages, so the leader's scheduler must not run.
-    stand.set_role(Role::Follower { term: 2, leader: None });
+    fake.set_role(Role::Follower { term: 2, leader: None });
     // Blocking the runtime for longer than the TTL is the process pause under test.
     std::thread::sleep(Duration::from_millis(2_200));
     node.context().hub.sessions.cast(SessionsMsg::Round);
     drop(leaving);
-    eventually("the abandoned session is closed", || stand.sessions().len() < 2).await;
-    assert_eq!(stand.job(returned).unwrap().crashes, 0);
+    eventually("the abandoned session is closed", || fake.sessions().len() < 2).await;
+    assert_eq!(fake.job(returned).unwrap().crashes, 0);
     succeed(&waiting, &kept, 0).await;
     let acks = output(&mut waiting).await.acks;
     assert_eq!(acks[0].reply, ReportReply::Accepted(JobState::Succeeded));
@@ -209,15 +209,15 @@ async fn paused_node_counts_no_crashes() {
 
 #[tokio::test]
 async fn only_delivered_jobs_count_when_a_worker_crashes() {
-    let (node, stand) = start().await;
-    stand.apply(Command::SetLevel { level: LEVEL_MAX });
+    let (node, fake) = start().await;
+    fake.apply(Command::SetLevel { level: LEVEL_MAX });
     let mut session = open(&node, 600_000, 2).await;
-    let delivered = stand.enqueue(spec(1, "work"));
+    let delivered = fake.enqueue(spec(1, "work"));
     output(&mut session).await;
     drop(session);
-    let late = stand.enqueue(spec(2, "work"));
-    assert_eq!(stand.job(late).unwrap().state, JobState::Running);
-    eventually("the session is lost", || stand.sessions().is_empty()).await;
-    assert_eq!([delivered, late].map(|job| stand.job(job).unwrap().crashes), [1, 0]);
+    let late = fake.enqueue(spec(2, "work"));
+    assert_eq!(fake.job(late).unwrap().state, JobState::Running);
+    eventually("the session is lost", || fake.sessions().is_empty()).await;
+    assert_eq!([delivered, late].map(|job| fake.job(job).unwrap().crashes), [1, 0]);
     node.shutdown().await;
 }

@@ -9,7 +9,7 @@ use muster_store::{Store, StoreOptions};
 use tokio::time::Instant;
 
 use super::life::succeed;
-use crate::testing::{PATIENCE, open, options, output, spec};
+use crate::testing::{TEST_TIMEOUT, open, options, output, spec};
 use crate::{HandlerRegistry, Node, NodeHub, SessionEnd};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -24,12 +24,12 @@ async fn job_runs_on_real_raft_and_reaches_history() {
     let store = Store::open(StoreOptions::new(folder.path())).unwrap();
     let hub = NodeHub::new();
     let raft = Raft::start(RaftOptions::new(1, vec![member]), store, hub.clone(), listener);
-    let raft = tokio::time::timeout(PATIENCE, raft).await.unwrap().unwrap();
+    let raft = tokio::time::timeout(TEST_TIMEOUT, raft).await.unwrap().unwrap();
     let node = Node::start(options(), raft.clone(), hub, HandlerRegistry::default())
         .await
         .unwrap();
     let mut session = open(&node, 10_000, 1).await;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     let mut later = spec(1, "work");
     later.available_at = crate::clock::wall_clock() + 200;
     let reply = raft.propose(Command::Enqueue(Box::new(later)), deadline).await.unwrap();

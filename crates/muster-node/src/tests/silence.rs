@@ -6,32 +6,31 @@ use std::time::Duration;
 use muster_core::{Command, JobState, SessionId, SessionSpec};
 use tokio::time::Instant;
 
-use crate::testing::{PATIENCE, class, eventually, open, output, spec, start};
+use crate::testing::{TEST_TIMEOUT, class, eventually, open, output, spec, start};
 use crate::{SessionEnd, SessionInput};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn broken_stream_loses_session_immediately() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let mut session = open(&node, 600_000, 1).await;
-    let id = stand.enqueue(spec(1, "work"));
+    let id = fake.enqueue(spec(1, "work"));
     assert_eq!(output(&mut session).await.jobs.len(), 1);
     drop(session);
     eventually("the job is taken back", || {
-        stand
-            .job(id)
+        fake.job(id)
             .is_some_and(|row| row.crashes == 1 && row.state != JobState::Running)
     })
     .await;
-    assert!(stand.sessions().is_empty());
+    assert!(fake.sessions().is_empty());
     node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_worker_loses_its_jobs_after_ttl() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let mut silent = open(&node, 1_000, 1).await;
     let started = Instant::now();
-    stand.enqueue(spec(1, "work"));
+    fake.enqueue(spec(1, "work"));
     let first = output(&mut silent).await.jobs.remove(0);
     let mut other = open(&node, 10_000, 1).await;
     let second = output(&mut other).await.jobs.remove(0);
@@ -49,47 +48,47 @@ async fn silent_worker_loses_its_jobs_after_ttl() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn heartbeats_keep_session_open() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let session = open(&node, 1_000, 1).await;
     let until = Instant::now() + Duration::from_millis(2_500);
     while Instant::now() < until {
         session.send(SessionInput::default()).await.unwrap();
         tokio::time::sleep(Duration::from_millis(300)).await;
     }
-    assert_eq!(stand.sessions(), [session.id]);
+    assert_eq!(fake.sessions(), [session.id]);
     assert_eq!(session.end(), None);
     // A renewal was recorded in the log.
-    let row = stand.with(|core| core.sessions()[0].row.clone());
+    let row = fake.with(|core| core.sessions()[0].row.clone());
     assert!(row.vouched_at > row.opened_at);
     node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_expires_sessions_of_silent_node() {
-    let (node, stand) = start().await;
+    let (node, fake) = start().await;
     let elsewhere = SessionId(77);
-    stand.apply(Command::OpenSession(Box::new(SessionSpec {
+    fake.apply(Command::OpenSession(Box::new(SessionSpec {
         session: elsewhere,
         node: 2,
         worker: "elsewhere".into(),
         class: class("work"),
         ttl: 1_000,
-        proposed_after: stand.with(|core| core.meta().applied),
+        proposed_after: fake.with(|core| core.meta().applied),
         confirms_starts: false,
     })));
-    assert_eq!(stand.sessions(), [elsewhere]);
+    assert_eq!(fake.sessions(), [elsewhere]);
     let opened = Instant::now();
-    eventually("the session is lost", || stand.sessions().is_empty()).await;
+    eventually("the session is lost", || fake.sessions().is_empty()).await;
     assert!(opened.elapsed() >= Duration::from_millis(950), "{:?}", opened.elapsed());
     node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_expires_sessions_when_renewals_fail() {
-    let (node, stand) = start().await;
-    stand.mute.store(true, Ordering::SeqCst);
+    let (node, fake) = start().await;
+    fake.renewals_fail.store(true, Ordering::SeqCst);
     let mut session = open(&node, 1_000, 0).await;
-    let ended = tokio::time::timeout(PATIENCE, async {
+    let ended = tokio::time::timeout(TEST_TIMEOUT, async {
         let mut beat = tokio::time::interval(Duration::from_millis(100));
         loop {
             tokio::select! {
@@ -111,8 +110,8 @@ async fn leader_expires_sessions_when_renewals_fail() {
 #[tokio::test(flavor = "multi_thread")]
 async fn orphaned_sessions_are_ended_at_startup() {
     let hub = crate::NodeHub::new();
-    let stand = crate::testing::FakeConsensus::new(hub.clone());
-    stand.apply(Command::OpenSession(Box::new(SessionSpec {
+    let fake = crate::testing::FakeConsensus::new(hub.clone());
+    fake.apply(Command::OpenSession(Box::new(SessionSpec {
         session: SessionId(5),
         node: 1,
         worker: "before".into(),
@@ -121,15 +120,15 @@ async fn orphaned_sessions_are_ended_at_startup() {
         proposed_after: 0,
         confirms_starts: false,
     })));
-    let node = crate::Node::start_over(
+    let node = crate::Node::start_with(
         crate::testing::options(),
-        stand.clone(),
+        fake.clone(),
         None,
         hub,
         crate::HandlerRegistry::default(),
     )
     .await
     .unwrap();
-    eventually("it is gone", || stand.sessions().is_empty()).await;
+    eventually("it is gone", || fake.sessions().is_empty()).await;
     node.shutdown().await;
 }

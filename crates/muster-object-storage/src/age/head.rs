@@ -12,7 +12,7 @@ use super::keys::{DecryptKey, EncryptKey};
 
 const VERSION: &str = "age-encryption.org/v1\n";
 /// The start of a recipient's stanza. The line after it holds the wrapped file key.
-const READER: &str = "-> X25519 ";
+const RECIPIENT: &str = "-> X25519 ";
 const END: &str = "---";
 const FILE_KEY: usize = 16;
 /// The size of the salt that follows the header and is used to derive the payload key.
@@ -34,16 +34,16 @@ pub(super) fn cipher(key: &[u8; 32]) -> Option<LessSafeKey> {
 }
 
 /// Derives the key that wraps the file key from the shared secret. It is used only once, so its nonce can be zero.
-fn wrapping(shared: &[u8; 32], share: &[u8; 32], reader: &EncryptKey) -> Option<LessSafeKey> {
-    let salt = [&share[..], &reader.0].concat();
+fn wrapping_key(shared: &[u8; 32], share: &[u8; 32], recipient: &EncryptKey) -> Option<LessSafeKey> {
+    let salt = [&share[..], &recipient.0].concat();
     cipher(&derive(shared, &salt, "age-encryption.org/v1/X25519")?)
 }
 
-fn once() -> Nonce {
+fn zero_nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 
-fn mark(file_key: &[u8], head: &str) -> Option<hmac::Tag> {
+fn header_mac(file_key: &[u8], head: &str) -> Option<hmac::Tag> {
     let key = hmac::Key::new(hmac::HMAC_SHA256, &derive(file_key, &[], "header")?);
     Some(hmac::sign(&key, head.as_bytes()))
 }
@@ -57,22 +57,22 @@ pub(super) fn write(to: &EncryptKey) -> Option<(Vec<u8>, LessSafeKey)> {
     let share = own.encrypt_key().0;
     let shared = own.0.diffie_hellman(&PublicKey::from(to.0));
     let mut wrapped = file_key.to_vec();
-    wrapping(shared.as_bytes(), &share, to)?
-        .seal_in_place_append_tag(once(), Aad::empty(), &mut wrapped)
+    wrapping_key(shared.as_bytes(), &share, to)?
+        .seal_in_place_append_tag(zero_nonce(), Aad::empty(), &mut wrapped)
         .ok()?;
     let text = |bytes: &[u8]| STANDARD_NO_PAD.encode(bytes);
-    let head = format!("{VERSION}{READER}{}\n{}\n{END}", text(&share), text(&wrapped));
-    let mark = mark(&file_key, &head)?;
-    let mut head = format!("{head} {}\n", text(mark.as_ref())).into_bytes();
+    let head = format!("{VERSION}{RECIPIENT}{}\n{}\n{END}", text(&share), text(&wrapped));
+    let mac = header_mac(&file_key, &head)?;
+    let mut head = format!("{head} {}\n", text(mac.as_ref())).into_bytes();
     head.extend(salt);
     Some((head, cipher(&derive(&file_key, &salt, "payload")?)?))
 }
 
 /// Returns the offset just past the header and its salt, or `None` if they are incomplete.
 pub(super) fn end(bytes: &[u8]) -> Option<usize> {
-    let begins = bytes.windows(5).position(|window| window == b"\n--- ")? + 1;
-    let line = bytes[begins..].iter().position(|byte| *byte == b'\n')? + 1;
-    let end = begins + line + SALT;
+    let mac_line_start = bytes.windows(5).position(|window| window == b"\n--- ")? + 1;
+    let line = bytes[mac_line_start..].iter().position(|byte| *byte == b'\n')? + 1;
+    let end = mac_line_start + line + SALT;
     (end <= bytes.len()).then_some(end)
 }
 
@@ -80,11 +80,11 @@ pub(super) fn end(bytes: &[u8]) -> Option<usize> {
 pub(super) fn read(whole: &[u8], keys: &[DecryptKey]) -> Option<LessSafeKey> {
     let (text, salt) = whole.split_at_checked(whole.len().checked_sub(SALT)?)?;
     let text = std::str::from_utf8(text).ok()?;
-    let (readers, given) = text.strip_suffix('\n')?.rsplit_once(' ')?;
+    let (header, given) = text.strip_suffix('\n')?.rsplit_once(' ')?;
     let given = STANDARD_NO_PAD.decode(given).ok()?;
-    let mut lines = readers.strip_prefix(VERSION)?.lines();
+    let mut lines = header.strip_prefix(VERSION)?.lines();
     while let Some(line) = lines.next() {
-        let Some(share) = line.strip_prefix(READER) else {
+        let Some(share) = line.strip_prefix(RECIPIENT) else {
             continue;
         };
         let share: [u8; 32] = STANDARD_NO_PAD.decode(share).ok()?.try_into().ok()?;
@@ -92,12 +92,12 @@ pub(super) fn read(whole: &[u8], keys: &[DecryptKey]) -> Option<LessSafeKey> {
         for key in keys {
             let shared = key.0.diffie_hellman(&PublicKey::from(share));
             let mut wrapped = wrapped.clone();
-            let opened = wrapping(shared.as_bytes(), &share, &key.encrypt_key())?;
-            let Ok(file_key) = opened.open_in_place(once(), Aad::empty(), &mut wrapped) else {
+            let opened = wrapping_key(shared.as_bytes(), &share, &key.encrypt_key())?;
+            let Ok(file_key) = opened.open_in_place(zero_nonce(), Aad::empty(), &mut wrapped) else {
                 continue;
             };
             let key = hmac::Key::new(hmac::HMAC_SHA256, &derive(file_key, &[], "header")?);
-            hmac::verify(&key, readers.as_bytes(), &given).ok()?;
+            hmac::verify(&key, header.as_bytes(), &given).ok()?;
             return cipher(&derive(file_key, salt, "payload")?);
         }
     }

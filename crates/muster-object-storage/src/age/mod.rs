@@ -18,12 +18,12 @@ use crate::error::{Error, Result};
 
 /// The key to which new content is encrypted, and the keys with which content is decrypted.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Secrecy {
+pub(crate) struct Encryption {
     pub(crate) to: Option<EncryptKey>,
     pub(crate) keys: Arc<[DecryptKey]>,
 }
 
-impl Secrecy {
+impl Encryption {
     /// Checks that a private key for `to` is available. `None` means that the object is not encrypted.
     pub(crate) fn check(&self, object: impl ToString, to: Option<EncryptKey>) -> Result<()> {
         let Some(to) = to else { return Ok(()) };

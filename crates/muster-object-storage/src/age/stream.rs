@@ -7,14 +7,14 @@ use super::head;
 use super::keys::{DecryptKey, EncryptKey};
 use crate::error::{Error, Result};
 
-const PIECE: usize = 64 << 10;
-const MARK: usize = 16;
+const CHUNK: usize = 64 << 10;
+const TAG_LEN: usize = 16;
 /// The size of a header with one recipient, including its salt.
 const HEAD: u64 = 184;
 
 /// Returns the size of `bytes` bytes after encryption.
 pub(crate) fn sealed_length(bytes: u64) -> u64 {
-    HEAD + bytes + bytes.div_ceil(PIECE as u64).max(1) * MARK as u64
+    HEAD + bytes + bytes.div_ceil(CHUNK as u64).max(1) * TAG_LEN as u64
 }
 
 /// Generates the nonces: the chunk number, followed by a byte that flags the last chunk.
@@ -45,17 +45,17 @@ impl Sealer {
         Ok(Self {
             cipher,
             counter: Counter(0),
-            rest: Vec::with_capacity(PIECE),
+            rest: Vec::with_capacity(CHUNK),
         })
     }
 
     pub(crate) fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) -> Result<()> {
         while !bytes.is_empty() {
             // Only now is it certain that this chunk is not the last.
-            if self.rest.len() == PIECE {
-                self.piece(false, out)?;
+            if self.rest.len() == CHUNK {
+                self.process_chunk(false, out)?;
             }
-            let (now, later) = bytes.split_at(bytes.len().min(PIECE - self.rest.len()));
+            let (now, later) = bytes.split_at(bytes.len().min(CHUNK - self.rest.len()));
             self.rest.extend_from_slice(now);
             bytes = later;
         }
@@ -63,17 +63,17 @@ impl Sealer {
     }
 
     pub(crate) fn finish(mut self, out: &mut Vec<u8>) -> Result<()> {
-        self.piece(true, out)
+        self.process_chunk(true, out)
     }
 
-    fn piece(&mut self, is_last: bool, out: &mut Vec<u8>) -> Result<()> {
+    fn process_chunk(&mut self, is_last: bool, out: &mut Vec<u8>) -> Result<()> {
         let nonce = self.counter.next(is_last);
-        let mark = self
+        let tag = self
             .cipher
             .seal_in_place_separate_tag(nonce, Aad::empty(), &mut self.rest);
-        let mark = mark.map_err(|_| failed())?;
+        let tag = tag.map_err(|_| failed())?;
         out.extend_from_slice(&self.rest);
-        out.extend_from_slice(mark.as_ref());
+        out.extend_from_slice(tag.as_ref());
         self.rest.clear();
         Ok(())
     }
@@ -123,27 +123,27 @@ impl<'a> Opener<'a> {
             }
         }
         // The last chunk is decrypted by `finish`.
-        let whole = (self.rest.len().saturating_sub(1)) / (PIECE + MARK);
+        let whole = (self.rest.len().saturating_sub(1)) / (CHUNK + TAG_LEN);
         let mut rest = std::mem::take(&mut self.rest);
-        for piece in rest.chunks_exact_mut(PIECE + MARK).take(whole) {
-            self.piece(piece, false, out)?;
+        for chunk in rest.chunks_exact_mut(CHUNK + TAG_LEN).take(whole) {
+            self.process_chunk(chunk, false, out)?;
         }
-        rest.drain(..whole * (PIECE + MARK));
+        rest.drain(..whole * (CHUNK + TAG_LEN));
         self.rest = rest;
         Ok(())
     }
 
     pub(crate) fn finish(mut self, out: &mut Vec<u8>) -> Result<()> {
         let mut rest = std::mem::take(&mut self.rest);
-        self.piece(&mut rest, true, out)
+        self.process_chunk(&mut rest, true, out)
     }
 
-    fn piece(&mut self, piece: &mut [u8], is_last: bool, out: &mut Vec<u8>) -> Result<()> {
+    fn process_chunk(&mut self, chunk: &mut [u8], is_last: bool, out: &mut Vec<u8>) -> Result<()> {
         let nonce = self.counter.next(is_last);
         let Some(cipher) = &self.cipher else {
             return Err(self.wrong("it is truncated"));
         };
-        let opened = cipher.open_in_place(nonce, Aad::empty(), piece);
+        let opened = cipher.open_in_place(nonce, Aad::empty(), chunk);
         out.extend_from_slice(opened.map_err(|_| self.wrong(CHANGED))?);
         Ok(())
     }

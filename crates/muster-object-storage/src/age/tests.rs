@@ -43,10 +43,10 @@ fn every_bit_flip_and_truncation_is_detected() {
 
 #[test]
 fn long_content_round_trips_in_any_chunking() {
-    const PIECE: usize = 64 << 10;
+    const CHUNK: usize = 64 << 10;
     let key = DecryptKey::random().unwrap();
     let keys = [key];
-    for length in [0, 1, PIECE - 1, PIECE, PIECE + 1, 3 * PIECE] {
+    for length in [0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK] {
         let bytes: Vec<u8> = (0..length).map(|at| (at / 7) as u8).collect();
         let mut sealed = Vec::new();
         let mut sealer = Sealer::new(&keys[0].encrypt_key(), &mut sealed).unwrap();
@@ -62,8 +62,8 @@ fn long_content_round_trips_in_any_chunking() {
         opener.finish(&mut opened).unwrap();
         assert!(opened == bytes, "{length} bytes");
         // Truncation at a chunk boundary is detected too.
-        if length > PIECE {
-            assert!(open("it", &sealed[..184 + PIECE + 16], &keys).is_err());
+        if length > CHUNK {
+            assert!(open("it", &sealed[..184 + CHUNK + 16], &keys).is_err());
         }
     }
 }
@@ -79,7 +79,7 @@ fn keys_round_trip_and_mistyped_keys_are_rejected() {
         assert!(wrong.parse::<EncryptKey>().is_err(), "{wrong}");
         assert!(PUBLIC[..at].parse::<EncryptKey>().is_err());
     }
-    let told = SECRET.parse::<EncryptKey>().unwrap_err();
-    assert!(told.contains("private") && !told.contains("4R7NT"), "{told}");
+    let error = SECRET.parse::<EncryptKey>().unwrap_err();
+    assert!(error.contains("private") && !error.contains("4R7NT"), "{error}");
     assert!(loaded("").is_err() && loaded(PUBLIC).is_err() && loaded(&SECRET[..60]).is_err());
 }

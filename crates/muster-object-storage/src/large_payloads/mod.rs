@@ -125,7 +125,7 @@ impl Payloads {
     /// Stores a payload.
     pub async fn put(&self, blob: &Blob, data: Bytes) -> Result<()> {
         self.mark(blob).await?;
-        let (repository, path) = self.place(blob);
+        let (repository, path) = self.locate(blob);
         repository.put(&path, data).await
     }
 
@@ -135,7 +135,7 @@ impl Payloads {
     }
 
     async fn read(&self, blob: &Blob) -> Result<Bytes> {
-        let (repository, path) = self.place(blob);
+        let (repository, path) = self.locate(blob);
         let data = repository.get(&path).await?;
         if *blake3::hash(&data).as_bytes() == blob.hash {
             return Ok(data);
@@ -148,7 +148,7 @@ impl Payloads {
 
     /// Copies a payload for the new job that a redrive creates.
     pub async fn copy(&self, from: &Blob, to: &Blob) -> Result<()> {
-        let ((repository, source), (_, target)) = (self.place(from), self.place(to));
+        let ((repository, source), (_, target)) = (self.locate(from), self.locate(to));
         self.confirming_loss(from, || repository.copy(&source, &target)).await?;
         self.mark(to).await
     }
@@ -166,7 +166,7 @@ impl Payloads {
         self.location.payloads(cluster).delete_all(&paths).await
     }
 
-    fn place(&self, blob: &Blob) -> (Repository, Path) {
+    fn locate(&self, blob: &Blob) -> (Repository, Path) {
         let repository = self.location.payloads(blob.cluster);
         let name = format!("{}-{:016x}-{:032x}", hex::encode(blob.hash), blob.stored_at, blob.job.0);
         let path = repository.payload(blob.tenant, &name);
@@ -227,8 +227,8 @@ mod tests {
         found.extend(stored.next(10).await.unwrap());
         assert!(stored.next(1).await.unwrap().is_empty());
         found.sort_by_key(|payload| payload.job);
-        let told: Vec<_> = found.iter().map(|payload| (payload.job.0, payload.stored_at)).collect();
-        assert_eq!(told, [(1, 1_000), (2, 1_000)]);
+        let listed: Vec<_> = found.iter().map(|payload| (payload.job.0, payload.stored_at)).collect();
+        assert_eq!(listed, [(1, 1_000), (2, 1_000)]);
         assert!(
             payloads.stored(8).next(1).await.unwrap().is_empty(),
             "of another cluster"
@@ -295,7 +295,7 @@ mod tests {
     #[tokio::test]
     async fn older_payload_confirms_store_without_marker() {
         let payloads = Payloads::in_memory();
-        let (repository, path) = payloads.place(&blob(1, b"large"));
+        let (repository, path) = payloads.locate(&blob(1, b"large"));
         repository.put(&path, Bytes::from_static(b"large")).await.unwrap();
         assert!(matches!(
             payloads.get(&blob(2, b"large")).await,

@@ -48,8 +48,8 @@ impl Payloads {
             }
             // After this, the node knows every accepted job. By the replicated time that it then sees, no further job
             // can be accepted for a payload that is old enough.
-            let asked = raft.linearize(Instant::now() + TIMEOUT).await;
-            asked
+            let linearized = raft.linearize(Instant::now() + TIMEOUT).await;
+            linearized
                 .map_err(|error| Error::Invalid(format!("could not confirm that this node is up to date: {error}")))?;
             // Check live jobs before the history, because jobs move in that direction.
             raft.read(|core| {

@@ -21,14 +21,14 @@ pub(crate) async fn fetch_state(
     dir: &Path,
     progress: &ProgressSink,
 ) -> Result<OfflineState> {
-    let secrecy = &repository.secrecy;
-    secrecy.check(format!("backup {}", backup.id), backup.encrypted_to)?;
+    let encryption = &repository.encryption;
+    encryption.check(format!("backup {}", backup.id), backup.encrypted_to)?;
     let into = offline::state_dir(dir);
     std::fs::create_dir_all(&into).map_err(Error::io(format!("creating {}", into.display())))?;
     let mut meter = Meter::new(progress, BackupPhase::Download, backup.bytes);
     for file in &backup.files {
         let object = repository.file(&file.blake3, backup.encrypted_to);
-        let opener = backup.encrypted_to.map(|_| Opener::new(&object, &secrecy.keys));
+        let opener = backup.encrypted_to.map(|_| Opener::new(&object, &encryption.keys));
         let to = into.join(&file.name);
         fetch(repository, (file, &object), opener, &to, |bytes| meter.add(bytes)).await?;
     }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use muster_core::{LogIndex, NodeId};
-use muster_raft::offline::{Beginning, INDEX_GAP, OfflineState};
+use muster_raft::offline::{INDEX_GAP, NewClusterParams, OfflineState};
 use muster_raft::{MemberConfig, StateFacts};
 use muster_store::{Store, StoreOptions, offline};
 
@@ -107,7 +107,7 @@ pub async fn restore(request: &RestoreRequest, progress: &ProgressSink) -> Resul
     check(request)?;
     let repository = request.location.find(request.from_cluster).await?;
     let mut catalog = Catalog::load_backups(&repository, &request.trust).await?;
-    let begin = plan::begin(&catalog, request)?.map(|backup| backup.position.index);
+    let begin = plan::base_backup(&catalog, request)?.map(|backup| backup.position.index);
     let newest = catalog.good().next_back().map(|backup| backup.position.index);
     catalog
         .load_segments_after(&repository, begin.or(newest).unwrap_or(0))
@@ -151,7 +151,7 @@ async fn make(
     plan: &Plan,
     working: &[PathBuf],
     progress: &ProgressSink,
-) -> Result<(StateFacts, u64, Beginning)> {
+) -> Result<(StateFacts, u64, NewClusterParams)> {
     let first = &working[0];
     for dir in working {
         // Remove any leftovers of an interrupted restore.
@@ -160,7 +160,7 @@ async fn make(
     let mut state = fetch_state(repository, &plan.backup, first, progress).await?;
     let replayed = replay(repository, catalog, plan, &request.trust, &mut state, progress).await?;
     let facts = state.facts().ok_or(Error::Empty)?;
-    let beginning = Beginning {
+    let beginning = NewClusterParams {
         cluster: request.cluster.unwrap_or_else(crate::new_cluster_id),
         predecessor: None,
         node: 0,
@@ -173,7 +173,7 @@ async fn make(
         let mut meter = Meter::new(&progress, BackupPhase::Write, nodes.len() as u64);
         let doing = |node: NodeId| format!("creating the data directory of node {node}");
         if nodes.len() == 1 {
-            let beginning = Beginning {
+            let beginning = NewClusterParams {
                 node: nodes[0].node,
                 ..first_beginning
             };
@@ -189,7 +189,7 @@ async fn make(
             offline::copy(&working[0], dir).map_err(Error::store(format!("creating {}", dir.display())))?;
         }
         for (node, dir) in nodes.iter().zip(&working) {
-            let beginning = Beginning {
+            let beginning = NewClusterParams {
                 node: node.node,
                 ..first_beginning.clone()
             };

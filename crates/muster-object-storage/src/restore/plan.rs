@@ -29,7 +29,7 @@ pub(crate) struct Plan {
 
 /// Selects the backup to start from: the named backup, or else the newest from which the requested point can be
 /// reached. Returns `None` if no such backup precedes that point.
-pub(super) fn begin<'a>(catalog: &'a Catalog, request: &RestoreRequest) -> Result<Option<&'a Manifest>> {
+pub(super) fn base_backup<'a>(catalog: &'a Catalog, request: &RestoreRequest) -> Result<Option<&'a Manifest>> {
     let named = request.backup.as_deref();
     let before = |backup: &&Manifest| match request.at {
         None => true,
@@ -61,7 +61,7 @@ pub(super) async fn plan(repository: &Repository, catalog: &Catalog, request: &R
             stop: None,
         });
     };
-    let Some(backup) = begin(catalog, request)? else {
+    let Some(backup) = base_backup(catalog, request)? else {
         return Err(out_of_range(repository, catalog, request, at).await);
     };
     let found = match at {
@@ -71,7 +71,7 @@ pub(super) async fn plan(repository: &Repository, catalog: &Catalog, request: &R
             (reached >= index).then_some((segments, Stop::Index(index)))
         }
         At::Instant(instant) => {
-            let found = through(repository, catalog, request, backup, ms(instant).unwrap_or(0)).await?;
+            let found = segments_through(repository, catalog, request, backup, ms(instant).unwrap_or(0)).await?;
             found.map(|(segments, time)| (segments, Stop::Time(time)))
         }
     };
@@ -93,7 +93,7 @@ fn ms(instant: jiff::Timestamp) -> Option<u64> {
 /// replicated time. Returns `None` if the archive does not reach `wanted`.
 ///
 /// If the time occurred twice because the clock was set back, the later occurrence is used.
-async fn through(
+async fn segments_through(
     repository: &Repository,
     catalog: &Catalog,
     request: &RestoreRequest,

@@ -98,9 +98,9 @@ impl Replay<'_> {
                     .map_err(|error| Error::Invalid(format!("the download task failed: {error}")))?
             }
         };
-        let mut stretches = futures::stream::iter(segments).map(fetch).buffered(ahead(segments));
-        while let Some(stretch) = stretches.next().await {
-            let (head, entries) = stretch?;
+        let mut downloads = futures::stream::iter(segments).map(fetch).buffered(ahead(segments));
+        while let Some(download) = downloads.next().await {
+            let (head, entries) = download?;
             self.chain = Some(check_chain(&head, &entries, self.chain)?);
             self.replayed.segments += 1;
             for entry in entries {
@@ -202,12 +202,12 @@ pub(crate) async fn fetch_segment(
     trust: &Trust,
 ) -> Result<(SegmentHead, Vec<LogEntry>)> {
     let (head, packed) = fetch_packed(repository, segment, trust).await?;
-    let (path, secrecy) = (
+    let (path, encryption) = (
         repository.segment(segment.first, segment.last),
-        repository.secrecy.clone(),
+        repository.encryption.clone(),
     );
     blocking(move || {
-        let entries = segment::entries(path.as_ref(), &head, &packed, &secrecy)?;
+        let entries = segment::entries(path.as_ref(), &head, &packed, &encryption)?;
         Ok((head, entries))
     })
     .await

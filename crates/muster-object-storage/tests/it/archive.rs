@@ -8,91 +8,97 @@ const MIB: u64 = 1 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unarchived_log_is_retained_up_to_hold_limit() {
-    let bed = Harness::start(options(), |raft| {
+    let harness = Harness::start(options(), |raft| {
         raft.log_keep_bytes = MIB;
         raft.log_hold_bytes = 12 * MIB;
     })
     .await;
-    bed.node.enqueue(0..10).await;
-    bed.create().await;
-    bed.archived().await;
-    let purged = || bed.node.raft.status().purged_index;
+    harness.node.enqueue(0..10).await;
+    harness.create().await;
+    harness.archived().await;
+    let purged = || harness.node.raft.status().purged_index;
     // Make the location unusable by replacing the folder with a file.
-    let (log, aside) = (bed.objects("log"), bed.objects("aside"));
+    let (log, aside) = (harness.objects("log"), harness.objects("aside"));
     std::fs::rename(&log, &aside).unwrap();
     std::fs::write(&log, "in the way").unwrap();
-    let before = bed.node.point();
-    bed.node.fill(1_000, 6).await;
+    let before = harness.node.point();
+    harness.node.fill(1_000, 6).await;
     eventually("the failure is told", || {
-        let status = bed.backups.status().archive.unwrap();
+        let status = harness.backups.status().archive.unwrap();
         status.error.is_some() && status.lag_entries > 0
     })
     .await;
     // The log now exceeds `log_keep_bytes` but not `log_hold_bytes`, so only archived entries are purged. Mark one more
     // entry as archived, so that its purge proves that the whole log was considered.
     let archived = before.index + 1;
-    bed.node.raft.archived(archived);
+    harness.node.raft.archived(archived);
     eventually("what is archived is purged", || purged() >= archived).await;
     assert_eq!(purged(), archived);
-    bed.node.fill(2_000, 12).await;
+    harness.node.fill(2_000, 12).await;
     eventually("the log is purged all the same", || purged() > archived).await;
 
     // Restore the folder atomically, so that the archive never appears empty.
-    let link = bed.objects("link");
+    let link = harness.objects("link");
     std::os::unix::fs::symlink(&aside, &link).unwrap();
     std::fs::rename(&link, &log).unwrap();
-    eventually("the gap is told", || bed.backups.status().archive.unwrap().gaps == 1).await;
-    eventually("a backup is made by itself", || bed.files("backups").len() == 2).await;
-    bed.node.enqueue(5_000..5_010).await;
-    let end = bed.archived().await;
+    eventually("the gap is told", || {
+        harness.backups.status().archive.unwrap().gaps == 1
+    })
+    .await;
+    eventually("a backup is made by itself", || harness.files("backups").len() == 2).await;
+    harness.node.enqueue(5_000..5_010).await;
+    let end = harness.archived().await;
     // Points before and after the gap can be restored, but points inside it cannot.
-    let early = bed.restore("early", Some(At::Index(before.index))).await.unwrap();
+    let early = harness.restore("early", Some(At::Index(before.index))).await.unwrap();
     assert_eq!(early.state_hash, before.hash);
-    let inside = bed.restore("inside", Some(At::Index(before.index + 2))).await;
+    let inside = harness.restore("inside", Some(At::Index(before.index + 2))).await;
     assert!(matches!(inside, Err(Error::Gap { .. })), "{inside:?}");
-    assert!(!bed.data("inside").exists());
-    let late = bed.restore("late", None).await.unwrap();
-    assert_eq!((late.position.index, late.state_hash), (end, bed.node.point().hash));
+    assert!(!harness.data("inside").exists());
+    let late = harness.restore("late", None).await.unwrap();
+    assert_eq!((late.position.index, late.state_hash), (end, harness.node.point().hash));
 }
 
 /// Simulates an unmounted disk: later segments are written to an empty folder.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn gap_is_reported_when_archive_returns_empty() {
-    let bed = Harness::start(options(), |raft| {
+    let harness = Harness::start(options(), |raft| {
         raft.log_keep_bytes = MIB;
         raft.log_hold_bytes = 2 * MIB;
     })
     .await;
-    bed.node.enqueue(0..10).await;
-    let archived = bed.archived().await;
-    let log = bed.objects("log");
+    harness.node.enqueue(0..10).await;
+    let archived = harness.archived().await;
+    let log = harness.objects("log");
     std::fs::remove_dir_all(&log).unwrap();
     std::fs::write(&log, "in the way").unwrap();
-    bed.node.fill(1_000, 12).await;
+    harness.node.fill(1_000, 12).await;
     eventually("log is purged that was not archived", || {
-        bed.node.raft.status().purged_index > archived
+        harness.node.raft.status().purged_index > archived
     })
     .await;
     std::fs::remove_file(&log).unwrap();
-    eventually("the gap is told", || bed.backups.status().archive.unwrap().gaps == 1).await;
-    eventually("a backup is made by itself", || bed.files("backups").len() == 1).await;
+    eventually("the gap is told", || {
+        harness.backups.status().archive.unwrap().gaps == 1
+    })
+    .await;
+    eventually("a backup is made by itself", || harness.files("backups").len() == 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn divergent_history_of_same_cluster_is_not_archived() {
-    let bed = Harness::start(options(), |_| ()).await;
-    bed.node.enqueue(0..10).await;
-    bed.archived().await;
-    drop(bed.backups.clone());
+    let harness = Harness::start(options(), |_| ()).await;
+    harness.node.enqueue(0..10).await;
+    harness.archived().await;
+    drop(harness.backups.clone());
     // Simulate a rollback to a disk snapshot, after which the node continues from the old state.
-    let copy = bed.data("copy");
+    let copy = harness.data("copy");
     let Harness {
         dir,
         node,
         location,
         key,
         backups,
-    } = bed;
+    } = harness;
     drop(backups);
     let raft = node.raft.clone();
     node.stop();

@@ -9,43 +9,50 @@ use crate::harness::{Harness, eventually, options};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn second_backup_uploads_only_changed_files() {
-    let bed = Harness::start(options(), |_| ()).await;
-    bed.node.fill(0, 4).await;
-    let first = bed.create().await;
+    let harness = Harness::start(options(), |_| ()).await;
+    harness.node.fill(0, 4).await;
+    let first = harness.create().await;
     assert!(
         first.new_bytes > 4 << 20 && first.new_bytes == first.manifest.bytes,
         "{first:?}"
     );
-    bed.node.enqueue(100..110).await;
-    let second = bed.create().await;
+    harness.node.enqueue(100..110).await;
+    let second = harness.create().await;
     assert!(
         second.manifest.bytes > 4 << 20 && second.new_bytes < 1 << 20,
         "{second:?}"
     );
-    let catalog = Catalog::load(&bed.repository(), &bed.trust()).await.unwrap();
+    let catalog = Catalog::load(&harness.repository(), &harness.trust()).await.unwrap();
     assert_eq!(catalog.good().count(), 2);
     // Pruning the first backup removes only the files that the second does not need.
     let retention = Retention {
         keep: 1,
         keep_for: Duration::ZERO,
     };
-    let pruned = prune(&bed.repository(), retention, &bed.trust(), false).await.unwrap();
+    let pruned = prune(&harness.repository(), retention, &harness.trust(), false)
+        .await
+        .unwrap();
     assert_eq!(pruned.backups, [first.manifest.id]);
-    bed.archived().await;
-    let restored = bed.restore("new", None).await.unwrap();
-    assert_eq!(restored.state_hash, bed.node.point().hash);
+    harness.archived().await;
+    let restored = harness.restore("new", None).await.unwrap();
+    assert_eq!(restored.state_hash, harness.node.point().hash);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_backup_leaves_no_manifest_or_marker() {
-    let bed = Harness::start(options(), |_| ()).await;
-    bed.node.fill(0, 8).await;
+    let harness = Harness::start(options(), |_| ()).await;
+    harness.node.fill(0, 8).await;
     let slow = muster_object_storage::BackupOptions {
         bandwidth: 1 << 20,
         archive: false,
         ..options()
     };
-    let backups = Backups::start_at(slow, bed.location.clone(), Some(bed.key.clone()), bed.node.raft.clone());
+    let backups = Backups::start_at(
+        slow,
+        harness.location.clone(),
+        Some(harness.key.clone()),
+        harness.node.raft.clone(),
+    );
     let stop = CancellationToken::new();
     let (sender, mut sent) = tokio::sync::watch::channel(0);
     let sink: muster_object_storage::ProgressSink =
@@ -65,15 +72,15 @@ async fn cancelled_backup_leaves_no_manifest_or_marker() {
         keep: 1,
         keep_for: Duration::ZERO,
     };
-    let pruned = prune(&bed.repository(), retention, &bed.trust(), false).await;
+    let pruned = prune(&harness.repository(), retention, &harness.trust(), false).await;
     assert!(matches!(pruned, Err(Error::Busy { .. })), "{pruned:?}");
     stop.cancel();
     assert!(matches!(making.await.unwrap(), Err(Error::Cancelled)));
-    assert!(bed.files("backups").is_empty() && bed.files("running").is_empty());
+    assert!(harness.files("backups").is_empty() && harness.files("running").is_empty());
     assert!(backups.status().last.is_none() && !backups.status().running);
-    let made = bed.create().await;
+    let made = harness.create().await;
     assert!(made.new_bytes <= made.manifest.bytes);
-    assert_eq!(bed.files("backups").len(), 1);
+    assert_eq!(harness.files("backups").len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -84,34 +91,34 @@ async fn scheduled_backups_are_created_and_old_ones_pruned() {
         keep_for: Duration::ZERO,
         ..options()
     };
-    let bed = Harness::start(often, |_| ()).await;
+    let harness = Harness::start(often, |_| ()).await;
     let mut made = std::collections::BTreeSet::new();
     let mut next = 0;
     while made.len() < 4 {
-        bed.node.enqueue(next..next + 1).await;
+        harness.node.enqueue(next..next + 1).await;
         next += 1;
-        made.extend(bed.backups.status().last.map(|last| last.id));
+        made.extend(harness.backups.status().last.map(|last| last.id));
         assert!(next < 3_000, "{made:?}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    eventually("old ones are gone", || bed.files("backups").len() <= 3).await;
+    eventually("old ones are gone", || harness.files("backups").len() <= 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unsigned_backup_works_in_memory_location() {
-    let bed = Harness::start(options(), |_| ()).await;
-    let repository = Location::in_memory().repository(bed.node.raft.status().cluster);
-    bed.node.enqueue(0..10).await;
+    let harness = Harness::start(options(), |_| ()).await;
+    let repository = Location::in_memory().repository(harness.node.raft.status().cluster);
+    harness.node.enqueue(0..10).await;
     let stop = CancellationToken::new();
-    let made = create(&bed.node.raft, &repository, None, &silent(), &stop)
+    let made = create(&harness.node.raft, &repository, None, &silent(), &stop)
         .await
         .unwrap();
     assert_eq!(made.signed_by, None);
-    let catalog = Catalog::load(&repository, &bed.trust()).await.unwrap();
+    let catalog = Catalog::load(&repository, &harness.trust()).await.unwrap();
     assert!(matches!(catalog.backups[0].manifest, Err(Error::Unsigned { .. })));
     let catalog = Catalog::load(&repository, &Trust::Unsigned).await.unwrap();
     assert_eq!(catalog.good().count(), 1);
     let other = Location::in_memory().repository(7);
-    let foreign = create(&bed.node.raft, &other, None, &silent(), &stop).await;
+    let foreign = create(&harness.node.raft, &other, None, &silent(), &stop).await;
     assert!(matches!(foreign, Err(Error::Foreign { .. })), "{foreign:?}");
 }

@@ -12,46 +12,50 @@ async fn only_private_key_can_read_backup_and_archive() {
         encrypt_to: Some(key.encrypt_key()),
         ..options()
     };
-    let bed = Harness::start(options, |_| ()).await;
-    bed.node.enqueue(0..100).await;
-    let first = bed.create().await;
-    bed.node.enqueue(100..200).await;
-    bed.archived().await;
+    let harness = Harness::start(options, |_| ()).await;
+    harness.node.enqueue(0..100).await;
+    let first = harness.create().await;
+    harness.node.enqueue(100..200).await;
+    harness.archived().await;
     assert_eq!(first.manifest.encrypted_to, Some(key.encrypt_key()));
     assert_eq!(
-        bed.create().await.new_files,
-        bed.files("files").len() as u64 - first.new_files
+        harness.create().await.new_files,
+        harness.files("files").len() as u64 - first.new_files
     );
-    for file in bed.files("files") {
+    for file in harness.files("files") {
         let bytes = std::fs::read(&file).unwrap();
         assert!(bytes.starts_with(b"age-encryption.org/v1\n"), "{}", file.display());
     }
 
     let with = |keys: &[&DecryptKey]| {
-        bed.location
+        harness
+            .location
             .clone()
             .decrypting_with(keys.iter().copied().cloned().collect())
     };
-    let mut request = bed.request("restored", None);
+    let mut request = harness.request("restored", None);
     request.backup = Some(first.manifest.id.clone());
-    request.at = Some(muster_object_storage::At::Index(bed.node.point().index));
+    request.at = Some(muster_object_storage::At::Index(harness.node.point().index));
     for (keys, words) in [(&[][..], "no key was provided"), (&[&other][..], "belongs to age1")] {
         request.location = with(keys);
-        let refused = restore(&request, &silent()).await.unwrap_err();
-        assert!(matches!(refused, Error::Encrypted { .. }), "{refused}");
-        let told = refused.to_string();
-        assert!(told.contains(words) && told.contains("--decrypt-key"), "{told}");
-        assert!(!bed.data("restored").exists());
+        let error = restore(&request, &silent()).await.unwrap_err();
+        assert!(matches!(error, Error::Encrypted { .. }), "{error}");
+        let message = error.to_string();
+        assert!(
+            message.contains(words) && message.contains("--decrypt-key"),
+            "{message}"
+        );
+        assert!(!harness.data("restored").exists());
     }
     request.location = with(&[&other, &key]);
     let restored = restore(&request, &silent()).await.unwrap();
-    assert_eq!(restored.state_hash, bed.node.point().hash);
+    assert_eq!(restored.state_hash, harness.node.point().hash);
     assert!(restored.replayed > 0, "the archive is read too");
-    let repository = request.location.repository(bed.node.raft.status().cluster);
+    let repository = request.location.repository(harness.node.raft.status().cluster);
     let verified = verify(
         &repository,
         Some(&first.manifest.id),
-        &bed.trust(),
+        &harness.trust(),
         None,
         dir.path(),
         &silent(),

@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct NullSink;
 
@@ -59,12 +59,16 @@ impl Node {
     }
 
     pub async fn propose(&self, command: Command) -> Reply {
-        self.raft.propose(command, Instant::now() + PATIENCE).await.unwrap()
+        self.raft.propose(command, Instant::now() + TEST_TIMEOUT).await.unwrap()
     }
 
     pub async fn enqueue(&self, ids: std::ops::Range<u128>) {
         let jobs = ids.map(|id| Command::Enqueue(Box::new(job(id, 64)))).collect();
-        let replies = self.raft.propose_many(jobs, Instant::now() + PATIENCE).await.unwrap();
+        let replies = self
+            .raft
+            .propose_many(jobs, Instant::now() + TEST_TIMEOUT)
+            .await
+            .unwrap();
         assert!(
             replies.iter().all(|reply| matches!(reply, Reply::Enqueued(_))),
             "{replies:?}"
@@ -301,9 +305,9 @@ impl Harness {
 
 /// Waits for a condition, with a deadline.
 pub async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while !condition() {
-        assert!(Instant::now() < deadline, "waited {PATIENCE:?} for {what}");
+        assert!(Instant::now() < deadline, "waited {TEST_TIMEOUT:?} for {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

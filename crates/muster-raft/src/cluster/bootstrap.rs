@@ -20,16 +20,16 @@ use tonic::Request;
 
 use crate::blocking::blocking;
 use crate::cluster::join::{self, JoinToken};
-use crate::cluster::succession::Ours;
+use crate::cluster::succession::LocalIdentity;
 use crate::convert;
 use crate::error::Error;
 use crate::options::{MemberConfig, RaftOptions};
-use crate::peer::{ASK, Channels, Hello, Lane, MemberStatus, hello};
+use crate::peer::{Channels, Hello, Lane, MemberStatus, REQUEST_TIMEOUT, hello};
 
 /// The delay between rounds of requests to the other members.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The number of rounds between log messages about missing members.
-const REMIND_EVERY: u32 = 50;
+const LOG_EVERY_ROUNDS: u32 = 50;
 
 /// Determines a node's cluster at startup by querying the other members.
 pub(crate) struct Starter<'a> {
@@ -39,7 +39,7 @@ pub(crate) struct Starter<'a> {
     /// This node's cluster id. The peer server sets it when another node binds this node to a cluster.
     pub(crate) cluster: &'a watch::Sender<Option<u128>>,
     /// This node's addresses in the membership of its last checkpoint, if it was a member then.
-    pub(crate) known_at: Option<MemberConfig>,
+    pub(crate) saved_addresses: Option<MemberConfig>,
 }
 
 /// The cluster that this node belongs to, as determined at startup.
@@ -48,7 +48,7 @@ pub(crate) struct Belongs {
     /// True if this node is one of the cluster's initial members, and so may have to initialise Raft.
     pub(crate) founder: bool,
     /// True if this node's configured addresses have been checked against the membership.
-    pub(crate) placed: bool,
+    pub(crate) address_checked: bool,
 }
 
 impl Starter<'_> {
@@ -65,7 +65,7 @@ impl Starter<'_> {
                     found: identity.node,
                 });
             }
-            return self.return_to(identity, empty).await;
+            return self.rejoin(identity, empty).await;
         }
         if let Some(token) = &self.options.join {
             let identity = Identity {
@@ -79,14 +79,14 @@ impl Starter<'_> {
             return Ok(Belongs {
                 cluster: token.cluster,
                 founder: false,
-                placed: true,
+                address_checked: true,
             });
         }
         let cluster = self.find_cluster().await?;
         Ok(Belongs {
             cluster,
             founder: true,
-            placed: true,
+            address_checked: true,
         })
     }
 
@@ -98,11 +98,11 @@ impl Starter<'_> {
     }
 
     /// Checks with the other members that a node with a stored identity may rejoin its cluster.
-    async fn return_to(&self, identity: Identity, empty: bool) -> Result<Belongs, Error> {
+    async fn rejoin(&self, identity: Identity, empty: bool) -> Result<Belongs, Error> {
         let mut belongs = Belongs {
             cluster: identity.cluster,
             founder: !identity.joins(),
-            placed: false,
+            address_checked: false,
         };
         if let Some(token) = self.options.join.as_ref().filter(|_| identity.joins() && empty) {
             if token.cluster != identity.cluster {
@@ -114,61 +114,61 @@ impl Starter<'_> {
                 });
             }
             self.join(token, identity.instance).await?;
-            belongs.placed = true;
+            belongs.address_checked = true;
             return Ok(belongs);
         }
         self.cluster.send_replace(Some(identity.cluster));
-        let ours = Ours {
+        let ours = LocalIdentity {
             node: identity.node,
             cluster: identity.cluster,
             predecessor: identity.predecessor,
         };
         let mut round = 0;
         loop {
-            let mut answers = self.ask_all(identity.format).await?;
-            for answer in &answers {
-                let Some(theirs) = answer.cluster else { continue };
-                ours.judge(answer.node, theirs, answer.predecessor)?;
-                if let Some(witness) = answer.witness {
-                    witness.check(identity.node, answer.node, self.store)?;
+            let mut responses = self.ask_all(identity.format).await?;
+            for response in &responses {
+                let Some(theirs) = response.cluster else { continue };
+                ours.judge(response.node, theirs, response.predecessor)?;
+                if let Some(witness) = response.witness {
+                    witness.check(identity.node, response.node, self.store)?;
                 }
             }
             // Ignore responses from the predecessor cluster, whose membership is obsolete.
-            answers.retain(|answer| answer.cluster.is_none_or(|theirs| theirs == identity.cluster));
-            belongs.placed = self.check_standing(identity.cluster, &answers)?;
-            let known = |answer: &Hello| matches!(answer.standing, Some(MemberStatus::Belongs { .. }));
-            if !identity.joins() || !empty || answers.iter().any(known) {
-                if self.take_over(&answers).await? {
+            responses.retain(|response| response.cluster.is_none_or(|theirs| theirs == identity.cluster));
+            belongs.address_checked = self.check_member_status(identity.cluster, &responses)?;
+            let known = |response: &Hello| matches!(response.standing, Some(MemberStatus::Belongs { .. }));
+            if !identity.joins() || !empty || responses.iter().any(known) {
+                if self.take_over(&responses).await? {
                     return Ok(belongs);
                 }
-                self.wait(&mut round, &answers).await;
+                self.wait(&mut round, &responses).await;
                 continue;
             }
             // Only the members know whether this node's join token was accepted.
-            if answers
+            if responses
                 .iter()
-                .any(|answer| answer.standing == Some(MemberStatus::Unknown))
+                .any(|response| response.standing == Some(MemberStatus::Unknown))
             {
-                return Err(self.not_member(identity.cluster, &answers));
+                return Err(self.not_member(identity.cluster, &responses));
             }
-            self.wait(&mut round, &answers).await;
+            self.wait(&mut round, &responses).await;
         }
     }
 
     /// Migrates the data of an earlier release once a majority runs this version. Until then, the earlier version can
     /// still open the data. Returns false if too few nodes have responded.
-    async fn take_over(&self, answers: &[Hello]) -> Result<bool, Error> {
+    async fn take_over(&self, responses: &[Hello]) -> Result<bool, Error> {
         let from = self.store.format();
         if from == FORMAT {
             return Ok(true);
         }
         let mut nodes: BTreeSet<NodeId> = self.channels.known().into_iter().collect();
         nodes.insert(self.options.node);
-        if (answers.len() + 1) * 2 <= nodes.len() {
+        if (responses.len() + 1) * 2 <= nodes.len() {
             return Ok(false);
         }
         let store = self.store.clone();
-        let taken = blocking(move || store.take_over()).await;
+        let taken = blocking(move || store.upgrade_format()).await;
         taken.map_err(|err| Error::Start(err.to_string()))??;
         tracing::info!(
             node = self.options.node,
@@ -181,22 +181,22 @@ impl Starter<'_> {
 
     /// Fails if this node was removed or its addresses differ from the membership. Returns false if neither the peers
     /// nor the checkpoint have addresses for this node.
-    fn check_standing(&self, cluster: u128, answers: &[Hello]) -> Result<bool, Error> {
+    fn check_member_status(&self, cluster: u128, responses: &[Hello]) -> Result<bool, Error> {
         let own = self.options.own();
-        let mut places = Vec::new();
-        for answer in answers {
-            match &answer.standing {
+        let mut addresses = Vec::new();
+        for response in responses {
+            match &response.standing {
                 Some(MemberStatus::Removed { index }) => {
                     return Err(Error::Removed {
                         node: own.id,
                         cluster,
                         index: *index,
-                        next: answer.next_node,
+                        next: response.next_node,
                         peer: own.peer.into(),
                         api: own.api.into(),
                     });
                 }
-                Some(MemberStatus::Belongs { peer, api }) => places.push(MemberConfig {
+                Some(MemberStatus::Belongs { peer, api }) => addresses.push(MemberConfig {
                     id: own.id,
                     peer: peer.clone(),
                     api: api.clone(),
@@ -205,11 +205,11 @@ impl Starter<'_> {
             }
         }
         // Current responses take precedence over the saved membership.
-        if places.is_empty() {
-            places.extend(self.known_at.clone());
+        if addresses.is_empty() {
+            addresses.extend(self.saved_addresses.clone());
         }
         // One match is enough, because a lagging member may not have applied an address change yet.
-        let checked = places.iter().map(|place| check_place(self.options, place));
+        let checked = addresses.iter().map(|address| check_addresses(self.options, address));
         match checked.reduce(Result::or) {
             Some(checked) => checked.map(|()| true),
             None => Ok(false),
@@ -233,15 +233,15 @@ impl Starter<'_> {
         }
         let mut round = 0;
         loop {
-            let answers = self.ask_founders().await?;
-            if answers.iter().any(|answer| answer.initialised) {
+            let responses = self.ask_founders().await?;
+            if responses.iter().any(|response| response.initialised) {
                 // Another node has a log, so raft was initialised before: this node joins by replication.
                 return Ok(false);
             }
-            if self.complete(&answers)? && self.bind_all(cluster).await {
+            if self.complete(&responses)? && self.bind_all(cluster).await {
                 return Ok(true);
             }
-            self.wait(&mut round, &answers).await;
+            self.wait(&mut round, &responses).await;
         }
     }
 
@@ -249,22 +249,22 @@ impl Starter<'_> {
         let mut bound = self.cluster.subscribe();
         let mut round = 0;
         loop {
-            let answers = self.ask_founders().await?;
+            let responses = self.ask_founders().await?;
             // Check the binding after collecting the responses. Every node is bound before any node is initialised, so
             // a node that is bound now was not wiped, even if a response shows an initialised peer.
             if let Some(cluster) = *bound.borrow_and_update() {
                 return Ok(cluster);
             }
-            self.refuse_wiped(&answers)?;
-            if self.complete(&answers)? && self.lowest() {
-                let cluster = choose(&answers);
+            self.reject_if_wiped(&responses)?;
+            if self.complete(&responses)? && self.lowest() {
+                let cluster = choose(&responses);
                 self.save(Identity::new(cluster, self.options.node)).await?;
                 self.cluster.send_replace(Some(cluster));
                 tracing::info!(node = self.options.node, "new cluster {cluster:032x}");
                 return Ok(cluster);
             }
             tokio::select! {
-                () = self.wait(&mut round, &answers) => {}
+                () = self.wait(&mut round, &responses) => {}
                 changed = bound.wait_for(Option::is_some) => drop(changed),
             }
         }
@@ -276,58 +276,58 @@ impl Starter<'_> {
 
     /// Returns true if all other members have responded. Fails if one of them is configured with a different member
     /// list.
-    fn complete(&self, answers: &[Hello]) -> Result<bool, Error> {
+    fn complete(&self, responses: &[Hello]) -> Result<bool, Error> {
         let ours = self.configured();
-        for answer in answers {
-            if answer.configured != ours {
+        for response in responses {
+            if response.configured != ours {
                 return Err(Error::MembersDiffer {
                     node: self.options.node,
                     ours,
-                    peer: answer.node,
-                    theirs: answer.configured.clone(),
+                    peer: response.node,
+                    theirs: response.configured.clone(),
                 });
             }
         }
-        Ok(answers.len() + 1 == self.options.members.len())
+        Ok(responses.len() + 1 == self.options.members.len())
     }
 
     fn configured(&self) -> Vec<NodeId> {
         configured(self.options)
     }
 
-    fn refuse_wiped(&self, answers: &[Hello]) -> Result<(), Error> {
+    fn reject_if_wiped(&self, responses: &[Hello]) -> Result<(), Error> {
         let node = self.options.node;
-        let Some(answer) = answers.iter().find(|answer| answer.initialised) else {
+        let Some(response) = responses.iter().find(|response| response.initialised) else {
             return Ok(());
         };
-        let cluster = answer.cluster.unwrap_or_default();
-        self.check_standing(cluster, answers)?;
+        let cluster = response.cluster.unwrap_or_default();
+        self.check_member_status(cluster, responses)?;
         // If the peer has voted but has no log yet, its configured members will become the membership.
-        let members = if answer.members.is_empty() {
-            &answer.configured
+        let members = if response.members.is_empty() {
+            &response.configured
         } else {
-            &answer.members
+            &response.members
         };
-        let known = answers
+        let known = responses
             .iter()
-            .any(|answer| matches!(answer.standing, Some(MemberStatus::Belongs { .. })));
+            .any(|response| matches!(response.standing, Some(MemberStatus::Belongs { .. })));
         if known || members.contains(&node) {
             let own = self.options.own();
             return Err(Error::WipedNode {
                 node,
-                peer: answer.node,
+                peer: response.node,
                 cluster,
-                next: next_node(answers),
+                next: next_node(responses),
                 api: own.api.into(),
                 peer_address: own.peer.into(),
             });
         }
-        Err(self.not_member(cluster, answers))
+        Err(self.not_member(cluster, responses))
     }
 
-    fn not_member(&self, cluster: u128, answers: &[Hello]) -> Error {
+    fn not_member(&self, cluster: u128, responses: &[Hello]) -> Error {
         let own = self.options.own();
-        let members = answers.iter().map(|answer| &answer.members);
+        let members = responses.iter().map(|response| &response.members);
         Error::NotMember {
             node: own.id,
             cluster,
@@ -341,9 +341,9 @@ impl Starter<'_> {
         }
     }
 
-    async fn wait(&self, round: &mut u32, answers: &[Hello]) {
-        if (*round).is_multiple_of(REMIND_EVERY) {
-            let here: Vec<_> = answers.iter().map(|answer| answer.node).collect();
+    async fn wait(&self, round: &mut u32, responses: &[Hello]) {
+        if (*round).is_multiple_of(LOG_EVERY_ROUNDS) {
+            let here: Vec<_> = responses.iter().map(|response| response.node).collect();
             let missing: Vec<_> = self
                 .configured()
                 .into_iter()
@@ -352,7 +352,7 @@ impl Starter<'_> {
             tracing::info!(node = self.options.node, ?missing, "waiting for other nodes");
         }
         *round += 1;
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 
     fn others(&self) -> impl Iterator<Item = &MemberConfig> {
@@ -369,8 +369,8 @@ impl Starter<'_> {
     /// Queries the configured nodes. Until the cluster exists, it is an error if a different node responds at a
     /// configured address.
     async fn ask_founders(&self) -> Result<Vec<Hello>, Error> {
-        let answers = self.ask().await.into_iter();
-        answers.filter_map(Result::transpose).collect()
+        let responses = self.ask().await.into_iter();
+        responses.filter_map(Result::transpose).collect()
     }
 
     /// Queries the configured nodes and all known members. Unusable responses are skipped, because the configuration
@@ -379,9 +379,9 @@ impl Starter<'_> {
     /// Fails if this node's data is from an earlier release and another node still runs that release.
     async fn ask_all(&self, format: u32) -> Result<Vec<Hello>, Error> {
         let mut found = Vec::new();
-        for answer in self.ask().await {
-            match answer {
-                Ok(answer) => found.extend(answer),
+        for response in self.ask().await {
+            match response {
+                Ok(response) => found.extend(response),
                 Err(error @ Error::EarlierRelease { .. }) if format < FORMAT => return Err(error),
                 Err(error) => {
                     tracing::warn!(node = self.options.node, %error, "could not use a node's response; skipping that node");
@@ -406,7 +406,7 @@ impl Starter<'_> {
             from: self.options.node,
             to,
         };
-        match tokio::time::timeout(ASK * 5, client.bootstrap(Request::new(request))).await {
+        match tokio::time::timeout(REQUEST_TIMEOUT * 5, client.bootstrap(Request::new(request))).await {
             Ok(Ok(_)) => true,
             Ok(Err(status)) => {
                 tracing::warn!(to, %status, "a member did not accept the cluster id");
@@ -418,7 +418,7 @@ impl Starter<'_> {
 }
 
 /// Fails if this node's configured addresses differ from those in `known`, unless the `moved` option is set.
-pub(crate) fn check_place(options: &RaftOptions, known: &MemberConfig) -> Result<(), Error> {
+pub(crate) fn check_addresses(options: &RaftOptions, known: &MemberConfig) -> Result<(), Error> {
     let own = options.own();
     if options.moved || (known.peer == own.peer && known.api == own.api) {
         return Ok(());
@@ -433,14 +433,18 @@ pub(crate) fn check_place(options: &RaftOptions, known: &MemberConfig) -> Result
 }
 
 /// Returns the cluster id that an interrupted bootstrap left on a peer, or else a new random id.
-fn choose(answers: &[Hello]) -> u128 {
-    let found = answers.iter().find_map(|answer| answer.cluster);
+fn choose(responses: &[Hello]) -> u128 {
+    let found = responses.iter().find_map(|response| response.cluster);
     found.unwrap_or_else(rand::random)
 }
 
 /// Returns the next unused node id according to the responses.
-fn next_node(answers: &[Hello]) -> NodeId {
-    answers.iter().map(|answer| answer.next_node).max().unwrap_or_default()
+fn next_node(responses: &[Hello]) -> NodeId {
+    responses
+        .iter()
+        .map(|response| response.next_node)
+        .max()
+        .unwrap_or_default()
 }
 
 /// Returns the sorted ids of the configured members.

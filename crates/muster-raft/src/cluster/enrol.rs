@@ -8,7 +8,7 @@ use std::time::Duration;
 use muster_core::{JoinTokenRow, NodeId, NodeState};
 use muster_proto::peer as wire;
 use muster_text::address::Address;
-use muster_tls::{Certificate, Signed, Subject, Tls, first_contact};
+use muster_tls::{Certificate, SignedCertificate, Subject, Tls, first_contact};
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::time::Instant;
 use tonic::Request;
@@ -20,29 +20,32 @@ use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::{Channels, Lane, Running};
 
 /// The timeout of one request to a member.
-const ASK: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay between rounds of requests.
-const PAUSE: Duration = Duration::from_millis(300);
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 /// The interval between log messages while waiting.
-const REMIND: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// The time allowed for a new token to reach every member. Rejections are retried until then.
-const LAG: Duration = Duration::from_secs(3);
+const TOKEN_REPLICATION_WAIT: Duration = Duration::from_secs(3);
 /// The validity period of a node's first certificate, in days.
-const DAYS: u32 = 365;
+const VALIDITY_DAYS: u32 = 365;
 
 /// Obtains a signed certificate for a new node's `public_key`. Waits until a configured member signs it, and fails if
 /// all of them reject the request.
-pub async fn enrol(options: &RaftOptions, token: &JoinToken, public_key: &[u8]) -> Result<Signed, Error> {
+pub async fn enrol(options: &RaftOptions, token: &JoinToken, public_key: &[u8]) -> Result<SignedCertificate, Error> {
     let own = options.own();
     let authority = token
         .authority
         .ok_or_else(|| no_certificate(own.id, "its join token does not identify a certificate authority"))?;
     let config = first_contact(authority).map_err(|error| no_certificate(own.id, error))?;
     // The server name is a placeholder, because any member with a certificate from the token's CA is trusted.
-    let anybody = ServerName::try_from("muster.internal").map_err(|error| no_certificate(own.id, error))?;
+    let any_member = ServerName::try_from("muster.internal").map_err(|error| no_certificate(own.id, error))?;
     let connect: Connect = Arc::new(move |_, endpoint| {
-        let (config, anybody) = (Arc::clone(&config), anybody.clone());
-        muster_net::connect_tls_lazy(endpoint, Arc::new(move || Ok((Arc::clone(&config), anybody.clone()))))
+        let (config, any_member) = (Arc::clone(&config), any_member.clone());
+        muster_net::connect_tls_lazy(
+            endpoint,
+            Arc::new(move || Ok((Arc::clone(&config), any_member.clone()))),
+        )
     });
     let members: Vec<MemberConfig> = options
         .members
@@ -51,11 +54,11 @@ pub async fn enrol(options: &RaftOptions, token: &JoinToken, public_key: &[u8]) 
         .cloned()
         .collect();
     let channels = Channels::outside(own.id, &members, connect);
-    let (begun, mut said_at) = (Instant::now(), None::<Instant>);
+    let (started, mut logged_at) = (Instant::now(), None::<Instant>);
     loop {
         let (mut refused, mut silent) = (BTreeMap::new(), BTreeMap::new());
         for member in &members {
-            match ask(&channels, &token.secret, &own, public_key, member.id).await {
+            match request_certificate(&channels, &token.secret, &own, public_key, member.id).await {
                 Ok(Ok(signed)) => {
                     tracing::info!(
                         node = own.id,
@@ -68,14 +71,14 @@ pub async fn enrol(options: &RaftOptions, token: &JoinToken, public_key: &[u8]) 
                 Err(reason) => drop(silent.insert(member.id, reason)),
             }
         }
-        if silent.is_empty() && begun.elapsed() >= LAG {
+        if silent.is_empty() && started.elapsed() >= TOKEN_REPLICATION_WAIT {
             let said = refused
                 .iter()
                 .map(|(member, reason)| format!("node {member}: {reason}"));
             return Err(no_certificate(own.id, said.collect::<Vec<_>>().join("; ")));
         }
-        if said_at.is_none_or(|at| at.elapsed() >= REMIND) {
-            said_at = Some(Instant::now());
+        if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            logged_at = Some(Instant::now());
             tracing::info!(
                 node = own.id,
                 ?silent,
@@ -83,17 +86,21 @@ pub async fn enrol(options: &RaftOptions, token: &JoinToken, public_key: &[u8]) 
                 "waiting for a member to sign this node's certificate"
             );
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
 /// Obtains a renewed certificate for this member's `public_key` from the first of `members` that can sign it.
-pub(crate) async fn renew(options: &RaftOptions, members: &[MemberConfig], public_key: &[u8]) -> Result<Signed, Error> {
+pub(crate) async fn renew(
+    options: &RaftOptions,
+    members: &[MemberConfig],
+    public_key: &[u8],
+) -> Result<SignedCertificate, Error> {
     let own = options.own();
     let channels = Channels::outside(own.id, members, connect(options.tls.clone()));
     let mut said = Vec::new();
     for member in members {
-        match ask(&channels, &[], &own, public_key, member.id).await {
+        match request_certificate(&channels, &[], &own, public_key, member.id).await {
             Ok(Ok(signed)) => return Ok(signed),
             Ok(Err(reason)) | Err(reason) => said.push(format!("node {}: {reason}", member.id)),
         }
@@ -110,13 +117,13 @@ fn no_certificate(node: NodeId, reason: impl ToString) -> Error {
 
 /// Requests a certificate from one member. The outer error means that the member did not respond, and the inner error
 /// that it rejected the request.
-async fn ask(
+async fn request_certificate(
     channels: &Channels,
     secret: &[u8],
     own: &MemberConfig,
     public_key: &[u8],
     member: NodeId,
-) -> Result<Result<Signed, String>, String> {
+) -> Result<Result<SignedCertificate, String>, String> {
     use wire::enrol_reply::Outcome;
     let mut client = channels
         .client(member, None, Lane::Control)
@@ -128,14 +135,14 @@ async fn ask(
         peer: own.peer.clone(),
         api: own.api.clone(),
     });
-    request.set_timeout(ASK);
+    request.set_timeout(REQUEST_TIMEOUT);
     let reply = client
         .enrol(request)
         .await
         .map_err(|status| status.message().to_owned())?;
     match reply.into_inner().outcome {
         Some(Outcome::Signed(wire::SignedCertificate { certificate, authority })) => {
-            Ok(Ok(Signed { certificate, authority }))
+            Ok(Ok(SignedCertificate { certificate, authority }))
         }
         Some(Outcome::Refused(reason)) => Ok(Err(reason)),
         None => Err("the response has no outcome".to_owned()),
@@ -160,7 +167,10 @@ pub(crate) fn terms(
     if !request.secret.is_empty() {
         let hosts = hosts(running, request).ok_or("the token is unknown, already used or expired")?;
         let holder = Subject::Node { node, hosts };
-        return Ok(Terms { holder, days: DAYS });
+        return Ok(Terms {
+            holder,
+            days: VALIDITY_DAYS,
+        });
     }
     if tls.caller(caller)? != node {
         return Err("the certificate belongs to another node".to_owned());
@@ -171,11 +181,11 @@ pub(crate) fn terms(
     }
     // A renewed certificate has the same hosts and validity period as the previous one.
     let old = caller.map_or_else(|| Err(String::new()), Certificate::parse)?;
-    let days = old.life().as_secs() / (24 * 60 * 60);
+    let days = old.validity_period().as_secs() / (24 * 60 * 60);
     let hosts = old.hosts();
     Ok(Terms {
         holder: Subject::Node { node, hosts },
-        days: days.try_into().unwrap_or(DAYS).max(1),
+        days: days.try_into().unwrap_or(VALIDITY_DAYS).max(1),
     })
 }
 

@@ -19,11 +19,11 @@ use crate::peer::{Channels, Lane, hello};
 /// The prefix of every token. The number is the version of the token format.
 const PREFIX: &str = "muster-join-1";
 /// The timeout of one request to a member, including the member's proposal of the join.
-const ASK: Duration = Duration::from_secs(8);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 /// The delay between rounds of requests.
-const PAUSE: Duration = Duration::from_millis(300);
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 /// The interval between log messages while waiting.
-const REMIND: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A single-use token that allows one new node to join one cluster.
 ///
@@ -137,12 +137,12 @@ pub(crate) async fn join(
     members: &[NodeId],
 ) -> Result<(), Error> {
     let mut waits: BTreeMap<NodeId, String> = BTreeMap::new();
-    let mut said_at: Option<Instant> = None;
+    let mut logged_at: Option<Instant> = None;
     loop {
         for member in members {
             // Check the member's cluster id first, to distinguish a wrong cluster from an invalid token.
-            if let Ok(Some(answer)) = hello(channels, own.id, *member).await
-                && let Some(theirs) = answer.cluster.filter(|theirs| *theirs != token.cluster)
+            if let Ok(Some(response)) = hello(channels, own.id, *member).await
+                && let Some(theirs) = response.cluster.filter(|theirs| *theirs != token.cluster)
             {
                 return Err(Error::TokenOfOtherCluster {
                     node: own.id,
@@ -151,8 +151,8 @@ pub(crate) async fn join(
                     theirs,
                 });
             }
-            match ask(channels, token, own, instance, *member).await {
-                Answer::Accepted => {
+            match request_join(channels, token, own, instance, *member).await {
+                JoinResponse::Accepted => {
                     tracing::info!(
                         node = own.id,
                         member,
@@ -161,28 +161,34 @@ pub(crate) async fn join(
                     );
                     return Ok(());
                 }
-                Answer::Refused(reason) => return Err(Error::JoinRefused { node: own.id, reason }),
-                Answer::Wait(reason) => drop(waits.insert(*member, reason)),
+                JoinResponse::Refused(reason) => return Err(Error::JoinRefused { node: own.id, reason }),
+                JoinResponse::Wait(reason) => drop(waits.insert(*member, reason)),
             }
         }
-        if said_at.is_none_or(|at| at.elapsed() >= REMIND) {
-            said_at = Some(Instant::now());
+        if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            logged_at = Some(Instant::now());
             tracing::info!(node = own.id, ?waits, "waiting to join");
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-enum Answer {
+enum JoinResponse {
     Accepted,
     Refused(String),
     Wait(String),
 }
 
-async fn ask(channels: &Channels, token: &JoinToken, own: &MemberConfig, instance: u128, member: NodeId) -> Answer {
+async fn request_join(
+    channels: &Channels,
+    token: &JoinToken,
+    own: &MemberConfig,
+    instance: u128,
+    member: NodeId,
+) -> JoinResponse {
     let mut client = match channels.client(member, None, Lane::Control) {
         Ok(client) => client,
-        Err(error) => return Answer::Wait(error.to_string()),
+        Err(error) => return JoinResponse::Wait(error.to_string()),
     };
     let mut request = Request::new(wire::JoinRequest {
         header: Some(channels.header(member)),
@@ -191,16 +197,16 @@ async fn ask(channels: &Channels, token: &JoinToken, own: &MemberConfig, instanc
         peer: own.peer.clone(),
         api: own.api.clone(),
     });
-    request.set_timeout(ASK);
+    request.set_timeout(REQUEST_TIMEOUT);
     let reply = match client.join(request).await {
         Ok(reply) => reply.into_inner(),
-        Err(status) => return Answer::Wait(status.message().to_owned()),
+        Err(status) => return JoinResponse::Wait(status.message().to_owned()),
     };
     match reply.outcome {
-        Some(wire::join_reply::Outcome::Accepted(_)) => Answer::Accepted,
-        Some(wire::join_reply::Outcome::Refused(reason)) => Answer::Refused(reason),
-        Some(wire::join_reply::Outcome::Wait(reason)) => Answer::Wait(reason),
-        None => Answer::Wait("the response has no outcome".to_owned()),
+        Some(wire::join_reply::Outcome::Accepted(_)) => JoinResponse::Accepted,
+        Some(wire::join_reply::Outcome::Refused(reason)) => JoinResponse::Refused(reason),
+        Some(wire::join_reply::Outcome::Wait(reason)) => JoinResponse::Wait(reason),
+        None => JoinResponse::Wait("the response has no outcome".to_owned()),
     }
 }
 

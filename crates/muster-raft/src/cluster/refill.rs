@@ -29,13 +29,13 @@ use crate::peer::{Channels, Lane};
 use crate::types::{LogId, OpenRaft, TypeConfig, Vote};
 
 /// The timeout of one request to a node.
-const ASK: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay between rounds of requests.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The interval between checks of the local log's progress.
-const LOOK: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The interval between log messages while waiting.
-const REMIND: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns the id of this node's last log entry if it is the leader. The log is read after Raft's own task has
 /// confirmed the leadership, and the entry must be of the leader's term. It is therefore at or after every entry that
@@ -48,15 +48,15 @@ pub(crate) async fn log_end(raft: &OpenRaft, store: &Store) -> Result<Option<Log
     Ok(last.filter(|last| leads && last.leader_id == vote.leader_id))
 }
 
-async fn ask(channels: &Channels, node: NodeId) -> Result<LogId, String> {
+async fn request_log_end(channels: &Channels, node: NodeId) -> Result<LogId, String> {
     let mut client = channels
         .client(node, None, Lane::Control)
         .map_err(|error| error.to_string())?;
     let mut request = Request::new(wire::LogEndRequest {
         header: Some(channels.header(node)),
     });
-    request.set_timeout(ASK);
-    let reply = tokio::time::timeout(ASK, client.log_end(request)).await;
+    request.set_timeout(REQUEST_TIMEOUT);
+    let reply = tokio::time::timeout(REQUEST_TIMEOUT, client.log_end(request)).await;
     let reply = reply
         .map_err(|_| "it is not responding".to_owned())?
         .map_err(|status| status.message().to_owned())?;
@@ -79,34 +79,34 @@ pub async fn wait_for_leader(
     let node = options.node;
     let others = others(options, cluster, noted);
     if others.is_empty() {
-        return Err(Error::NobodyToRefillFrom {
+        return Err(Error::NoRefillSource {
             node,
             reason: reason.to_owned(),
         });
     }
-    let mut reminded: Option<Instant> = None;
+    let mut logged_at: Option<Instant> = None;
     loop {
-        let asked = others.iter().map(|other| ask(&other.channels, other.node));
-        let answers = futures::future::join_all(asked).await;
-        if let Some((leader, _)) = others.iter().zip(&answers).find(|(_, answer)| answer.is_ok()) {
+        let asked = others.iter().map(|other| request_log_end(&other.channels, other.node));
+        let responses = futures::future::join_all(asked).await;
+        if let Some((leader, _)) = others.iter().zip(&responses).find(|(_, response)| response.is_ok()) {
             return Ok(leader.node);
         }
-        if reminded.is_none_or(|at| at.elapsed() >= REMIND) {
-            reminded = Some(Instant::now());
-            let said = others.iter().zip(&answers).map(|(other, answer)| {
-                let said = answer.as_ref().err().map_or("", String::as_str);
-                format!("node {} ({}): {said}", other.node, other.address)
+        if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            logged_at = Some(Instant::now());
+            let errors = others.iter().zip(&responses).map(|(other, response)| {
+                let errors = response.as_ref().err().map_or("", String::as_str);
+                format!("node {} ({}): {errors}", other.node, other.address)
             });
             tracing::warn!(
                 node,
                 damage = reason,
-                others = said.collect::<Vec<_>>().join("; "),
+                others = errors.collect::<Vec<_>>().join("; "),
                 "the data of this node is corrupt; waiting for the other nodes to elect a leader that can refill it. \
                  No data has been deleted. If the other nodes cannot form a quorum, see \
                  docs/operations/recovery.md, Damaged data"
             );
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
@@ -126,8 +126,8 @@ fn others(options: &RaftOptions, cluster: u128, noted: BTreeMap<NodeId, String>)
     let differs = |node: &NodeId, address: &String| *node != own && configured.get(node) != Some(address);
     let elsewhere: BTreeMap<_, _> = noted.into_iter().filter(|(node, peer)| differs(node, peer)).collect();
     let by_configuration = Channels::new(options, connect(options.tls.clone()));
-    let by_note = Channels::new(options, connect(options.tls.clone()));
-    by_note.set_members(elsewhere.clone());
+    let by_saved_address = Channels::new(options, connect(options.tls.clone()));
+    by_saved_address.set_members(elsewhere.clone());
     let asked = |members: BTreeMap<NodeId, String>, channels: Channels| {
         channels.bind(cluster);
         members.into_iter().map(move |(node, address)| Other {
@@ -136,8 +136,8 @@ fn others(options: &RaftOptions, cluster: u128, noted: BTreeMap<NodeId, String>)
             channels: channels.clone(),
         })
     };
-    let by_note = asked(elsewhere, by_note);
-    asked(configured, by_configuration).chain(by_note).collect()
+    let by_saved_address = asked(elsewhere, by_saved_address);
+    asked(configured, by_configuration).chain(by_saved_address).collect()
 }
 
 /// The background task that detects when the refill of a running node is complete.
@@ -150,7 +150,7 @@ pub(crate) struct Refill {
 
 impl Refill {
     pub(crate) async fn run(self, fatal: Arc<watch::Sender<Option<Error>>>, stop: CancellationToken) {
-        let begun = Instant::now();
+        let started = Instant::now();
         metrics::gauge!("muster_refilling").set(1.0);
         tracing::warn!(
             node = self.node,
@@ -175,23 +175,23 @@ impl Refill {
         tracing::info!(
             node = self.node,
             upto = end.index,
-            took = ?begun.elapsed(),
+            took = ?started.elapsed(),
             "refill complete; this node votes again"
         );
     }
 
     /// Waits until the log contains every entry that this node may ever have acknowledged.
     async fn caught_up(&self) -> LogId {
-        let mut reminded = Instant::now();
+        let mut logged_at = Instant::now();
         loop {
             if let Some(end) = self.ask_leader().await {
                 if self.reach(end).await {
                     return end;
                 }
-                reminded = Instant::now();
+                logged_at = Instant::now();
             }
-            if reminded.elapsed() >= REMIND {
-                reminded = Instant::now();
+            if logged_at.elapsed() >= LOG_INTERVAL {
+                logged_at = Instant::now();
                 let known = self.channels.known();
                 tracing::warn!(
                     node = self.node,
@@ -201,13 +201,13 @@ impl Refill {
                      it"
                 );
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
     async fn ask_leader(&self) -> Option<LogId> {
         let leader = self.raft.server_metrics().borrow_watched().current_leader?;
-        match ask(&self.channels, leader).await {
+        match request_log_end(&self.channels, leader).await {
             Ok(end) => Some(end),
             Err(reason) => {
                 tracing::debug!(leader, reason, "the leader did not report its last log index");
@@ -219,7 +219,7 @@ impl Refill {
     /// Waits until the log reaches `end`. Returns false if the leader changes, because the new leader's log may not
     /// contain `end`.
     async fn reach(&self, end: LogId) -> bool {
-        let mut reminded = Instant::now();
+        let mut logged_at = Instant::now();
         loop {
             let vote = self.raft.server_metrics().borrow_watched().vote;
             if !vote.committed || vote.leader_id != end.leader_id {
@@ -228,12 +228,12 @@ impl Refill {
             if self.holds(end) {
                 return true;
             }
-            if reminded.elapsed() >= REMIND {
-                reminded = Instant::now();
+            if logged_at.elapsed() >= LOG_INTERVAL {
+                logged_at = Instant::now();
                 let last = self.store.log().bounds().last.map_or(0, |last| last.index);
                 tracing::info!(node = self.node, last, upto = end.index, "refill in progress");
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 

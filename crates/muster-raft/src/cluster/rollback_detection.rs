@@ -29,7 +29,7 @@ pub(crate) struct SeenPosition {
 }
 
 /// The interval between samples of the other nodes' positions.
-const LOOK: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The latest position that this node has observed for each peer since it started. Cheap to clone.
 #[derive(Clone, Default)]
@@ -38,27 +38,27 @@ pub(crate) struct SeenPositions(Arc<Mutex<BTreeMap<NodeId, SeenPosition>>>);
 impl SeenPositions {
     /// Updates the position of `node` from the current Raft metrics, and returns the latest one observed.
     pub(crate) fn of(&self, raft: &OpenRaft, node: NodeId) -> Option<SeenPosition> {
-        if let Some(witness) = SeenPosition::of(raft, node) {
-            self.note(node, witness);
+        if let Some(observed) = SeenPosition::of(raft, node) {
+            self.note(node, observed);
         }
         self.0.lock().get(&node).copied()
     }
 
-    fn note(&self, node: NodeId, witness: SeenPosition) {
+    fn note(&self, node: NodeId, observed: SeenPosition) {
         let mut known = self.0.lock();
-        let held = known.entry(node).or_insert(witness);
-        let (old, new) = (held.vote.leader_id, witness.vote.leader_id);
-        if new > old || (new == old && witness.log > held.log) {
-            *held = witness;
+        let held = known.entry(node).or_insert(observed);
+        let (old, new) = (held.vote.leader_id, observed.vote.leader_id);
+        if new > old || (new == old && observed.log > held.log) {
+            *held = observed;
         }
     }
 
     /// Samples the peers' positions periodically, because openraft discards them when this node loses leadership.
     pub(crate) async fn watch(self, raft: OpenRaft, stop: CancellationToken) {
-        let mut look = housekeeping::every(LOOK);
+        let mut interval = housekeeping::every(CHECK_INTERVAL);
         loop {
             tokio::select! {
-                _ = look.tick() => {}
+                _ = interval.tick() => {}
                 () = stop.cancelled() => return,
             }
             let members = raft.server_metrics().borrow_watched().membership_config.clone();
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn highest_vote_and_its_longest_log_are_remembered() {
-        let witnesses = SeenPositions::default();
+        let positions = SeenPositions::default();
         let seen = |term, log: Option<u64>| SeenPosition {
             vote: Vote {
                 leader_id: leader(term, 1),
@@ -144,15 +144,15 @@ mod tests {
             },
             log: log.map(|index| LogId::new(leader(term, 1), index)),
         };
-        for (witness, kept) in [
+        for (observed, kept) in [
             (seen(4, Some(9)), seen(4, Some(9))),
             (seen(4, Some(7)), seen(4, Some(9))),
             (seen(6, None), seen(6, None)),
             (seen(5, Some(20)), seen(6, None)),
             (seen(6, Some(3)), seen(6, Some(3))),
         ] {
-            witnesses.note(2, witness);
-            assert_eq!(witnesses.0.lock().get(&2), Some(&kept));
+            positions.note(2, observed);
+            assert_eq!(positions.0.lock().get(&2), Some(&kept));
         }
     }
 
@@ -185,9 +185,9 @@ mod tests {
             (leader(5, 3), None, false),
             (leader(6, 1), Some(LogId::new(own, 8)), false),
         ] {
-            let witness = SeenPosition { vote: vote(seen), log };
-            let checked = witness.check(1, 3, &store);
-            assert_eq!(checked.is_ok(), good, "{witness:?}: {checked:?}");
+            let observed = SeenPosition { vote: vote(seen), log };
+            let checked = observed.check(1, 3, &store);
+            assert_eq!(checked.is_ok(), good, "{observed:?}: {checked:?}");
         }
         store.close().unwrap();
     }

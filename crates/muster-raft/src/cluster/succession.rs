@@ -15,17 +15,17 @@ use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
 /// How often a running node asks the members which cluster they belong to.
-const LOOK: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The id, cluster and predecessor cluster of this node.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ours {
+pub(crate) struct LocalIdentity {
     pub(crate) node: NodeId,
     pub(crate) cluster: u128,
     pub(crate) predecessor: Option<u128>,
 }
 
-impl Ours {
+impl LocalIdentity {
     /// Compares a peer's cluster with this node's. Fails if the peer belongs to a successor or to an unrelated cluster.
     pub(crate) fn judge(&self, peer: NodeId, theirs: u128, their_predecessor: Option<u128>) -> Result<(), Error> {
         if theirs == self.cluster {
@@ -59,14 +59,14 @@ impl Ours {
 pub(crate) async fn watch_succession(
     raft: OpenRaft,
     channels: Channels,
-    ours: Ours,
+    ours: LocalIdentity,
     fatal: Arc<watch::Sender<Option<Error>>>,
     stop: CancellationToken,
 ) {
-    let mut look = housekeeping::every(LOOK);
+    let mut interval = housekeeping::every(CHECK_INTERVAL);
     loop {
         tokio::select! {
-            _ = look.tick() => {}
+            _ = interval.tick() => {}
             () = stop.cancelled() => return,
         }
         let members = {
@@ -75,13 +75,13 @@ pub(crate) async fn watch_succession(
             metrics.membership_config.membership().clone()
         };
         for (member, _) in members.nodes().filter(|(member, _)| **member != ours.node) {
-            let Ok(Some(answer)) = hello(&channels, ours.node, *member).await else {
+            let Ok(Some(response)) = hello(&channels, ours.node, *member).await else {
                 continue;
             };
-            let Some(theirs) = answer.cluster else { continue };
+            let Some(theirs) = response.cluster else { continue };
             // Only a successor is fatal. An unrelated cluster at a member's address is no reason to stop a working
             // node.
-            if let Err(error @ Error::Superseded { .. }) = ours.judge(*member, theirs, answer.predecessor) {
+            if let Err(error @ Error::Superseded { .. }) = ours.judge(*member, theirs, response.predecessor) {
                 tracing::error!(%error, "fatal error; the process must exit");
                 fatal.send_replace(Some(error));
                 return;
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn successor_continues_and_superseded_node_stops() {
-        let ours = Ours {
+        let ours = LocalIdentity {
             node: 2,
             cluster: 7,
             predecessor: Some(6),

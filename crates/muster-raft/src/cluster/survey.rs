@@ -15,9 +15,9 @@ use crate::options::MemberConfig;
 use crate::peer::{Channels, Lane};
 
 /// The timeout of one request.
-const ASK: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay before retrying a node that did not respond.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// A node's description of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,19 +41,19 @@ pub async fn survey(
     from: NodeId,
     members: &[MemberConfig],
     tls: Option<Tls>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Vec<(MemberConfig, Option<PeerAnswer>)> {
     let channels = Channels::outside(from, members, connect(tls));
-    let until = Instant::now() + patience;
+    let until = Instant::now() + timeout;
     let ask = |member: MemberConfig| {
         let channels = channels.clone();
         async move {
             loop {
-                let answer = ask(&channels, from, &member).await;
-                if answer.is_some() || Instant::now() + PAUSE >= until {
-                    return (member, answer);
+                let response = ask(&channels, from, &member).await;
+                if response.is_some() || Instant::now() + RETRY_DELAY >= until {
+                    return (member, response);
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     };
@@ -62,13 +62,18 @@ pub async fn survey(
 
 async fn ask(channels: &Channels, from: NodeId, member: &MemberConfig) -> Option<PeerAnswer> {
     let mut client = channels.client(member.id, None, Lane::Control).ok()?;
-    let question = Request::new(wire::HelloRequest { from, to: member.id });
-    let answer = tokio::time::timeout(ASK, client.hello(question)).await.ok()?.ok()?;
-    let answer = answer.into_inner();
+    let request = Request::new(wire::HelloRequest { from, to: member.id });
+    let response = tokio::time::timeout(REQUEST_TIMEOUT, client.hello(request))
+        .await
+        .ok()?
+        .ok()?;
+    let response = response.into_inner();
     Some(PeerAnswer {
-        node: answer.node,
-        cluster: answer.cluster.map(convert::cluster_in),
-        last_log: answer.last_log.map(|last| convert::position(convert::log_id_in(last))),
-        leader: (answer.leader != 0).then_some(answer.leader),
+        node: response.node,
+        cluster: response.cluster.map(convert::cluster_in),
+        last_log: response
+            .last_log
+            .map(|last| convert::position(convert::log_id_in(last))),
+        leader: (response.leader != 0).then_some(response.leader),
     })
 }

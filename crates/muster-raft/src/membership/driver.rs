@@ -18,11 +18,11 @@ use crate::status::silence::answered;
 use crate::types::{Address, LogId};
 
 /// The interval between checks while a change is waiting.
-const LOOK: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay after a failed step.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The timeout of one step. The next check may then select a different step.
-const STEP: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(parts: Parts, stop: CancellationToken) {
     let mut role = parts.role.clone();
@@ -31,13 +31,13 @@ pub(super) async fn run(parts: Parts, stop: CancellationToken) {
             leads = role.wait_for(|role| role.is_leader()) => if leads.is_err() { return },
             () = stop.cancelled() => return,
         }
-        let reign = LeaderState {
+        let leader = LeaderState {
             parts: parts.clone(),
             seen: None,
-            heard_at: Instant::now(),
+            last_response_at: Instant::now(),
         };
         tokio::select! {
-            () = reign.run() => {}
+            () = leader.run() => {}
             over = role.wait_for(|role| !role.is_leader()) => if over.is_err() { return },
             () = stop.cancelled() => return,
         }
@@ -51,7 +51,7 @@ struct LeaderState {
     /// The id of the change in progress, and the time at which this leader first saw it.
     seen: Option<(LogIndex, Instant)>,
     /// The time at which the joining node last responded.
-    heard_at: Instant,
+    last_response_at: Instant,
 }
 
 impl LeaderState {
@@ -59,9 +59,9 @@ impl LeaderState {
         let mut changed = self.parts.changed.clone();
         loop {
             changed.mark_unchanged();
-            let (view, membership) = self.look();
+            let (view, membership) = self.current_view();
             let step = step::next(&view);
-            self.say(&view, &step);
+            self.report_stage(&view, &step);
             match step {
                 MembershipAction::Idle => {
                     if changed.changed().await.is_err() {
@@ -69,21 +69,21 @@ impl LeaderState {
                     }
                 }
                 MembershipAction::Wait(_) => {
-                    let _news = tokio::time::timeout(LOOK, changed.changed()).await;
+                    let _news = tokio::time::timeout(CHECK_INTERVAL, changed.changed()).await;
                 }
                 step => {
-                    let taken = tokio::time::timeout(STEP, self.take(&view, membership, step)).await;
+                    let taken = tokio::time::timeout(STEP_TIMEOUT, self.take(&view, membership, step)).await;
                     let failed = taken.unwrap_or_else(|_| Err("the step timed out".to_owned()));
                     if let Err(reason) = failed {
                         tracing::info!(reason, "a membership change step failed; retrying");
-                        tokio::time::sleep(PAUSE).await;
+                        tokio::time::sleep(RETRY_DELAY).await;
                     }
                 }
             }
         }
     }
 
-    fn look(&mut self) -> (View, Option<LogId>) {
+    fn current_view(&mut self) -> (View, Option<LogId>) {
         let parts = &self.parts;
         let me = parts.options.node;
         let server = parts.raft.server_metrics();
@@ -121,7 +121,7 @@ impl LeaderState {
         let id = change.as_ref().map(|row| row.id);
         if self.seen.map(|(id, _)| id) != id {
             self.seen = id.map(|id| (id, now));
-            self.heard_at = now;
+            self.last_response_at = now;
         }
         let answering: BTreeSet<NodeId> = answers
             .into_iter()
@@ -131,9 +131,9 @@ impl LeaderState {
         // Treat a node that is receiving a snapshot as alive, because it does not respond during the installation,
         // however long that takes.
         let sending = parts.channels.sending();
-        let lives = |node: NodeId| answering.contains(&node) || sending.contains(&node);
-        if change.as_ref().is_some_and(|row| lives(row.change.node())) {
-            self.heard_at = now;
+        let is_alive = |node: NodeId| answering.contains(&node) || sending.contains(&node);
+        if change.as_ref().is_some_and(|row| is_alive(row.change.node())) {
+            self.last_response_at = now;
         }
         let view = View {
             me,
@@ -153,18 +153,18 @@ impl LeaderState {
             matched,
             answering,
             since: self.seen.map(|(_, at)| now - at).unwrap_or_default(),
-            silence: now - self.heard_at,
+            silence: now - self.last_response_at,
         };
         (view, *stored.log_id())
     }
 
     /// Publishes the current step in the status, and logs it if it has changed.
-    fn say(&self, view: &View, step: &MembershipAction) {
+    fn report_stage(&self, view: &View, step: &MembershipAction) {
         let change = view.change.as_ref().map(|row| row.change.to_string());
         let stage = match step {
             MembershipAction::Idle => None,
             MembershipAction::Wait(what) => Some(format!("waiting {what}")),
-            MembershipAction::Change { change, .. } => Some(in_words(change)),
+            MembershipAction::Change { change, .. } => Some(describe(change)),
             MembershipAction::HandOver(to) => Some(format!("transferring leadership to node {to}")),
             MembershipAction::Drain(node) => Some(format!("draining node {node}")),
             MembershipAction::Abort(reason) => Some(format!("aborting: {reason}")),
@@ -231,7 +231,11 @@ impl LeaderState {
 
     async fn propose(&self, command: ClusterCommand) -> Result<(), String> {
         let commands = vec![Command::Cluster(Box::new(command))];
-        let replies = self.parts.submitter.submit(commands, Instant::now() + STEP).await;
+        let replies = self
+            .parts
+            .submitter
+            .submit(commands, Instant::now() + STEP_TIMEOUT)
+            .await;
         match replies.map_err(|error| error.to_string())?.pop() {
             Some(Reply::Refused(refusal)) => Err(refusal.to_string()),
             _ => Ok(()),
@@ -246,7 +250,7 @@ fn id(view: &View) -> Result<LogIndex, String> {
 
 type Changes = ChangeMembers<NodeId, Address>;
 
-fn in_words(change: &Changes) -> String {
+fn describe(change: &Changes) -> String {
     match change {
         Changes::AddNodes(nodes) => format!("adding {} as a learner", ids(nodes.keys())),
         Changes::AddVoterIds(nodes) if nodes.is_empty() => "finalizing the membership".to_owned(),

@@ -6,7 +6,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 
 use super::{Membership, Parts};
-use crate::status::leadership::Lead;
+use crate::status::leadership::CurrentLeader;
 use crate::status::silence::answered;
 
 /// The outcome of a leadership transfer.
@@ -69,16 +69,16 @@ pub(crate) async fn hand_over(parts: &Parts, to: NodeId) -> HandOver {
         return HandOver::NotTaken { leader: None };
     }
     failpoint!("hand_over.trigger.after");
-    let taken = lead.wait_for(|lead| matches!(lead, Lead::Other { .. }));
+    let taken = lead.wait_for(|lead| matches!(lead, CurrentLeader::Other { .. }));
     let leader = match tokio::time::timeout_at(deadline, taken).await {
         Ok(Ok(lead)) => match *lead {
-            Lead::Other { node, .. } => Some(node),
-            Lead::Me { .. } | Lead::Nobody { .. } => None,
+            CurrentLeader::Other { node, .. } => Some(node),
+            CurrentLeader::Me { .. } | CurrentLeader::Nobody { .. } => None,
         },
         _ => match *parts.lead.borrow() {
-            Lead::Other { node, .. } => Some(node),
-            Lead::Me { .. } => Some(me),
-            Lead::Nobody { .. } => None,
+            CurrentLeader::Other { node, .. } => Some(node),
+            CurrentLeader::Me { .. } => Some(me),
+            CurrentLeader::Nobody { .. } => None,
         },
     };
     if leader == Some(to) {
@@ -91,8 +91,8 @@ pub(crate) async fn hand_over(parts: &Parts, to: NodeId) -> HandOver {
 /// Transfers leadership to the most up-to-date voter that is responsive, not drained and accepted by `is_eligible`.
 /// This is for a node that is shutting down or should not be the leader. Returns `None` if this node is not the leader
 /// or there is no such voter.
-pub(crate) async fn leave_lead(parts: &Parts, may: impl Fn(NodeId) -> bool) -> Option<HandOver> {
-    if !matches!(*parts.lead.borrow(), Lead::Me { .. }) {
+pub(crate) async fn relinquish_leadership(parts: &Parts, is_eligible: impl Fn(NodeId) -> bool) -> Option<HandOver> {
+    if !matches!(*parts.lead.borrow(), CurrentLeader::Me { .. }) {
         return None;
     }
     let me = parts.options.node;
@@ -104,14 +104,15 @@ pub(crate) async fn leave_lead(parts: &Parts, may: impl Fn(NodeId) -> bool) -> O
         let state = parts.state.lock();
         let drained = |node: NodeId| state.core.node(node).is_some_and(|row| row.drained);
         let matched = metrics.replication.iter().flatten();
-        let able = matched.filter(|(node, _)| {
+        let candidates = matched.filter(|(node, _)| {
             **node != me
                 && membership.is_voter(**node)
                 && answers.get(node) == Some(&true)
                 && !drained(**node)
-                && may(**node)
+                && is_eligible(**node)
         });
-        able.max_by_key(|(_, matched)| matched.as_ref().map(|id| id.index))
+        candidates
+            .max_by_key(|(_, matched)| matched.as_ref().map(|id| id.index))
             .map(|(node, _)| *node)
     };
     Some(hand_over(parts, to?).await)

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub use handover::HandOver;
-pub(crate) use handover::{hand_over, leave_lead};
+pub(crate) use handover::{hand_over, relinquish_leadership};
 
 use crate::blocking::blocking;
 use crate::error::Error;
@@ -30,7 +30,7 @@ use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::Channels;
 use crate::proposer::Submitter;
 use crate::status::contact::Contact;
-use crate::status::leadership::Lead;
+use crate::status::leadership::CurrentLeader;
 use crate::status::role::Role;
 use crate::storage::AppliedState;
 use crate::types::{Address, OpenRaft, StoredMembership};
@@ -83,7 +83,7 @@ pub(crate) struct Parts {
     pub(crate) channels: Channels,
     pub(crate) submitter: Submitter,
     pub(crate) role: watch::Receiver<Role>,
-    pub(crate) lead: watch::Receiver<Lead>,
+    pub(crate) lead: watch::Receiver<CurrentLeader>,
     /// Notified whenever the replicated node records or the planned membership change are updated.
     pub(crate) changed: watch::Receiver<u64>,
     pub(crate) contact: Contact,
@@ -132,7 +132,7 @@ async fn note(store: &Store, members: BTreeMap<NodeId, String>) {
         return;
     }
     let store = store.clone();
-    let noted = blocking(move || store.note_members(&members)).await;
+    let noted = blocking(move || store.save_members(&members)).await;
     if let Ok(Err(error)) = noted {
         tracing::warn!(
             %error,

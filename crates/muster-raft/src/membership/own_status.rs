@@ -11,15 +11,15 @@ use tokio_util::sync::CancellationToken;
 use super::{Parts, long_silence};
 use crate::error::Error;
 use crate::peer::{MemberStatus, hello};
-use crate::status::leadership::Lead;
+use crate::status::leadership::CurrentLeader;
 
 /// The interval between checks.
-const LOOK: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The interval at which a node without leader contact asks its peers whether it was removed.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const QUERY_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest time that a leader keeps running after it has removed itself, so that the other nodes learn that the
 /// removal is committed.
-const FAREWELL: Duration = Duration::from_secs(2);
+const STEP_DOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The conditions that decide whether this node may start an election.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,7 +48,7 @@ pub(super) async fn run(parts: Parts, stop: CancellationToken) {
     loop {
         tokio::select! {
             news = changed.changed() => if news.is_err() { return },
-            () = crate::next_tick(LOOK) => {}
+            () = crate::next_tick(CHECK_INTERVAL) => {}
             () = stop.cancelled() => return,
         }
         let me = parts.options.node;
@@ -61,15 +61,15 @@ pub(super) async fn run(parts: Parts, stop: CancellationToken) {
             (removed, own.is_some_and(|row| row.drained))
         };
         let silent = parts.contact.silence() > long_silence(&parts.options);
-        let leads = matches!(*parts.lead.borrow(), Lead::Me { .. });
+        let leads = matches!(*parts.lead.borrow(), CurrentLeader::Me { .. });
         let removed = match own {
             Some(index) => {
-                farewell(&parts).await;
+                wait_for_step_down(&parts).await;
                 Some((index, parts.state.lock().core.next_node_id()))
             }
-            None if silent && !leads && asked_at.elapsed() >= ASK_EVERY => {
+            None if silent && !leads && asked_at.elapsed() >= QUERY_INTERVAL => {
                 asked_at = Instant::now();
-                removed_by_word(&parts).await
+                query_removal(&parts).await
             }
             None => None,
         };
@@ -108,23 +108,23 @@ pub(super) async fn run(parts: Parts, stop: CancellationToken) {
 }
 
 /// Waits briefly while this node is still the leader, so that the other nodes learn of its removal.
-async fn farewell(parts: &Parts) {
+async fn wait_for_step_down(parts: &Parts) {
     let mut lead = parts.lead.clone();
-    let over = lead.wait_for(|lead| !matches!(lead, Lead::Me { .. }));
-    let _late = tokio::time::timeout(FAREWELL, over).await;
+    let over = lead.wait_for(|lead| !matches!(lead, CurrentLeader::Me { .. }));
+    let _late = tokio::time::timeout(STEP_DOWN_TIMEOUT, over).await;
 }
 
 /// Asks the other members whether this node was removed, and returns the log index of the removal and the next unused
 /// node id. A removed node may never see the removal in its own log, because replication to it stops.
-async fn removed_by_word(parts: &Parts) -> Option<(u64, u64)> {
+async fn query_removal(parts: &Parts) -> Option<(u64, u64)> {
     let members = parts.channels.known();
     let me = parts.options.node;
     let others = members.into_iter().filter(|node| *node != me);
-    let answers = futures::future::join_all(others.map(|node| hello(&parts.channels, me, node))).await;
-    let answers = answers.into_iter().filter_map(|answer| answer.ok().flatten());
-    let mut ours = answers.filter(|answer| answer.cluster == Some(parts.cluster));
-    ours.find_map(|answer| match answer.standing {
-        Some(MemberStatus::Removed { index }) => Some((index, answer.next_node)),
+    let responses = futures::future::join_all(others.map(|node| hello(&parts.channels, me, node))).await;
+    let responses = responses.into_iter().filter_map(|response| response.ok().flatten());
+    let mut ours = responses.filter(|response| response.cluster == Some(parts.cluster));
+    ours.find_map(|response| match response.standing {
+        Some(MemberStatus::Removed { index }) => Some((index, response.next_node)),
         _ => None,
     })
 }

@@ -178,7 +178,7 @@ impl View {
         if self.votes(node) {
             return MembershipAction::End(ChangeOutcome::Done);
         }
-        if let Some(step) = self.enter(row, node) {
+        if let Some(step) = self.ensure_learner(row, node) {
             return step;
         }
         match self.caught_up(node) {
@@ -197,7 +197,7 @@ impl View {
                 MembershipAction::End(ChangeOutcome::Done)
             };
         }
-        if let Some(step) = self.enter(row, new).or_else(|| self.caught_up(new)) {
+        if let Some(step) = self.ensure_learner(row, new).or_else(|| self.caught_up(new)) {
             return step;
         }
         if !self.votes(old) {
@@ -220,7 +220,7 @@ impl View {
 
     /// Returns the step that adds a new node as a learner, or removes it again if the change is aborted. Returns `None`
     /// if the change can proceed.
-    fn enter(&self, row: &ChangeRow, node: NodeId) -> Option<MembershipAction> {
+    fn ensure_learner(&self, row: &ChangeRow, node: NodeId) -> Option<MembershipAction> {
         match (self.nodes.contains_key(&node), row.aborted) {
             (false, true) => Some(undone(row, "aborted")),
             (true, true) => Some(change(ChangeMembers::RemoveNodes(only(node)), false)),

@@ -67,7 +67,7 @@ fn vote(nodes: &[NodeId]) -> MembershipAction {
     change(ChangeMembers::AddVoterIds(ids(nodes)), true)
 }
 
-fn gone() -> MembershipAction {
+fn aborted_outcome() -> MembershipAction {
     MembershipAction::End(ChangeOutcome::Undone {
         reason: "aborted".into(),
     })
@@ -118,7 +118,7 @@ fn adding_learner_completes_when_it_has_caught_up() {
 fn adding_node_can_be_aborted_until_it_votes() {
     let mut view = with(ADD);
     abort(&mut view);
-    assert_eq!(next(&view), gone());
+    assert_eq!(next(&view), aborted_outcome());
     learner(&mut view, 500);
     assert_eq!(next(&view), change(ChangeMembers::RemoveNodes(ids(&[4])), false));
     view.voters = vec![ids(&[1, 2, 3]), ids(&[1, 2, 3, 4])];
@@ -154,7 +154,7 @@ fn member_is_removed_after_its_sessions_close() {
     assert_eq!(next(&view), DONE);
     let mut aborted = with(MembershipChange::Remove { node: 3 });
     abort(&mut aborted);
-    assert_eq!(next(&aborted), gone());
+    assert_eq!(next(&aborted), aborted_outcome());
 }
 
 #[test]

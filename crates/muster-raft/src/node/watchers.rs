@@ -4,7 +4,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Started;
 use crate::cluster::refill::Refill;
-use crate::cluster::succession::{Ours, watch_succession};
+use crate::cluster::succession::{LocalIdentity, watch_succession};
 use crate::membership::Parts;
 use crate::resources::disk_space::{DiskAlarm, DiskWatcher};
 use crate::resources::history::HistoryWatch;
@@ -14,7 +14,12 @@ use crate::status::agreement::{Agreement, StateHashes};
 use crate::status::silence::report_silence;
 use crate::time::clock_watch::ClockWatch;
 
-pub(super) fn spawn_watchers(handle: &Started, disk_alarm: DiskAlarm, book: StateHashes, stop: &CancellationToken) {
+pub(super) fn spawn_watchers(
+    handle: &Started,
+    disk_alarm: DiskAlarm,
+    state_hashes: StateHashes,
+    stop: &CancellationToken,
+) {
     let Started { facts, memory, .. } = handle;
     let Parts {
         options,
@@ -28,7 +33,7 @@ pub(super) fn spawn_watchers(handle: &Started, disk_alarm: DiskAlarm, book: Stat
         ..
     } = &handle.membership;
     tokio::spawn(handle.availability.clone().watch(stop.clone()));
-    let room = DiskWatcher {
+    let disk_watcher = DiskWatcher {
         node: options.node,
         raft: raft.clone(),
         store: store.clone(),
@@ -36,7 +41,7 @@ pub(super) fn spawn_watchers(handle: &Started, disk_alarm: DiskAlarm, book: Stat
         disk_alarm,
         lead: lead.clone(),
     };
-    tokio::spawn(room.run(stop.clone()));
+    tokio::spawn(disk_watcher.run(stop.clone()));
     let watch = MemoryWatch {
         node: options.node,
         raft: raft.clone(),
@@ -49,7 +54,7 @@ pub(super) fn spawn_watchers(handle: &Started, disk_alarm: DiskAlarm, book: Stat
         raft: raft.clone(),
         store: store.clone(),
         state: state.clone(),
-        book,
+        state_hashes,
         facts: facts.clone(),
     };
     tokio::spawn(agreement.run(fatal.clone(), stop.clone()));
@@ -85,7 +90,7 @@ pub(super) fn spawn_watchers(handle: &Started, disk_alarm: DiskAlarm, book: Stat
     tokio::spawn(watch_succession(
         raft.clone(),
         channels.clone(),
-        Ours {
+        LocalIdentity {
             node: options.node,
             cluster: handle.cluster,
             predecessor: store.identity().and_then(|identity| identity.predecessor),

@@ -79,8 +79,8 @@ pub(crate) struct BadAddress {
 
 impl Inner {
     fn noted(&self) -> &BTreeMap<NodeId, String> {
-        static NOBODY: BTreeMap<NodeId, String> = BTreeMap::new();
-        self.noted.get().unwrap_or(&NOBODY)
+        static EMPTY: BTreeMap<NodeId, String> = BTreeMap::new();
+        self.noted.get().unwrap_or(&EMPTY)
     }
 }
 

@@ -56,7 +56,7 @@ impl Network {
             target,
             node: node.clone(),
             lane,
-            beats: None,
+            heartbeats: None,
         }
     }
 }
@@ -86,12 +86,12 @@ pub(crate) struct Peer {
     node: Address,
     lane: Lane,
     /// The heartbeat stream, if the last heartbeat on it succeeded.
-    beats: Option<Beats>,
+    heartbeats: Option<HeartbeatStream>,
 }
 
 /// A stream that carries successive heartbeats. A separate call for each heartbeat would cost both sides several times
 /// as much.
-struct Beats {
+struct HeartbeatStream {
     requests: mpsc::Sender<wire::AppendRequest>,
     replies: Streaming<wire::AppendReply>,
 }
@@ -104,32 +104,35 @@ impl Peer {
     }
 
     /// Sends a heartbeat and waits for the response.
-    async fn beat(&mut self, client: Client, beat: wire::AppendRequest) -> Result<AppendResult, RpcError> {
+    async fn send_heartbeat(&mut self, client: Client, beat: wire::AppendRequest) -> Result<AppendResult, RpcError> {
         // Take ownership of the stream until the response arrives, so that the stream is dropped if openraft cancels
         // the wait. Otherwise, a late response would be attributed to the next heartbeat and could confirm a majority
         // that no longer exists.
-        let kept = self.beats.take().filter(|beats| !beats.requests.is_closed());
-        let mut beats = if let Some(beats) = kept {
-            beats
+        let kept = self
+            .heartbeats
+            .take()
+            .filter(|heartbeats| !heartbeats.requests.is_closed());
+        let mut heartbeats = if let Some(heartbeats) = kept {
+            heartbeats
         } else {
             let (requests, received) = mpsc::channel(1);
             let replies = open(client, ReceiverStream::new(received)).await?;
-            Beats { requests, replies }
+            HeartbeatStream { requests, replies }
         };
         // If the stream has closed, the reply stream reports the cause.
-        let _ended = beats.requests.try_send(beat);
-        let reply = beats.replies.message().await.transpose();
+        let _ended = heartbeats.requests.try_send(beat);
+        let reply = heartbeats.replies.message().await.transpose();
         let result = answered(reply.unwrap_or_else(|| Err(Status::unavailable("the heartbeat stream closed"))))?;
         // After any other response, the member closes the stream.
         if result.is_ok() {
-            self.beats = Some(beats);
+            self.heartbeats = Some(heartbeats);
         }
         Ok(result)
     }
 
     /// Verifies the local data after a peer has rejected this node's snapshot as corrupt, which can also happen in
     /// transit. Local corruption stops this node, so that it is refilled on its next start.
-    async fn suspect(&self, status: &Status) {
+    async fn verify_local_data(&self, status: &Status) {
         tracing::warn!(to = self.target, %status, "a peer rejected this node's snapshot; verifying the local data");
         let store = self.store.clone();
         let verified = blocking(move || store.state().verify()).await;
@@ -323,7 +326,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
             // Heartbeats are sent one at a time.
             if self.lane == Lane::Control {
                 let stamp = acknowledgements.stamp(&first);
-                let result = self.beat(client, first).await?;
+                let result = self.send_heartbeat(client, first).await?;
                 if accepts_leader(&result) {
                     acknowledgements.record(follower, stamp);
                 }
@@ -390,7 +393,7 @@ impl NetSnapshot<TypeConfig> for Peer {
                 .into_inner()
                 .offset;
             // The member has just responded, so it is alive, but it will not respond to other requests for a while.
-            let _under_way = self.channels.begin_sending(self.target);
+            let _sending = self.channels.begin_sending(self.target);
             tracing::info!(
                 to = self.target,
                 bytes = head.bytes,
@@ -407,7 +410,7 @@ impl NetSnapshot<TypeConfig> for Peer {
                 if let Err(status) = &reply
                     && status.code() == Code::DataLoss
                 {
-                    self.suspect(status).await;
+                    self.verify_local_data(status).await;
                 }
                 let reply = reply.map_err(|status| lost(&status))?.into_inner();
                 let vote = convert::vote_in(reply.vote).map_err(|err| lost(&Status::internal(err.to_string())))?;

@@ -16,7 +16,7 @@ use tonic::{Status, Streaming};
 use crate::error::{ProposeError, Waits};
 use crate::peer::server::Running;
 use crate::proposer::{Call, CallResult, Full, ProposalStatus, new_jobs};
-use crate::status::leadership::Lead;
+use crate::status::leadership::CurrentLeader;
 
 /// The capacity of the reply channel of one stream. A follower has fewer groups than this in flight.
 const DEPTH: usize = 64;
@@ -46,11 +46,11 @@ pub(super) fn serve(
             let id = request.id;
             failpoint!("peer.propose.received");
             match submit(&running, from, &request.batch) {
-                Ok(answer) => {
+                Ok(response) => {
                     let replies = replies.clone();
                     tokio::spawn(async move {
                         // A dropped call means that the proposer stopped while it held the group.
-                        let result = answer.await.unwrap_or(Err(ProposeError::Stopped));
+                        let result = response.await.unwrap_or(Err(ProposeError::Stopped));
                         failpoint!("peer.propose.before_answer");
                         let _gone = replies.send(Ok(reply(id, result))).await;
                     });
@@ -68,7 +68,7 @@ pub(super) fn serve(
 
 fn submit(running: &Running, from: NodeId, batch: &[u8]) -> Result<oneshot::Receiver<CallResult>, ProposeError> {
     let not_done = |reason: String| ProposeError::NotDone { reason };
-    if !matches!(*running.lead.borrow(), Lead::Me { .. }) {
+    if !matches!(*running.lead.borrow(), CurrentLeader::Me { .. }) {
         return Err(not_done("this node is not the leader".to_owned()));
     }
     let batch = muster_store::codec::decode_batch(batch).map_err(|err| not_done(err.to_string()))?;
@@ -78,14 +78,14 @@ fn submit(running: &Running, from: NodeId, batch: &[u8]) -> Result<oneshot::Rece
         .admission
         .admit(batch.commands.len(), bytes, line)
         .map_err(Full::error)?;
-    let (reply, answer) = oneshot::channel();
+    let (reply, response) = oneshot::channel();
     let call = Call {
         count: batch.commands.len(),
-        cost: most_of_one_tenant(&batch.commands),
+        cost: largest_tenant_bytes(&batch.commands),
         commands: batch.commands,
         line,
         bytes,
-        fate: Arc::new(ProposalStatus::default()),
+        status: Arc::new(ProposalStatus::default()),
         reply,
         since: Instant::now(),
         deadline: Instant::now() + DEADLINE,
@@ -96,13 +96,13 @@ fn submit(running: &Running, from: NodeId, batch: &[u8]) -> Result<oneshot::Rece
         .calls
         .send(call)
         .map_err(|_| not_done("the node is shutting down".to_owned()))?;
-    Ok(answer)
+    Ok(response)
 }
 
 /// Returns the largest number of bytes of new jobs that any one tenant has in `commands`. Using this as the group's
 /// cost means that small tenants do not pay for a large one, and the large one pays no less for being forwarded with
 /// them.
-fn most_of_one_tenant(commands: &[Command]) -> usize {
+fn largest_tenant_bytes(commands: &[Command]) -> usize {
     let mut tenants: HashMap<&Name, usize> = HashMap::new();
     for (tenant, command) in new_jobs(commands) {
         *tenants.entry(tenant).or_default() += command.encoded_bytes();
@@ -154,8 +154,8 @@ mod tests {
         let mut commands: Vec<_> = (0..10).map(|_| enqueue("greedy", 50_000)).collect();
         commands.extend((0..20).map(|quiet| enqueue(&format!("quiet-{quiet}"), 100)));
         commands.push(Command::Tick);
-        let most = most_of_one_tenant(&commands);
+        let most = largest_tenant_bytes(&commands);
         assert!((500_000..505_000).contains(&most), "{most}");
-        assert_eq!(most_of_one_tenant(&[Command::Tick]), 0);
+        assert_eq!(largest_tenant_bytes(&[Command::Tick]), 0);
     }
 }

@@ -34,7 +34,7 @@ pub(crate) struct Guard<S> {
 }
 
 impl<S> Guard<S> {
-    fn judge(&self, request: &http::Request<Body>) -> Result<(), Status> {
+    fn authorise(&self, request: &http::Request<Body>) -> Result<(), Status> {
         let path = request.uri().path();
         let Some(tls) = self.tls.as_ref().filter(|_| path != ENROL) else {
             return Ok(());
@@ -61,19 +61,19 @@ impl<S: NamedService> NamedService for Guard<S> {
     const NAME: &'static str = S::NAME;
 }
 
-type Answer = http::Response<Body>;
+type HttpResponse = http::Response<Body>;
 
-impl<S: Service<http::Request<Body>, Response = Answer>> Service<http::Request<Body>> for Guard<S> {
-    type Response = Answer;
+impl<S: Service<http::Request<Body>, Response = HttpResponse>> Service<http::Request<Body>> for Guard<S> {
+    type Response = HttpResponse;
     type Error = S::Error;
-    type Future = Either<S::Future, Ready<Result<Answer, S::Error>>>;
+    type Future = Either<S::Future, Ready<Result<HttpResponse, S::Error>>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.service.poll_ready(context)
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        match self.judge(&request) {
+        match self.authorise(&request) {
             Ok(()) => Either::Left(self.service.call(request)),
             Err(status) => Either::Right(ready(Ok(status.into_http()))),
         }

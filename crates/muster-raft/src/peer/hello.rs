@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::peer::{Channels, Lane};
 
 /// The timeout of one request to a node.
-pub(crate) const ASK: Duration = Duration::from_secs(1);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A peer's response, which describes the peer and what it knows about the calling node.
 #[derive(Clone, Debug)]
@@ -84,7 +84,7 @@ pub(crate) async fn hello(channels: &Channels, from: NodeId, to: NodeId) -> Resu
         return Ok(None);
     };
     let request = wire::HelloRequest { from, to };
-    let reply = match tokio::time::timeout(ASK, client.hello(Request::new(request))).await {
+    let reply = match tokio::time::timeout(REQUEST_TIMEOUT, client.hello(Request::new(request))).await {
         Ok(Ok(reply)) => reply,
         Ok(Err(status)) if status.code() == Code::Unimplemented => return Err(Error::EarlierRelease { peer: to }),
         Ok(Err(status)) if status.code() == Code::PermissionDenied => {

@@ -18,7 +18,7 @@ use crate::status::silence::answered;
 use crate::types::LogId;
 
 /// The timeout for proposing a join. The new node retries after a timeout.
-const PROPOSE: Duration = Duration::from_secs(5);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Proposes the calling node's request to join.
 pub(super) async fn join(
@@ -43,7 +43,7 @@ pub(super) async fn join(
         api: request.api.into(),
     };
     let commands = vec![Command::Cluster(Box::new(command))];
-    let replies = parts.submitter.submit(commands, Instant::now() + PROPOSE).await;
+    let replies = parts.submitter.submit(commands, Instant::now() + PROPOSE_TIMEOUT).await;
     Ok(match replies.map(|mut replies| replies.pop()) {
         Ok(Some(Reply::ChangeBegun { .. })) => Outcome::Accepted(Accepted {}),
         Ok(Some(Reply::Refused(refusal))) => {
@@ -94,7 +94,7 @@ pub(super) fn progress(parts: &Parts) -> wire::ProgressReply {
 }
 
 /// Requests the members' replication progress from `leader`.
-pub(crate) async fn ask_progress(channels: &Channels, leader: NodeId, limit: Duration) -> Result<Progress, String> {
+pub(crate) async fn request_progress(channels: &Channels, leader: NodeId, limit: Duration) -> Result<Progress, String> {
     let mut client = channels
         .client(leader, None, Lane::Control)
         .map_err(|error| error.to_string())?;
@@ -124,7 +124,7 @@ pub(crate) async fn ask_progress(channels: &Channels, leader: NodeId, limit: Dur
 }
 
 /// Asks `leader` to transfer leadership to `to_node`.
-pub(crate) async fn ask_hand_over(
+pub(crate) async fn request_hand_over(
     channels: &Channels,
     leader: NodeId,
     to_node: NodeId,

@@ -19,8 +19,8 @@ use std::time::Duration;
 pub(crate) use channels::{Channels, Client, Lane};
 pub(crate) use client::Network;
 pub(crate) use guard::{Caller, Guard};
-pub(crate) use hello::{ASK, Hello, MemberStatus, hello};
-pub(crate) use joins::{ask_hand_over, ask_progress, own_progress};
+pub(crate) use hello::{Hello, MemberStatus, REQUEST_TIMEOUT, hello};
+pub(crate) use joins::{own_progress, request_hand_over, request_progress};
 pub(crate) use pacing::Followers;
 pub(crate) use server::{PeerServer, Running, session_out};
 

@@ -32,7 +32,7 @@ use crate::reads::ReadCall;
 use crate::sink::ApplySink;
 use crate::status::contact::Contact;
 use crate::status::facts::Facts;
-use crate::status::leadership::Lead;
+use crate::status::leadership::CurrentLeader;
 use crate::status::local_clients::LocalClients;
 use crate::status::role::Role;
 use crate::storage::SnapshotData;
@@ -52,7 +52,7 @@ pub(crate) struct Running {
     pub(crate) admission: Arc<Admission>,
     pub(crate) sink: Arc<dyn ApplySink>,
     pub(crate) clients: LocalClients,
-    pub(crate) lead: watch::Receiver<Lead>,
+    pub(crate) lead: watch::Receiver<CurrentLeader>,
     pub(crate) role: watch::Receiver<Role>,
     pub(crate) membership: membership::Parts,
     pub(crate) witnesses: SeenPositions,
@@ -125,7 +125,7 @@ impl PeerServer {
 
     /// Acquires the lock for receiving a snapshot, or fails if another transfer holds it. That may be a broken stream
     /// whose failure has not been detected yet.
-    fn turn(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, Status> {
+    fn lock_receiving(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, Status> {
         self.receiving
             .try_lock()
             .map_err(|_| Status::unavailable("another snapshot is being received"))
@@ -135,10 +135,10 @@ impl PeerServer {
     /// corruption.
     async fn check_snapshot(&self, path: PathBuf) -> Result<(), Status> {
         let store = self.store.clone();
-        let begun = Instant::now();
+        let started = Instant::now();
         let checked = blocking(move || store.state().prepare_snapshot(&path)).await;
         let checked = checked.map_err(|err| Status::internal(err.to_string()))?;
-        tracing::info!(node = self.node, took = ?begun.elapsed(), "finished checking the received snapshot");
+        tracing::info!(node = self.node, took = ?started.elapsed(), "finished checking the received snapshot");
         checked.map(drop).map_err(|error| {
             tracing::warn!(node = self.node, %error, "the received snapshot cannot be used");
             if error.is_damage() {
@@ -241,7 +241,7 @@ struct Check {
 }
 
 /// Fails if the disk is full, so that the node accepts no data that it cannot store.
-fn refuse_without_room(node: NodeId, room: SpaceLevel) -> Result<(), Status> {
+fn reject_if_disk_full(node: NodeId, room: SpaceLevel) -> Result<(), Status> {
     if room == SpaceLevel::Out {
         return Err(Status::resource_exhausted(format!("the disk of node {node} is full")));
     }
@@ -262,7 +262,7 @@ fn checked(
             failpoint!("peer.append.received", stopped);
             // Accept heartbeats even on a full disk. They need no space, and this node must keep track of the leader.
             if !request.entries.is_empty() {
-                refuse_without_room(check.node, (check.room)())?;
+                reject_if_disk_full(check.node, (check.room)())?;
             }
             append_request(request).map_err(invalid)
         })
@@ -309,9 +309,9 @@ impl Peer for PeerServer {
                 .clone();
             reply.members = membership.nodes().map(|(id, _)| *id).collect();
             reply.leader = match *running.lead.borrow() {
-                Lead::Nobody { .. } => 0,
-                Lead::Me { .. } => self.node,
-                Lead::Other { node, .. } => node,
+                CurrentLeader::Nobody { .. } => 0,
+                CurrentLeader::Me { .. } => self.node,
+                CurrentLeader::Other { node, .. } => node,
             };
             let state = running.membership.state.lock();
             reply.standing = Some(MemberStatus::out(&state.core, request.from));
@@ -421,8 +421,8 @@ impl Peer for PeerServer {
         let failed = |err: muster_store::Error| Status::internal(err.to_string());
         // The bytes already received need no additional space.
         let missing = head.bytes.saturating_sub(head.offset);
-        refuse_without_room(self.node, self.store.room_for(missing))?;
-        let _turn = self.turn()?;
+        reject_if_disk_full(self.node, self.store.room_for(missing))?;
+        let _receiving = self.lock_receiving()?;
         self.contact.touch();
         failpoint!("peer.snapshot.received", stopped);
         let path = self.store.state().receiving_path(from, head.id).map_err(failed)?;
@@ -464,7 +464,7 @@ impl Peer for PeerServer {
         let (_, from) = self.admit(request.header)?;
         failpoint!("peer.snapshot_offset.received", stopped);
         // `receiving_path` frees space by deleting other senders' partial files, so no transfer may be in progress.
-        let _turn = self.turn()?;
+        let _receiving = self.lock_receiving()?;
         let path = self.store.state().receiving_path(from, request.id);
         let path = path.map_err(|err| Status::internal(err.to_string()))?;
         Ok(Response::new(wire::SnapshotOffsetReply {
@@ -491,14 +491,14 @@ impl Peer for PeerServer {
     ) -> Result<Response<wire::ReadIndexReply>, Status> {
         let (running, _) = self.admit(request.into_inner().header)?;
         failpoint!("peer.read_index.received", stopped);
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let call = ReadCall {
             deadline: Instant::now() + READ_DEADLINE,
             forwarded: true,
             reply,
         };
         running.reads.send(call).map_err(stopped)?;
-        let index = answer
+        let index = response
             .await
             .map_err(stopped)?
             .map_err(|error| Status::unavailable(error.to_string()))?;

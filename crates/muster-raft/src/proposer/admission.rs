@@ -8,7 +8,7 @@ use muster_core::{Command, NodeId};
 
 use crate::error::Waits;
 use crate::proposer::Line;
-use crate::proposer::call::{Full, brings_jobs, new_jobs};
+use crate::proposer::call::{Full, has_new_jobs, new_jobs};
 use crate::resources::shares::{Shares, beyond_share};
 
 /// Returns the part of a limit that new jobs may use. One eighth is reserved for other commands.
@@ -57,7 +57,7 @@ impl Admission {
     /// Returns the line for commands that `node` forwards. One line per node is enough, because that node has already
     /// ordered its tenants' calls fairly.
     pub(crate) fn line_of_node(&self, node: NodeId, commands: &[Command]) -> Line {
-        if brings_jobs(commands) {
+        if has_new_jobs(commands) {
             Line::Jobs(self.shares.holder(node))
         } else {
             Line::Others
@@ -101,7 +101,7 @@ impl Drop for Permit {
         self.admission.commands.fetch_sub(self.commands, Ordering::Relaxed);
         self.admission.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
         if let Line::Jobs(holder) = self.line {
-            self.admission.shares.take_off(holder, [self.commands, self.bytes]);
+            self.admission.shares.subtract(holder, [self.commands, self.bytes]);
         }
     }
 }

@@ -78,7 +78,7 @@ pub(crate) fn new_jobs(commands: &[Command]) -> impl Iterator<Item = (&Name, &Co
 }
 
 /// Returns true if any of the commands adds new jobs.
-pub(crate) fn brings_jobs(commands: &[Command]) -> bool {
+pub(crate) fn has_new_jobs(commands: &[Command]) -> bool {
     new_jobs(commands).next().is_some()
 }
 
@@ -111,7 +111,7 @@ impl ProposalStatus {
     }
 
     /// Records that the outcome of the commands is unknown.
-    pub(crate) fn doubt(&self) {
+    pub(crate) fn mark_uncertain(&self) {
         self.step(HANDED_OVER, UNCERTAIN);
     }
 
@@ -141,7 +141,7 @@ pub(crate) struct Call {
     /// The bytes charged to the call's line. For a forwarded group, which can contain the jobs of many tenants, this
     /// counts only the largest tenant.
     pub(crate) cost: usize,
-    pub(crate) fate: Arc<ProposalStatus>,
+    pub(crate) status: Arc<ProposalStatus>,
     pub(crate) reply: oneshot::Sender<CallResult>,
     /// The time at which the call started waiting on this node.
     pub(crate) since: Instant,
@@ -162,7 +162,7 @@ impl Call {
     /// Fails the call with `NotDone` if it cannot have taken effect, and otherwise with `Unknown`.
     pub(crate) fn fail(self, reason: &str) {
         let reason = reason.to_owned();
-        let error = if self.fate.certain() {
+        let error = if self.status.certain() {
             ProposeError::NotDone { reason }
         } else {
             ProposeError::Unknown { reason }
@@ -172,7 +172,7 @@ impl Call {
 
     /// Fails a call whose deadline passed while it was waiting.
     pub(crate) fn expire(self) {
-        let reason = if self.fate.certain() {
+        let reason = if self.status.certain() {
             NOT_ACCEPTED
         } else {
             NOT_CONFIRMED
@@ -182,7 +182,7 @@ impl Call {
 
     /// Fails the call because the leader is not accepting new jobs.
     pub(crate) fn refuse(self, full: Full) {
-        if self.fate.certain() {
+        if self.status.certain() {
             self.end(Err(full.error()));
         } else {
             self.fail(&full.error().to_string());
@@ -190,7 +190,7 @@ impl Call {
     }
 
     /// Returns true if the call adds new jobs.
-    pub(crate) fn brings_jobs(&self) -> bool {
+    pub(crate) fn has_new_jobs(&self) -> bool {
         self.line != Line::Others
     }
 
@@ -216,8 +216,8 @@ impl Group {
 
     /// Returns true if the group adds new jobs. Checking the first call is enough, because a forwarded group never
     /// mixes calls that add jobs with other calls.
-    pub(crate) fn brings_jobs(&self) -> bool {
-        self.calls.first().is_some_and(Call::brings_jobs)
+    pub(crate) fn has_new_jobs(&self) -> bool {
+        self.calls.first().is_some_and(Call::has_new_jobs)
     }
 
     /// Splits the group into its original calls, each with its own commands.
@@ -283,7 +283,7 @@ pub(crate) mod testing {
 
     /// Returns a call for `line` and the receiver of its result.
     pub(crate) fn call(line: Line, bytes: usize) -> (Call, oneshot::Receiver<CallResult>) {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let command = match line {
             Line::Others => Command::Tick,
             Line::Jobs(_) => enqueue("default", 0),
@@ -295,14 +295,14 @@ pub(crate) mod testing {
             count: 1,
             bytes,
             cost: bytes,
-            fate: Arc::new(ProposalStatus::default()),
+            status: Arc::new(ProposalStatus::default()),
             reply,
             since: Instant::now(),
             deadline: Instant::now(),
             forwarded: false,
             _permit: admission.admit(1, bytes, line).expect("room"),
         };
-        (call, answer)
+        (call, response)
     }
 }
 
@@ -312,25 +312,28 @@ mod tests {
 
     #[test]
     fn status_is_certain_only_if_commands_had_no_effect() {
-        let fate = ProposalStatus::default();
-        assert!(fate.certain());
-        assert!(fate.hand_over());
-        assert!(!fate.withdraw(), "handed over: may take effect");
-        fate.take_back();
-        assert!(fate.certain());
-        assert!(fate.hand_over());
-        fate.doubt();
-        assert!(fate.hand_over(), "repeated");
-        fate.take_back();
-        assert!(!fate.certain(), "a repeat without effect does not undo the first doubt");
-        assert!(!fate.withdraw());
+        let status = ProposalStatus::default();
+        assert!(status.certain());
+        assert!(status.hand_over());
+        assert!(!status.withdraw(), "handed over: may take effect");
+        status.take_back();
+        assert!(status.certain());
+        assert!(status.hand_over());
+        status.mark_uncertain();
+        assert!(status.hand_over(), "repeated");
+        status.take_back();
+        assert!(
+            !status.certain(),
+            "a repeat without effect does not undo the first doubt"
+        );
+        assert!(!status.withdraw());
     }
 
     #[test]
     fn withdrawn_call_is_not_handed_over() {
-        let fate = ProposalStatus::default();
-        assert!(fate.withdraw());
-        assert!(!fate.hand_over());
-        assert!(fate.certain());
+        let status = ProposalStatus::default();
+        assert!(status.withdraw());
+        assert!(!status.hand_over());
+        assert!(status.certain());
     }
 }

@@ -9,12 +9,12 @@ use super::entry;
 use super::waiting::Line;
 use crate::resources::disk_space;
 use crate::resources::memory::Memory;
-use crate::status::leadership::Lead;
+use crate::status::leadership::CurrentLeader;
 use crate::status::silence::without_majority;
 
 /// A leader that has applied no entry for this long counts as partitioned rather than slow. It does not reject calls as
 /// late, and its clients detect the failure by their timeouts.
-const GOES_ON: Duration = Duration::from_secs(1);
+const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// The disk and memory state that determines whether the leader accepts new jobs.
 #[derive(Clone, Default)]
@@ -24,13 +24,13 @@ pub(crate) struct Capacity {
 }
 
 /// Checks calls against the capacity in sequence, counting the memory of each call that it accepts.
-struct Judge {
+struct CapacityCheck {
     capacity: Capacity,
     /// The remaining memory in bytes.
     free: u64,
 }
 
-impl Judge {
+impl CapacityCheck {
     fn new(capacity: &Capacity) -> Self {
         Self {
             capacity: capacity.clone(),
@@ -43,7 +43,7 @@ impl Judge {
             return Some(Full::Disk);
         }
         // There is no benefit in rejecting a call that may already be in the log.
-        if self.free == u64::MAX || !call.brings_jobs() || !call.fate.certain() {
+        if self.free == u64::MAX || !call.has_new_jobs() || !call.status.certain() {
             return None;
         }
         if let Some(free) = self.free.checked_sub(call.bytes as u64) {
@@ -63,28 +63,28 @@ impl Proposer {
     /// An entry that is proposed in this state has an unknown outcome, whereas a call that keeps waiting certainly has
     /// no effect.
     pub(super) fn is_cut_off(&self) -> bool {
-        without_majority(&self.raft).is_some_and(|silence| silence > self.patience())
+        without_majority(&self.raft).is_some_and(|silence| silence > self.contact_timeout())
     }
 
     /// Returns the time without contact after which another leader may have been elected.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn contact_timeout(&self) -> Duration {
         2 * self.options.election_max
     }
 
     /// On the leader, rejects the waiting calls for which there is not enough disk space or memory.
-    pub(super) fn refuse_new_jobs(&mut self) {
+    pub(super) fn reject_new_jobs(&mut self) {
         let enough = self.options.waiting_bytes_max as u64;
         if self.capacity.room.is_open() && self.capacity.memory.now().free() > enough {
             return;
         }
-        let mut judge = Judge::new(&self.capacity);
-        if !self.waiting.iter().any(|call| judge.refusal(call).is_some()) {
+        let mut check = CapacityCheck::new(&self.capacity);
+        if !self.waiting.iter().any(|call| check.refusal(call).is_some()) {
             return;
         }
-        let mut judge = Judge::new(&self.capacity);
+        let mut check = CapacityCheck::new(&self.capacity);
         let mut reasons = Vec::new();
         let refused = self.waiting.take_out(|call| {
-            let full = judge.refusal(call);
+            let full = check.refusal(call);
             reasons.extend(full);
             full.is_some()
         });
@@ -100,14 +100,14 @@ impl Proposer {
     pub(super) fn late(&self, line: Line) -> Option<Full> {
         let waited = self.waiting.since(line)?.elapsed();
         let lag_max = self.options.lag_max;
-        let leads = matches!(*self.lead.borrow(), Lead::Me { .. });
+        let leads = matches!(*self.lead.borrow(), CurrentLeader::Me { .. });
         (late(waited, self.applied_at.map(|at| at.elapsed()), lag_max) && leads)
             .then_some(Full::Late { waited, lag_max })
     }
 
     /// Handles a forwarded group that the leader rejected.
-    pub(super) fn refused_by_leader(&mut self, group: Group, full: Full) {
-        let again = refuse_all(entry::taken_back(group), full);
+    pub(super) fn rejected_by_leader(&mut self, group: Group, full: Full) {
+        let again = reject_all(entry::into_unsent_calls(group), full);
         if !again.is_empty() {
             self.put_back(again);
             self.pause();
@@ -119,15 +119,15 @@ impl Proposer {
 /// counts as in flight until it is applied, so this detects a slow sync, a slow majority and a slow state machine
 /// alike.
 fn late(waited: Duration, applied: Option<Duration>, lag_max: Duration) -> bool {
-    waited > lag_max && applied.is_some_and(|applied| applied < GOES_ON)
+    waited > lag_max && applied.is_some_and(|applied| applied < STALL_THRESHOLD)
 }
 
 /// Rejects the calls of a group, and returns the ones to retry instead. A call that may already be in the log is
 /// retried so that its caller learns the outcome, unless the disks are full, which is a lasting condition.
-fn refuse_all(calls: Vec<Call>, full: Full) -> Vec<Call> {
+fn reject_all(calls: Vec<Call>, full: Full) -> Vec<Call> {
     let (again, refused): (Vec<_>, Vec<_>) = calls
         .into_iter()
-        .partition(|call| full != Full::Disk && !call.fate.certain());
+        .partition(|call| full != Full::Disk && !call.status.certain());
     for call in refused {
         call.refuse(full);
     }
@@ -172,18 +172,18 @@ mod tests {
             ..Capacity::default()
         };
         capacity.memory.set_used(LIMIT_MIN - 100);
-        let mut judge = Judge::new(&capacity);
+        let mut check = CapacityCheck::new(&capacity);
         let verdicts = [(true, 60), (true, 60), (false, 1_000), (true, 40)];
-        let verdicts = verdicts.map(|(jobs, bytes)| judge.refusal(&call(jobs, bytes).0));
+        let verdicts = verdicts.map(|(jobs, bytes)| check.refusal(&call(jobs, bytes).0));
         let full = Full::Memory {
             used: LIMIT_MIN - 100,
             limit: LIMIT_MIN,
         };
         assert_eq!(verdicts, [None, Some(full), None, None]);
-        let (doubtful, _answer) = call(true, 1_000);
-        assert!(doubtful.fate.hand_over());
-        doubtful.fate.doubt();
-        assert_eq!(judge.refusal(&doubtful), None, "it may be in the log already");
+        let (uncertain, _answer) = call(true, 1_000);
+        assert!(uncertain.status.hand_over());
+        uncertain.status.mark_uncertain();
+        assert_eq!(check.refusal(&uncertain), None, "it may be in the log already");
     }
 
     #[test]
@@ -214,13 +214,13 @@ mod tests {
 
     #[tokio::test]
     async fn uncertain_call_is_retried_unless_disks_are_full() {
-        for (full, goes_again) in [(Full::Disk, false), (MEMORY, true), (WAITING, true), (LATE, true)] {
-            let (doubtful, _answer) = call(true, 1);
-            assert!(doubtful.fate.hand_over());
-            doubtful.fate.doubt();
+        for (full, is_retried) in [(Full::Disk, false), (MEMORY, true), (WAITING, true), (LATE, true)] {
+            let (uncertain, _answer) = call(true, 1);
+            assert!(uncertain.status.hand_over());
+            uncertain.status.mark_uncertain();
             let (certain, refused) = call(true, 1);
-            let again = refuse_all(vec![doubtful, certain], full);
-            assert_eq!(again.len() == 1, goes_again, "{full:?}");
+            let again = reject_all(vec![uncertain, certain], full);
+            assert_eq!(again.len() == 1, is_retried, "{full:?}");
             assert!(refused.await.expect("answered").is_err());
         }
     }

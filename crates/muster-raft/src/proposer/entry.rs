@@ -44,11 +44,13 @@ impl InFlight {
                 Signal::EntryApplied { items: self.items }
             }
             Err(ClientWriteError::ForwardToLeader(_)) => Signal::EntryReturned {
-                calls: taken_back(group),
+                calls: into_unsent_calls(group),
             },
             Err(error) => {
                 tracing::info!(%error, "a proposed entry was lost in a leadership change");
-                Signal::EntryReturned { calls: doubted(group) }
+                Signal::EntryReturned {
+                    calls: into_uncertain_calls(group),
+                }
             }
         };
         // A closed channel means that the proposer has stopped. The calls are then dropped, which closes their reply
@@ -60,31 +62,33 @@ impl InFlight {
 impl Drop for InFlight {
     fn drop(&mut self) {
         if let Some(group) = self.take() {
-            let _ended = self.signals.send(Signal::EntryReturned { calls: doubted(group) });
+            let _ended = self.signals.send(Signal::EntryReturned {
+                calls: into_uncertain_calls(group),
+            });
         }
     }
 }
 
-pub(super) fn taken_back(group: Group) -> Vec<Call> {
+pub(super) fn into_unsent_calls(group: Group) -> Vec<Call> {
     let calls = group.split();
     for call in &calls {
-        call.fate.take_back();
+        call.status.take_back();
     }
     calls
 }
 
-pub(super) fn doubted(group: Group) -> Vec<Call> {
+pub(super) fn into_uncertain_calls(group: Group) -> Vec<Call> {
     if group.commands.is_empty() {
         // The state machine consumed the commands and then failed, so they cannot be retried.
         for call in group.calls {
-            call.fate.doubt();
+            call.status.mark_uncertain();
             call.fail("the node failed while applying the commands");
         }
         return Vec::new();
     }
     let calls = group.split();
     for call in &calls {
-        call.fate.doubt();
+        call.status.mark_uncertain();
     }
     calls
 }
@@ -110,7 +114,7 @@ pub(super) async fn propose(
         Ok(data) => data,
         Err(error) => {
             group.commands = batch.commands;
-            let calls = taken_back(group);
+            let calls = into_unsent_calls(group);
             for call in calls {
                 call.fail(&format!("could not encode the command: {error}"));
             }

@@ -15,7 +15,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::peer::{Channels, Lane};
 use crate::proposer::Signal;
 use crate::proposer::call::{Call, Group};
-use crate::proposer::entry::doubted;
+use crate::proposer::entry::into_uncertain_calls;
 
 /// The capacity of a stream's request channel. The proposer has fewer groups than this in flight.
 const STREAM_DEPTH: usize = 64;
@@ -69,7 +69,7 @@ impl LeaderLink {
     pub(super) fn depth(&self, jobs: bool) -> usize {
         self.in_flight
             .values()
-            .filter(|group| group.brings_jobs() == jobs)
+            .filter(|group| group.has_new_jobs() == jobs)
             .count()
     }
 
@@ -85,7 +85,7 @@ impl LeaderLink {
         group.commands = batch.commands;
         let Ok(batch) = encoded else { return Err(group) };
         let id = self.next_id;
-        let stream = if group.brings_jobs() { &self.jobs } else { &self.others };
+        let stream = if group.has_new_jobs() { &self.jobs } else { &self.others };
         let request = wire::ProposeRequest {
             header: Some(self.channels.header(self.leader)),
             id,
@@ -109,7 +109,10 @@ impl LeaderLink {
     pub(super) fn close(mut self) -> Vec<Call> {
         let mut groups: Vec<_> = self.in_flight.drain().collect();
         groups.sort_unstable_by_key(|(id, _)| *id);
-        groups.into_iter().flat_map(|(_, group)| doubted(group)).collect()
+        groups
+            .into_iter()
+            .flat_map(|(_, group)| into_uncertain_calls(group))
+            .collect()
     }
 }
 

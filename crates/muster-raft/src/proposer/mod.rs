@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use admission::{Admission, for_jobs};
 #[cfg(test)]
 pub(crate) use call::testing;
-pub(crate) use call::{Call, CallResult, Full, ProposalStatus, brings_jobs, new_jobs};
+pub(crate) use call::{Call, CallResult, Full, ProposalStatus, has_new_jobs, new_jobs};
 pub(crate) use submit::Submitter;
 pub(crate) use waiting::Line;
 
@@ -44,7 +44,7 @@ use crate::proposer::linger::Linger;
 pub(crate) use crate::proposer::proposed::Proposed;
 use crate::proposer::waiting::Waiting;
 use crate::status::contact::Contact;
-use crate::status::leadership::Lead;
+use crate::status::leadership::CurrentLeader;
 use crate::storage::AppliedState;
 use crate::time::clock::ReplicatedClock;
 use crate::types::OpenRaft;
@@ -53,13 +53,13 @@ use crate::types::OpenRaft;
 /// forwarded groups.
 const SMALL_IN_FLIGHT: usize = 2;
 /// The number of waiting commands at which an additional entry in flight is worth its sync.
-const WORTHWHILE: usize = 256;
+const LARGE_BATCH_COMMANDS: usize = 256;
 /// The maximum number of forwarded groups in flight on each stream.
 const FORWARDS_MAX: usize = 8;
 /// The delay before a rejected group is retried, unless the leader changes first.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// The interval at which abandoned calls are removed from the queue.
-const SWEEP: Duration = Duration::from_millis(250);
+const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// An event that reports the outcome of an entry or a forwarded group to the proposer.
 pub(crate) enum Signal {
@@ -74,7 +74,7 @@ pub(crate) struct Proposer {
     options: RaftOptions,
     raft: OpenRaft,
     channels: Channels,
-    lead: watch::Receiver<Lead>,
+    lead: watch::Receiver<CurrentLeader>,
     calls: UnboundedReceiver<Call>,
     signals: (UnboundedSender<Signal>, UnboundedReceiver<Signal>),
     waiting: Waiting,
@@ -134,14 +134,17 @@ impl Proposer {
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let mut arrived = Vec::new();
         loop {
-            if self.swept_at.elapsed() >= SWEEP {
+            if self.swept_at.elapsed() >= SWEEP_INTERVAL {
                 self.sweep();
             }
             if !self.advance().await {
                 return;
             }
-            let nap = self.pause_until.or(self.linger_until).unwrap_or(self.swept_at + SWEEP);
-            let napping = self.pause_until.is_some() || !self.waiting.is_empty();
+            let wake_at = self
+                .pause_until
+                .or(self.linger_until)
+                .unwrap_or(self.swept_at + SWEEP_INTERVAL);
+            let needs_timer = self.pause_until.is_some() || !self.waiting.is_empty();
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
@@ -168,14 +171,14 @@ impl Proposer {
                         self.enqueue(call);
                     }
                 }
-                () = tokio::time::sleep_until(nap), if napping => self.pause_until = None,
+                () = tokio::time::sleep_until(wake_at), if needs_timer => self.pause_until = None,
             }
         }
     }
 
     fn enqueue(&mut self, call: Call) {
-        if call.brings_jobs()
-            && call.fate.certain()
+        if call.has_new_jobs()
+            && call.status.certain()
             && let Some(full) = self.late(call.line)
         {
             capacity::count_refused("late");
@@ -214,9 +217,9 @@ impl Proposer {
         }
         let lead = *self.lead.borrow_and_update();
         match lead {
-            Lead::Me { .. } => {
+            CurrentLeader::Me { .. } => {
                 self.drop_link();
-                self.refuse_new_jobs();
+                self.reject_new_jobs();
                 if self.waiting.is_empty() || self.is_cut_off() {
                     return true;
                 }
@@ -244,15 +247,15 @@ impl Proposer {
                     }
                 }
             }
-            Lead::Other { node, .. } => {
-                self.refuse_forwarded();
+            CurrentLeader::Other { node, .. } => {
+                self.reject_forwarded();
                 // Do not forward to a leader that may be gone, because the outcome of the calls would be unknown.
-                if self.contact.silence() <= self.patience() {
+                if self.contact.silence() <= self.contact_timeout() {
                     self.forward(node);
                 }
             }
-            Lead::Nobody { .. } => {
-                self.refuse_forwarded();
+            CurrentLeader::Nobody { .. } => {
+                self.reject_forwarded();
                 self.drop_link();
             }
         }
@@ -275,16 +278,16 @@ impl Proposer {
     /// Returns true if another entry or group may be in flight. The lower limit `small` applies while few commands are
     /// waiting.
     fn room(&self, in_flight: usize, small: usize, max: usize) -> bool {
-        let worthwhile = self.waiting.commands() >= WORTHWHILE;
-        in_flight < if worthwhile { max } else { small.min(max) }
+        let is_large = self.waiting.commands() >= LARGE_BATCH_COMMANDS;
+        in_flight < if is_large { max } else { small.min(max) }
     }
 
     /// Takes the next group, within the size limits of an entry, or returns `None` if no call is waiting. `only_jobs`
     /// restricts the group to calls that add new jobs (`Some(true)`) or to other calls (`Some(false)`).
-    fn gather(&mut self, sort: Option<bool>) -> Option<Group> {
+    fn gather(&mut self, only_jobs: Option<bool>) -> Option<Group> {
         let mut group = Group::default();
         let (mut count, mut bytes, now) = (0, 0, Instant::now());
-        while let Some(jobs) = sort.or_else(|| self.waiting.next_brings_jobs())
+        while let Some(jobs) = only_jobs.or_else(|| self.waiting.next_has_new_jobs())
             && let Some(call) = self.waiting.peek(jobs)
         {
             let full =
@@ -295,12 +298,12 @@ impl Proposer {
             let Some(call) = self.waiting.pop(jobs) else { break };
             // After a pause of the process, the proposer may run before the caller notices its deadline.
             if call.deadline <= now {
-                self.waiting.spare(&call);
+                self.waiting.refund_discarded(&call);
                 call.expire();
                 continue;
             }
-            if call.abandoned() || !call.fate.hand_over() {
-                self.waiting.spare(&call);
+            if call.abandoned() || !call.status.hand_over() {
+                self.waiting.refund_discarded(&call);
                 continue;
             }
             count += call.count;
@@ -312,7 +315,7 @@ impl Proposer {
 
     /// Fails the calls that were forwarded by nodes that mistook this node for the leader. Those nodes find the new
     /// leader themselves.
-    fn refuse_forwarded(&mut self) {
+    fn reject_forwarded(&mut self) {
         if !self.waiting.iter().any(|call| call.forwarded) {
             return;
         }
@@ -338,7 +341,7 @@ impl Proposer {
             }
             let Some(link) = &mut self.link else { return };
             if let Err(group) = link.send(group) {
-                self.put_back(entry::taken_back(group));
+                self.put_back(entry::into_unsent_calls(group));
                 self.pause();
                 return;
             }
@@ -349,7 +352,7 @@ impl Proposer {
     /// can be sent. The two are forwarded separately because the leader rejects a group as a whole, and reports must
     /// neither be rejected with new jobs nor wait behind them.
     fn next_to_forward(&self) -> Option<bool> {
-        let next = self.waiting.next_brings_jobs()?;
+        let next = self.waiting.next_has_new_jobs()?;
         [next, !next].into_iter().find(|jobs| {
             let in_flight = self.link.as_ref().map_or(0, |link| link.depth(*jobs));
             self.waiting.peek(*jobs).is_some() && self.room(in_flight, SMALL_IN_FLIGHT, FORWARDS_MAX)
@@ -364,7 +367,7 @@ impl Proposer {
     }
 
     fn pause(&mut self) {
-        self.pause_until = Some(Instant::now() + PAUSE);
+        self.pause_until = Some(Instant::now() + RETRY_DELAY);
     }
 
     fn handle(&mut self, signal: Signal) {
@@ -403,30 +406,30 @@ impl Proposer {
                 }
                 Err(error) => {
                     tracing::error!(%error, "could not decode the leader's replies");
-                    self.put_back(entry::doubted(group));
+                    self.put_back(entry::into_uncertain_calls(group));
                     self.pause();
                 }
             },
             wire::ProposeOutcome::NotLeader => {
-                self.put_back(entry::taken_back(group));
+                self.put_back(entry::into_unsent_calls(group));
                 self.pause();
             }
             wire::ProposeOutcome::Overloaded => {
                 let what = if reply.in_bytes { Waits::Bytes } else { Waits::Commands };
                 let (value, limit) = (reply.value, reply.limit);
-                self.refused_by_leader(group, Full::Waiting { what, value, limit });
+                self.rejected_by_leader(group, Full::Waiting { what, value, limit });
             }
-            wire::ProposeOutcome::DiskFull => self.refused_by_leader(group, Full::Disk),
+            wire::ProposeOutcome::DiskFull => self.rejected_by_leader(group, Full::Disk),
             wire::ProposeOutcome::MemoryFull => {
                 let (used, limit) = (reply.value, reply.limit);
-                self.refused_by_leader(group, Full::Memory { used, limit });
+                self.rejected_by_leader(group, Full::Memory { used, limit });
             }
             wire::ProposeOutcome::Late => {
                 let (waited, lag_max) = (Duration::from_millis(reply.value), Duration::from_millis(reply.limit));
-                self.refused_by_leader(group, Full::Late { waited, lag_max });
+                self.rejected_by_leader(group, Full::Late { waited, lag_max });
             }
             wire::ProposeOutcome::Unknown | wire::ProposeOutcome::Unspecified => {
-                self.put_back(entry::doubted(group));
+                self.put_back(entry::into_uncertain_calls(group));
                 self.pause();
             }
         }

@@ -33,7 +33,7 @@ struct Admitted {
 
 /// A call that has been sent to the proposer and awaits its result.
 struct Pending {
-    fate: Arc<ProposalStatus>,
+    status: Arc<ProposalStatus>,
     answer: oneshot::Receiver<CallResult>,
 }
 
@@ -105,14 +105,14 @@ impl Submitter {
 
     fn send(&self, admitted: Admitted, deadline: Instant) -> Result<Pending, ProposeError> {
         let (reply, answer) = oneshot::channel();
-        let fate = Arc::new(ProposalStatus::default());
+        let status = Arc::new(ProposalStatus::default());
         let call = Call {
             count: admitted.commands.len(),
             commands: admitted.commands,
             line: admitted.line,
             bytes: admitted.bytes,
             cost: admitted.bytes,
-            fate: fate.clone(),
+            status: status.clone(),
             reply,
             since: Instant::now(),
             deadline,
@@ -120,7 +120,7 @@ impl Submitter {
             _permit: admitted.permit,
         };
         self.calls.send(call).map_err(|_| ProposeError::Stopped)?;
-        Ok(Pending { fate, answer })
+        Ok(Pending { status, answer })
     }
 
     /// Returns the command's estimated size, or an error if it exceeds the limit.
@@ -158,7 +158,7 @@ impl Pending {
     async fn wait(mut self, deadline: Instant) -> CallResult {
         match tokio::time::timeout_at(deadline, &mut self.answer).await {
             Ok(answer) => answer.unwrap_or(Err(ProposeError::Stopped)),
-            Err(_) if self.fate.withdraw() => Err(ProposeError::NotDone {
+            Err(_) if self.status.withdraw() => Err(ProposeError::NotDone {
                 reason: NOT_ACCEPTED.to_owned(),
             }),
             // The reply may have arrived just as the deadline passed.
@@ -220,7 +220,7 @@ mod tests {
         assert!(matches!(untouched, Err(ProposeError::NotDone { .. })), "{untouched:?}");
         drop(calls.recv().await);
         let (handed_over, ()) = tokio::join!(submitter.submit(vec![Command::Tick], soon()), async {
-            let call = calls.recv().await.filter(|call| call.fate.hand_over());
+            let call = calls.recv().await.filter(|call| call.status.hand_over());
             tokio::time::sleep_until(soon() + Duration::from_millis(20)).await;
             drop(call);
         });

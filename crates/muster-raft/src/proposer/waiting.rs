@@ -22,18 +22,18 @@ pub(crate) enum Line {
 
 /// The virtual time, in bytes, of a set of lines that compete with each other.
 #[derive(Default)]
-struct Clock {
+struct VirtualClock {
     /// The start tag of the call that was served last.
     now: u64,
     /// The highest finish tag of any call served.
-    most: u64,
+    max_finish_tag: u64,
 }
 
-impl Clock {
+impl VirtualClock {
     /// Serves a call with start tag `tag`, and returns the line's next start tag.
     fn serve(&mut self, tag: u64, cost: u64) -> u64 {
         self.now = tag;
-        self.most = self.most.max(tag + cost);
+        self.max_finish_tag = self.max_finish_tag.max(tag + cost);
         tag + cost
     }
 
@@ -43,8 +43,8 @@ impl Clock {
     }
 
     /// Advances virtual time when all lines are empty, so that past service does not count against later calls.
-    fn rest(&mut self) {
-        self.now = self.most;
+    fn on_idle(&mut self) {
+        self.now = self.max_finish_tag;
     }
 }
 
@@ -56,12 +56,12 @@ struct Calls {
 }
 
 /// The largest allocation, in calls or lines, that is retained for an empty collection.
-const KEPT: usize = 64;
+const RETAINED_CAPACITY: usize = 64;
 
 impl Calls {
     fn pop(&mut self) -> Option<Call> {
         let call = self.calls.pop_front();
-        if self.calls.is_empty() && self.calls.capacity() > KEPT {
+        if self.calls.is_empty() && self.calls.capacity() > RETAINED_CAPACITY {
             self.calls = VecDeque::new();
         }
         call
@@ -75,19 +75,19 @@ pub(super) struct Waiting {
     /// The lines of new jobs that have calls or whose tag is ahead of virtual time.
     lines: HashMap<Shareholder, Calls>,
     /// The non-empty lines of new jobs, ordered by tag.
-    turns: BTreeSet<(u64, Shareholder)>,
+    by_tag: BTreeSet<(u64, Shareholder)>,
     /// The start tag of all new jobs together, which competes with the tag of `others`.
     jobs_tag: u64,
     /// The virtual time for scheduling between the two categories of calls: `others` and new jobs.
-    sorts: Clock,
+    categories: VirtualClock,
     /// The virtual time for scheduling among the lines of new jobs.
-    tenants: Clock,
+    tenants: VirtualClock,
     commands: usize,
 }
 
 impl Waiting {
     pub(super) fn is_empty(&self) -> bool {
-        self.others.calls.is_empty() && self.turns.is_empty()
+        self.others.calls.is_empty() && self.by_tag.is_empty()
     }
 
     /// Returns the total number of waiting commands.
@@ -112,24 +112,24 @@ impl Waiting {
     fn join(&mut self, line: Line) -> &mut VecDeque<Call> {
         let Line::Jobs(holder) = line else {
             if self.others.calls.is_empty() {
-                self.others.tag = self.sorts.join(self.others.tag);
+                self.others.tag = self.categories.join(self.others.tag);
             }
             return &mut self.others.calls;
         };
-        if self.turns.is_empty() {
-            self.jobs_tag = self.sorts.join(self.jobs_tag);
+        if self.by_tag.is_empty() {
+            self.jobs_tag = self.categories.join(self.jobs_tag);
         }
         let line = self.lines.entry(holder).or_default();
         if line.calls.is_empty() {
             line.tag = self.tenants.join(line.tag);
-            self.turns.insert((line.tag, holder));
+            self.by_tag.insert((line.tag, holder));
         }
         &mut line.calls
     }
 
     /// Returns whether the next call adds new jobs, or `None` if no call is waiting.
-    pub(super) fn next_brings_jobs(&self) -> Option<bool> {
-        match (self.others.calls.is_empty(), self.turns.is_empty()) {
+    pub(super) fn next_has_new_jobs(&self) -> Option<bool> {
+        match (self.others.calls.is_empty(), self.by_tag.is_empty()) {
             (true, true) => None,
             (false, false) => Some(self.jobs_tag < self.others.tag),
             (no_others, _) => Some(no_others),
@@ -141,25 +141,25 @@ impl Waiting {
         if !jobs {
             return self.others.calls.front();
         }
-        let (_, holder) = self.turns.first()?;
+        let (_, holder) = self.by_tag.first()?;
         self.lines.get(holder)?.calls.front()
     }
 
     /// Removes the call that [`Self::peek`] returns, and charges its line.
     pub(super) fn pop(&mut self, jobs: bool) -> Option<Call> {
         let call = if jobs {
-            let (tag, holder) = self.turns.pop_first()?;
+            let (tag, holder) = self.by_tag.pop_first()?;
             let line = self.lines.get_mut(&holder)?;
             let call = line.pop()?;
             line.tag = self.tenants.serve(tag, call.cost as u64);
             if !line.calls.is_empty() {
-                self.turns.insert((line.tag, holder));
+                self.by_tag.insert((line.tag, holder));
             }
-            self.jobs_tag = self.sorts.serve(self.jobs_tag, call.bytes as u64);
+            self.jobs_tag = self.categories.serve(self.jobs_tag, call.bytes as u64);
             call
         } else {
             let call = self.others.pop()?;
-            self.others.tag = self.sorts.serve(self.others.tag, call.bytes as u64);
+            self.others.tag = self.categories.serve(self.others.tag, call.bytes as u64);
             call
         };
         self.commands -= call.count;
@@ -168,7 +168,7 @@ impl Waiting {
     }
 
     /// Refunds the cost of a call that was popped but discarded, because its caller was no longer waiting.
-    pub(super) fn spare(&mut self, call: &Call) {
+    pub(super) fn refund_discarded(&mut self, call: &Call) {
         self.refund(call.line, call.bytes, call.cost);
     }
 
@@ -181,10 +181,10 @@ impl Waiting {
         let Some(line) = self.lines.get_mut(&holder) else {
             return;
         };
-        let waits = self.turns.remove(&(line.tag, holder));
+        let waits = self.by_tag.remove(&(line.tag, holder));
         line.tag = line.tag.saturating_sub(cost as u64);
         if waits {
-            self.turns.insert((line.tag, holder));
+            self.by_tag.insert((line.tag, holder));
         }
     }
 
@@ -195,16 +195,16 @@ impl Waiting {
     }
 
     fn settle(&mut self) {
-        if !self.turns.is_empty() {
+        if !self.by_tag.is_empty() {
             return;
         }
-        self.tenants.rest();
-        if self.lines.capacity() > KEPT {
+        self.tenants.on_idle();
+        if self.lines.capacity() > RETAINED_CAPACITY {
             self.lines = HashMap::new();
         }
         self.lines.clear();
         if self.others.calls.is_empty() {
-            self.sorts.rest();
+            self.categories.on_idle();
         }
     }
 
@@ -218,16 +218,16 @@ impl Waiting {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Call> {
-        let lines = self.turns.iter().filter_map(|(_, holder)| self.lines.get(holder));
+        let lines = self.by_tag.iter().filter_map(|(_, holder)| self.lines.get(holder));
         self.others.calls.iter().chain(lines.flat_map(|line| &line.calls))
     }
 
     /// Removes and returns the calls for which `should_remove` is true. The other calls keep their order.
-    pub(super) fn take_out(&mut self, mut leaves: impl FnMut(&Call) -> bool) -> Vec<Call> {
+    pub(super) fn take_out(&mut self, mut should_remove: impl FnMut(&Call) -> bool) -> Vec<Call> {
         let mut taken = Vec::new();
         let mut sift = |calls: &mut VecDeque<Call>| {
             for call in std::mem::take(calls) {
-                if leaves(&call) {
+                if should_remove(&call) {
                     taken.push(call);
                 } else {
                     calls.push_back(call);
@@ -236,7 +236,7 @@ impl Waiting {
             !calls.is_empty()
         };
         sift(&mut self.others.calls);
-        self.turns
+        self.by_tag
             .retain(|(_, holder)| self.lines.get_mut(holder).is_some_and(|line| sift(&mut line.calls)));
         self.commands -= taken.iter().map(|call| call.count).sum::<usize>();
         self.settle();
@@ -258,7 +258,7 @@ mod tests {
 
     /// Pops all calls, and returns their lines in the order in which they were served.
     fn served(waiting: &mut Waiting) -> Vec<Line> {
-        let next = || waiting.next_brings_jobs().and_then(|jobs| waiting.pop(jobs));
+        let next = || waiting.next_has_new_jobs().and_then(|jobs| waiting.pop(jobs));
         std::iter::from_fn(next).map(|call| call.line).collect()
     }
 
@@ -291,7 +291,7 @@ mod tests {
             waiting.push(call(line, size));
         }
         for _ in 0..5_000 {
-            let jobs = waiting.next_brings_jobs().expect("three calls wait");
+            let jobs = waiting.next_has_new_jobs().expect("three calls wait");
             let done = waiting.pop(jobs).expect("it is there");
             let at = lines
                 .iter()
@@ -364,7 +364,7 @@ mod tests {
             let taken = waiting.pop(true).expect("two hundred wait");
             match round % 10 {
                 0 => waiting.put_back(taken),
-                _ if taken.line == GREEDY && round % 2 == 0 => waiting.spare(&taken),
+                _ if taken.line == GREEDY && round % 2 == 0 => waiting.refund_discarded(&taken),
                 _ => order.push(taken.line),
             }
         }

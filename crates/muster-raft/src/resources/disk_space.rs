@@ -18,20 +18,20 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking::blocking;
-use crate::proposer::brings_jobs;
+use crate::proposer::has_new_jobs;
 use crate::status::facts::Facts;
-use crate::status::leadership::Lead;
+use crate::status::leadership::CurrentLeader;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
 /// The interval between checks of the free disk space.
-const LOOK: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The minimum time between attempts to transfer leadership.
-const HAND_OVER: Duration = Duration::from_secs(3);
+const TRANSFER_INTERVAL: Duration = Duration::from_secs(3);
 /// How long a majority must have had enough space before leadership is transferred. Disks of equal size fill up
 /// together, and peer reports are up to half a second old. A leader that is elected just as a majority runs out of
 /// space cannot commit its first entry.
-const LASTING: Duration = Duration::from_secs(2);
+const TRANSFER_DELAY: Duration = Duration::from_secs(2);
 /// The retry delay suggested to rejected callers.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -53,7 +53,7 @@ impl DiskAlarm {
     pub(crate) fn refuses(&self, commands: &[Command]) -> bool {
         match self.0.load(Ordering::Relaxed) {
             0 => false,
-            1 => brings_jobs(commands),
+            1 => has_new_jobs(commands),
             _ => true,
         }
     }
@@ -61,11 +61,11 @@ impl DiskAlarm {
 
 /// Returns the best space level that a majority of each voter set has. The caller treats nodes with an unknown level as
 /// having enough space, because detecting unreachable nodes is Raft's responsibility.
-fn cluster_room(voters: &[BTreeSet<NodeId>], room: impl Fn(NodeId) -> SpaceLevel) -> SpaceLevel {
+fn cluster_space_level(voters: &[BTreeSet<NodeId>], room: impl Fn(NodeId) -> SpaceLevel) -> SpaceLevel {
     let of_set = |set: &BTreeSet<NodeId>| {
-        let mut rooms: Vec<_> = set.iter().map(|node| room(*node)).collect();
-        rooms.sort_unstable();
-        rooms.get(set.len() / 2).copied().unwrap_or_default()
+        let mut levels: Vec<_> = set.iter().map(|node| room(*node)).collect();
+        levels.sort_unstable();
+        levels.get(set.len() / 2).copied().unwrap_or_default()
     };
     voters.iter().map(of_set).max().unwrap_or_default()
 }
@@ -81,13 +81,13 @@ struct HandoverTimer {
 impl HandoverTimer {
     /// Returns true if a transfer is due: `better` has been true for long enough, and no transfer was attempted
     /// recently.
-    fn over(&mut self, better: bool, now: Instant) -> bool {
+    fn is_due(&mut self, better: bool, now: Instant) -> bool {
         if !better {
             self.better_since = None;
             return false;
         }
         let since = *self.better_since.get_or_insert(now);
-        now - since >= LASTING && self.tried.is_none_or(|at| now - at > HAND_OVER)
+        now - since >= TRANSFER_DELAY && self.tried.is_none_or(|at| now - at > TRANSFER_INTERVAL)
     }
 
     fn handed_over(&mut self, now: Instant) {
@@ -102,23 +102,23 @@ pub(crate) struct DiskWatcher {
     pub(crate) store: Store,
     pub(crate) facts: Facts,
     pub(crate) disk_alarm: DiskAlarm,
-    pub(crate) lead: watch::Receiver<Lead>,
+    pub(crate) lead: watch::Receiver<CurrentLeader>,
 }
 
 impl DiskWatcher {
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let mut tick = housekeeping::every(LOOK);
+        let mut tick = housekeeping::every(CHECK_INTERVAL);
         let mut known = SpaceLevel::Enough;
         let mut refused = SpaceLevel::Enough;
-        let mut patience = HandoverTimer::default();
+        let mut timer = HandoverTimer::default();
         loop {
             tokio::select! {
                 _ = tick.tick() => {}
                 () = stop.cancelled() => return,
             }
             let store = self.store.clone();
-            let looked = blocking(move || store.look_at_space()).await;
-            let space = match looked {
+            let measured = blocking(move || store.refresh_space()).await;
+            let space = match measured {
                 Ok(Ok(space)) => space,
                 Ok(Err(error)) => {
                     tracing::warn!(%error, "could not determine the free disk space");
@@ -133,7 +133,7 @@ impl DiskWatcher {
                 self.changed(space);
                 known = space.room;
             }
-            let majority = self.majority_room(space.room);
+            let majority = self.majority_space_level(space.room);
             // A leader that is itself low on space also rejects commands until it has transferred leadership.
             let room = if majority.is_some() {
                 majority.max(Some(space.room))
@@ -149,8 +149,8 @@ impl DiskWatcher {
             // Transfer only if a majority has space. A new leader cannot even serve reads until it commits its first
             // entry.
             let better = known > SpaceLevel::Enough && majority == Some(SpaceLevel::Enough);
-            if patience.over(better, Instant::now()) && self.hand_over().await {
-                patience.handed_over(Instant::now());
+            if timer.is_due(better, Instant::now()) && self.hand_over().await {
+                timer.handed_over(Instant::now());
             }
         }
     }
@@ -176,8 +176,8 @@ impl DiskWatcher {
     }
 
     /// Returns the space level of the majority, or `None` if this node is not the leader.
-    fn majority_room(&self, own: SpaceLevel) -> Option<SpaceLevel> {
-        if !matches!(*self.lead.borrow(), Lead::Me { .. }) {
+    fn majority_space_level(&self, own: SpaceLevel) -> Option<SpaceLevel> {
+        if !matches!(*self.lead.borrow(), CurrentLeader::Me { .. }) {
             return None;
         }
         let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
@@ -188,7 +188,7 @@ impl DiskWatcher {
                 self.facts.room(node).unwrap_or_default()
             }
         };
-        Some(cluster_room(membership.membership().get_joint_config(), room))
+        Some(cluster_space_level(membership.membership().get_joint_config(), room))
     }
 
     /// Starts a leadership transfer to the most up-to-date voter with enough space. Returns false if there is no such
@@ -237,7 +237,7 @@ mod tests {
     fn cluster_space_level_follows_majority() {
         use SpaceLevel::{Enough, Low, Out};
         let three = [BTreeSet::from([1, 2, 3])];
-        for (rooms, expected) in [
+        for (levels, expected) in [
             ([Enough, Enough, Enough], Enough),
             ([Out, Enough, Enough], Enough),
             ([Enough, Low, Enough], Enough),
@@ -246,28 +246,31 @@ mod tests {
             ([Enough, Out, Out], Out),
             ([Out, Out, Out], Out),
         ] {
-            let room = |node: NodeId| rooms[node as usize - 1];
-            assert_eq!(cluster_room(&three, room), expected, "{rooms:?}");
+            let room = |node: NodeId| levels[node as usize - 1];
+            assert_eq!(cluster_space_level(&three, room), expected, "{levels:?}");
         }
         // In a joint membership, both voter sets need a majority with space.
         let joint = [BTreeSet::from([1, 2, 3]), BTreeSet::from([4, 5, 6])];
-        assert_eq!(cluster_room(&joint, |node| if node > 4 { Low } else { Enough }), Low);
-        assert_eq!(cluster_room(&[BTreeSet::from([1])], |_| Out), Out);
+        assert_eq!(
+            cluster_space_level(&joint, |node| if node > 4 { Low } else { Enough }),
+            Low
+        );
+        assert_eq!(cluster_space_level(&[BTreeSet::from([1])], |_| Out), Out);
     }
 
     #[test]
     fn leadership_is_not_transferred_while_disks_fill_together() {
         let start = Instant::now();
         let at = |millis| start + Duration::from_millis(millis);
-        let mut patience = HandoverTimer::default();
-        assert!(!patience.over(true, at(0)));
-        assert!(!patience.over(true, at(1_900)));
-        assert!(!patience.over(false, at(1_950)), "now the others are full, too");
-        assert!(!patience.over(true, at(2_000)) && !patience.over(true, at(3_900)));
-        assert!(patience.over(true, at(4_000)));
-        patience.handed_over(at(4_000));
-        assert!(!patience.over(true, at(6_500)), "it was asked for just now");
-        assert!(patience.over(true, at(7_100)));
+        let mut timer = HandoverTimer::default();
+        assert!(!timer.is_due(true, at(0)));
+        assert!(!timer.is_due(true, at(1_900)));
+        assert!(!timer.is_due(false, at(1_950)), "now the others are full, too");
+        assert!(!timer.is_due(true, at(2_000)) && !timer.is_due(true, at(3_900)));
+        assert!(timer.is_due(true, at(4_000)));
+        timer.handed_over(at(4_000));
+        assert!(!timer.is_due(true, at(6_500)), "it was asked for just now");
+        assert!(timer.is_due(true, at(7_100)));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::blocking::blocking;
 use crate::proposer::Submitter;
 use crate::status::facts::Facts;
-use crate::status::leadership::Lead;
+use crate::status::leadership::CurrentLeader;
 use crate::storage::AppliedState;
 use crate::time::clock::ReplicatedClock;
 use crate::time::housekeeping;
@@ -22,11 +22,11 @@ use crate::types::OpenRaft;
 
 /// The interval between checks. It is longer than the interval between state flushes, after which removed jobs no
 /// longer count towards the size.
-const LOOK: Duration = Duration::from_secs(15);
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// The milliseconds without an entry after which the leader proposes one to advance replicated time.
 const IDLE: Millis = 1_000;
 /// The timeout of a proposal.
-const PROPOSE: Duration = Duration::from_secs(5);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The background task that measures the history's disk usage. On the leader, it trims the history when it exceeds its
 /// limit.
@@ -37,32 +37,32 @@ pub(crate) struct HistoryWatch {
     pub(crate) state: Arc<Mutex<AppliedState>>,
     pub(crate) facts: Facts,
     pub(crate) clock: Arc<ReplicatedClock>,
-    pub(crate) lead: watch::Receiver<Lead>,
+    pub(crate) lead: watch::Receiver<CurrentLeader>,
     pub(crate) submitter: Submitter,
 }
 
 impl HistoryWatch {
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let mut look = housekeeping::every(LOOK);
+        let mut interval = housekeeping::every(CHECK_INTERVAL);
         loop {
             tokio::select! {
-                _ = look.tick() => {}
+                _ = interval.tick() => {}
                 () = stop.cancelled() => return,
             }
-            let leads = matches!(*self.lead.borrow(), Lead::Me { .. });
-            if leads && self.waits_for_time() {
+            let leads = matches!(*self.lead.borrow(), CurrentLeader::Me { .. });
+            if leads && self.needs_time_advance() {
                 // Any entry advances replicated time. A `Tick` would also fire timeouts before the scheduler has extended the leases after an
                 // outage. After a failure, the next check tries again.
                 let advance = vec![Command::Vouch { sessions: Vec::new() }];
-                let _failed = self.submitter.submit(advance, Instant::now() + PROPOSE).await;
+                let _failed = self.submitter.submit(advance, Instant::now() + PROPOSE_TIMEOUT).await;
             }
             let limit = self.limit().filter(|_| leads);
             let store = self.store.clone();
-            let looked = blocking(move || {
+            let measured = blocking(move || {
                 metrics::gauge!("muster_history_bytes").set(store.state().history_bytes() as f64);
                 limit.map_or(Ok(None), |limit| store.state().history_excess(limit))
             });
-            let until = match looked.await {
+            let until = match measured.await {
                 Ok(Ok(Some(until))) => until,
                 Ok(Ok(None)) => continue,
                 Ok(Err(error)) => {
@@ -77,7 +77,7 @@ impl HistoryWatch {
                 "the history exceeds its disk limit; removing the jobs that are closest to expiry"
             );
             let trim = vec![HistoryCommand::Trim { until }.into()];
-            if let Err(error) = self.submitter.submit(trim, Instant::now() + PROPOSE).await {
+            if let Err(error) = self.submitter.submit(trim, Instant::now() + PROPOSE_TIMEOUT).await {
                 tracing::warn!(%error, "could not trim the history yet");
             }
         }
@@ -85,13 +85,13 @@ impl HistoryWatch {
 
     /// Returns true if finished jobs are due to expire but replicated time is not advancing, which happens in an idle
     /// cluster.
-    fn waits_for_time(&self) -> bool {
+    fn needs_time_advance(&self) -> bool {
         let now = self.clock.now();
-        let stands_still = {
+        let is_idle = {
             let core = &self.state.lock().core;
             core.history().stopped_at == 0 && core.meta().now.saturating_add(IDLE) < now
         };
-        stands_still && self.store.state().history_leaves_by(now)
+        is_idle && self.store.state().history_leaves_by(now)
     }
 
     /// Returns the history's size limit in bytes, or `None` if it is unlimited.

@@ -17,7 +17,7 @@ use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
 /// The interval between checks of the members' reported limits.
-const LOOK: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The retry delay suggested to rejected callers.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The smallest configurable limit. A single large request could exhaust a lower one.
@@ -86,7 +86,7 @@ impl Memory {
 }
 
 /// Returns the smallest non-zero limit, or 0 if there is none.
-fn least(bounds: impl IntoIterator<Item = u64>) -> u64 {
+fn smallest_limit(bounds: impl IntoIterator<Item = u64>) -> u64 {
     bounds.into_iter().filter(|bound| *bound > 0).min().unwrap_or(0)
 }
 
@@ -104,7 +104,7 @@ impl MemoryWatch {
         let limit_gauge = metrics::gauge!("muster_jobs_memory_limit_bytes");
         let resident_gauge = metrics::gauge!("muster_resident_bytes");
         let mut nearly_full = false;
-        let mut tick = housekeeping::every(LOOK);
+        let mut tick = housekeeping::every(CHECK_INTERVAL);
         loop {
             tokio::select! {
                 _ = tick.tick() => {}
@@ -112,8 +112,8 @@ impl MemoryWatch {
             }
             let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
             let others = members.nodes().map(|(node, _)| *node).filter(|node| *node != self.node);
-            let heard = others.filter_map(|node| self.facts.jobs_memory(node));
-            let limit = least(heard.chain([self.memory.own()]));
+            let reported = others.filter_map(|node| self.facts.jobs_memory(node));
+            let limit = smallest_limit(reported.chain([self.memory.own()]));
             self.memory.0.limit.store(limit, Ordering::Relaxed);
             let now = self.memory.now();
             used_gauge.set(now.used as f64);
@@ -158,9 +158,9 @@ mod tests {
 
     #[test]
     fn smallest_nonzero_limit_applies() {
-        assert_eq!(least([300, 100, 200]), 100);
-        assert_eq!(least([0, 500]), 500, "a node without a bound does not count");
-        assert_eq!(least([0]), 0);
+        assert_eq!(smallest_limit([300, 100, 200]), 100);
+        assert_eq!(smallest_limit([0, 500]), 500, "a node without a bound does not count");
+        assert_eq!(smallest_limit([0]), 0);
     }
 
     #[test]

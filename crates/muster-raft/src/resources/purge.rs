@@ -21,16 +21,16 @@ use crate::time::housekeeping;
 use crate::types::{LogId, OpenRaft};
 
 /// The interval between checks of the log size.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout of each step: flushing and linking the state, and purging the log.
-const STEP: Duration = Duration::from_mins(1);
+const STEP_TIMEOUT: Duration = Duration::from_mins(1);
 /// The log is purged once it exceeds `log_keep_bytes` by a quarter, so that each purge removes many entries.
-const SLACK: u64 = 4;
+const SLACK_DIVISOR: u64 = 4;
 /// A responsive member that lags or is receiving a snapshot delays purging until the log reaches this multiple of
 /// `log_keep_bytes`.
-const PATIENCE: u64 = 4;
+const LAGGING_MEMBER_FACTOR: u64 = 4;
 /// When disk space is low, `log_keep_bytes` is divided by this number.
-const TIGHT: u64 = 16;
+const LOW_SPACE_DIVISOR: u64 = 16;
 
 pub(crate) struct Purger {
     pub(crate) raft: OpenRaft,
@@ -43,11 +43,11 @@ pub(crate) struct Purger {
 
 impl Purger {
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let mut look = housekeeping::every(LOOK);
+        let mut interval = housekeeping::every(CHECK_INTERVAL);
         let mut purged_at = Instant::now();
         loop {
             tokio::select! {
-                _ = look.tick() => {}
+                _ = interval.tick() => {}
                 () = stop.cancelled() => return,
             }
             let store = self.store.clone();
@@ -66,9 +66,9 @@ impl Purger {
             let bytes = self.log().bytes();
             metrics::gauge!("muster_log_bytes").set(bytes as f64);
             let keep = self.keep_bytes();
-            let large = bytes > keep + keep / SLACK;
+            let large = bytes > keep + keep / SLACK_DIVISOR;
             let old = purged_at.elapsed() > self.options.log_keep / 4;
-            let Some(upto) = (large || old).then(|| self.dispensable()).flatten() else {
+            let Some(upto) = (large || old).then(|| self.last_purgeable()).flatten() else {
                 continue;
             };
             tokio::select! {
@@ -101,12 +101,12 @@ impl Purger {
         let keep = self.options.log_keep_bytes;
         match self.store.room() {
             SpaceLevel::Enough => keep,
-            SpaceLevel::Low | SpaceLevel::Out => (keep / TIGHT).max(1 << 20),
+            SpaceLevel::Low | SpaceLevel::Out => (keep / LOW_SPACE_DIVISOR).max(1 << 20),
         }
     }
 
     /// Returns the index of the last entry that can be purged, if any.
-    fn dispensable(&self) -> Option<LogIndex> {
+    fn last_purgeable(&self) -> Option<LogIndex> {
         let keep = self.keep_bytes();
         let point = self.log().purge_point(keep, self.options.log_keep)?;
         let answered = answered(&self.raft, self.options.node, self.options.election_max);
@@ -117,7 +117,7 @@ impl Purger {
         let metrics = metrics.borrow_watched();
         let applied = metrics.last_applied.as_ref().map_or(0, |id| id.index);
         let mut upto = point.index.min(applied);
-        if self.log().bytes() < PATIENCE * keep {
+        if self.log().bytes() < LAGGING_MEMBER_FACTOR * keep {
             for (node, matched) in metrics.replication.iter().flatten() {
                 if answered.get(node) == Some(&true) || sending.contains(node) {
                     upto = upto.min(matched.as_ref().map_or(0, |id| id.index));
@@ -134,7 +134,7 @@ impl Purger {
 
     /// Ensures that the state is flushed up to `upto`, and then lets openraft purge the log.
     async fn purge(&self, upto: LogIndex) -> Result<(), String> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let covered = |id: Option<&LogId>| id.is_some_and(|id| id.index >= upto);
         let flushed = covered(self.raft.metrics().borrow_watched().snapshot.as_ref());
         if !flushed && self.store.room() == SpaceLevel::Out {
@@ -145,7 +145,7 @@ impl Purger {
             let trigger = self.raft.trigger();
             trigger.snapshot().await.map_err(|error| error.to_string())?;
             self.raft
-                .wait(Some(STEP))
+                .wait(Some(STEP_TIMEOUT))
                 .metrics(|metrics| covered(metrics.snapshot.as_ref()), "the state is flushed")
                 .await
                 .map_err(|error| error.to_string())?;
@@ -155,12 +155,12 @@ impl Purger {
         trigger.purge_log(upto).await.map_err(|error| error.to_string())?;
         // openraft postpones the purge while it is replicating the affected entries.
         self.raft
-            .wait(Some(STEP))
+            .wait(Some(STEP_TIMEOUT))
             .metrics(|metrics| covered(metrics.purged.as_ref()), "the entries are purged")
             .await
             .map_err(|error| error.to_string())?;
         failpoint!("purge.log.after", Injected::into_text);
-        let took_ms = begun.elapsed().as_millis() as u64;
+        let took_ms = started.elapsed().as_millis() as u64;
         tracing::info!(upto, bytes = self.log().bytes(), took_ms, "purged the log");
         Ok(())
     }

@@ -49,7 +49,7 @@ impl<const N: usize> Shares<N> {
     }
 
     /// Subtracts an amount that was previously added from a holder's usage.
-    pub fn take_off(&self, holder: Shareholder, less: [usize; N]) {
+    pub fn subtract(&self, holder: Shareholder, less: [usize; N]) {
         let mut held = self.held.lock();
         let Entry::Occupied(mut now) = held.entry(holder) else {
             return;
@@ -81,9 +81,9 @@ mod tests {
         assert_eq!(shares.add(greedy, [2, 20]), [0, 0]);
         assert_eq!(shares.add(greedy, [1, 10]), [2, 20]);
         assert_eq!(shares.add(quiet, [1, 1]), [0, 0]);
-        shares.take_off(greedy, [1, 10]);
+        shares.subtract(greedy, [1, 10]);
         assert_eq!(shares.add(greedy, [0, 0]), [2, 20]);
-        shares.take_off(greedy, [2, 20]);
+        shares.subtract(greedy, [2, 20]);
         assert_eq!(shares.held.lock().len(), 1);
     }
 

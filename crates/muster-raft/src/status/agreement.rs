@@ -22,10 +22,10 @@ use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
 /// The number of recent hashes that a node retains.
-const KEPT: usize = 64;
+const HASHES_RETAINED: usize = 64;
 /// The number of recent hashes that a node sends to its peers. A peer that lags further behind is compared after it
 /// catches up.
-const TOLD: usize = 16;
+const HASHES_SENT: usize = 16;
 
 /// Recent hashes of this node's state, by log index. Cheap to clone.
 #[derive(Clone)]
@@ -48,14 +48,14 @@ impl StateHashes {
         if let Some(hash) = hash.filter(|_| index.is_multiple_of(self.every)) {
             let mut hashes = self.hashes.lock();
             hashes.insert(index, hash);
-            while hashes.len() > KEPT {
+            while hashes.len() > HASHES_RETAINED {
                 hashes.pop_first();
             }
         }
     }
 
     /// Returns the recorded hashes and the hash of the current state.
-    fn with_present(&self, state: &Mutex<AppliedState>) -> BTreeMap<LogIndex, u64> {
+    fn with_current(&self, state: &Mutex<AppliedState>) -> BTreeMap<LogIndex, u64> {
         let mut hashes = self.hashes.lock().clone();
         let state = state.lock();
         // Entries without commands do not change the hash, so the current hash is valid for the last applied entry.
@@ -96,13 +96,13 @@ fn compare(
 ) -> Verdict {
     let mut differ = Verdict::Agree;
     for (index, own) in own {
-        let mut camps: BTreeMap<u64, BTreeSet<NodeId>> = BTreeMap::new();
+        let mut nodes_by_hash: BTreeMap<u64, BTreeSet<NodeId>> = BTreeMap::new();
         for (node, hashes) in others {
             if let Some(hash) = hashes.get(index) {
-                camps.entry(*hash).or_default().insert(*node);
+                nodes_by_hash.entry(*hash).or_default().insert(*node);
             }
         }
-        for (hash, nodes) in camps.iter().filter(|(hash, _)| *hash != own) {
+        for (hash, nodes) in nodes_by_hash.iter().filter(|(hash, _)| *hash != own) {
             let is_majority = |set: &BTreeSet<NodeId>| set.intersection(nodes).count() * 2 > set.len();
             if !voters.is_empty() && voters.iter().all(is_majority) {
                 return Verdict::Wrong {
@@ -130,7 +130,7 @@ pub(crate) struct Agreement {
     pub(crate) raft: OpenRaft,
     pub(crate) store: Store,
     pub(crate) state: Arc<Mutex<AppliedState>>,
-    pub(crate) book: StateHashes,
+    pub(crate) state_hashes: StateHashes,
     pub(crate) facts: Facts,
 }
 
@@ -139,14 +139,14 @@ impl Agreement {
         let gauge = metrics::gauge!("muster_state_differs");
         gauge.set(0.0);
         let mut tick = housekeeping::every(EVERY);
-        let mut told = None;
+        let mut reported_at = None;
         loop {
             tokio::select! {
                 _ = tick.tick() => {}
                 () = stop.cancelled() => return,
             }
-            let own = self.book.with_present(&self.state);
-            let newest = own.iter().rev().take(TOLD);
+            let own = self.state_hashes.with_current(&self.state);
+            let newest = own.iter().rev().take(HASHES_SENT);
             let newest = newest.map(|(index, hash)| wire::StateHash {
                 index: *index,
                 hash: *hash,
@@ -155,7 +155,7 @@ impl Agreement {
             match self.compare(&own) {
                 Verdict::Agree => {
                     gauge.set(0.0);
-                    told = None;
+                    reported_at = None;
                 }
                 Verdict::Differ {
                     index,
@@ -164,7 +164,7 @@ impl Agreement {
                     node,
                 } => {
                     gauge.set(1.0);
-                    if told.replace(index).is_none() {
+                    if reported_at.replace(index).is_none() {
                         tracing::error!(
                             node = self.node,
                             index,
@@ -205,7 +205,7 @@ impl Agreement {
             majority,
         };
         tracing::error!(%error, "fatal error; the process must exit");
-        if let Err(failed) = self.store.note_divergence(&error.to_string()) {
+        if let Err(failed) = self.store.mark_diverged(&error.to_string()) {
             tracing::error!(
                 error = %failed,
                 "could not record the state mismatch; the next start will detect it again"
@@ -277,12 +277,15 @@ mod tests {
 
     #[test]
     fn only_newest_hashes_are_retained() {
-        let book = StateHashes::new(4);
+        let state_hashes = StateHashes::new(4);
         for index in 0..=1_000 {
-            book.applied(index, Some(index * 3));
+            state_hashes.applied(index, Some(index * 3));
         }
-        let kept = book.hashes.lock();
-        assert_eq!((kept.len(), kept.last_key_value()), (KEPT, Some((&1_000, &3_000))));
+        let kept = state_hashes.hashes.lock();
+        assert_eq!(
+            (kept.len(), kept.last_key_value()),
+            (HASHES_RETAINED, Some((&1_000, &3_000)))
+        );
         assert!(kept.keys().all(|index| index % 4 == 0));
     }
 }

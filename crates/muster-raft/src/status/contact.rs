@@ -13,28 +13,28 @@ pub(crate) struct Contact(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    born: Instant,
+    created_at: Instant,
     /// The time of the last contact, in milliseconds after `created_at`.
-    heard: AtomicU64,
+    last_contact: AtomicU64,
 }
 
 impl Contact {
     /// Creates a tracker that counts startup as a contact, which gives the leader time to reach this node.
     pub(crate) fn new() -> Self {
         Self(Arc::new(Inner {
-            born: Instant::now(),
-            heard: AtomicU64::new(0),
+            created_at: Instant::now(),
+            last_contact: AtomicU64::new(0),
         }))
     }
 
     pub(crate) fn touch(&self) {
-        let since = self.0.born.elapsed().as_millis() as u64;
-        self.0.heard.store(since, Ordering::Relaxed);
+        let since = self.0.created_at.elapsed().as_millis() as u64;
+        self.0.last_contact.store(since, Ordering::Relaxed);
     }
 
     /// Returns the time since the last contact.
     pub(crate) fn silence(&self) -> Duration {
-        let heard = Duration::from_millis(self.0.heard.load(Ordering::Relaxed));
-        self.0.born.elapsed().saturating_sub(heard)
+        let last_contact = Duration::from_millis(self.0.last_contact.load(Ordering::Relaxed));
+        self.0.created_at.elapsed().saturating_sub(last_contact)
     }
 }

@@ -22,9 +22,9 @@ use crate::types::OpenRaft;
 /// The interval between status messages to each peer.
 pub(crate) const EVERY: Duration = Duration::from_millis(500);
 /// The timeout of one exchange.
-const ANSWER: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The age at which a peer's status is considered stale.
-const FRESH: Duration = Duration::from_secs(3);
+const STATUS_AGE_MAX: Duration = Duration::from_secs(3);
 
 /// This node's status and the latest status received from each peer. Cheap to clone.
 #[derive(Clone)]
@@ -33,7 +33,7 @@ pub(crate) struct Facts(Arc<Inner>);
 struct Inner {
     own: Mutex<wire::NodeFacts>,
     clock: Arc<ReplicatedClock>,
-    heard: Mutex<BTreeMap<NodeId, ReceivedFacts>>,
+    received: Mutex<BTreeMap<NodeId, ReceivedFacts>>,
 }
 
 struct ReceivedFacts {
@@ -52,7 +52,7 @@ impl Facts {
         Self(Arc::new(Inner {
             own: Mutex::new(own),
             clock,
-            heard: Mutex::default(),
+            received: Mutex::default(),
         }))
     }
 
@@ -88,24 +88,30 @@ impl Facts {
 
     /// Records the status received from a peer.
     pub(crate) fn note(&self, from: NodeId, facts: wire::NodeFacts) {
-        let heard = ReceivedFacts {
+        let received = ReceivedFacts {
             at: Instant::now(),
             facts,
         };
-        self.0.heard.lock().insert(from, heard);
+        self.0.received.lock().insert(from, received);
     }
 
     /// Returns a peer's status, unless it is unknown or stale.
     pub(crate) fn of(&self, node: NodeId) -> Option<wire::NodeFacts> {
-        let heard = self.0.heard.lock();
-        let heard = heard.get(&node).filter(|heard| heard.at.elapsed() < FRESH)?;
-        Some(heard.facts.clone())
+        let received = self.0.received.lock();
+        let received = received
+            .get(&node)
+            .filter(|received| received.at.elapsed() < STATUS_AGE_MAX)?;
+        Some(received.facts.clone())
     }
 
     /// Returns a peer's last reported memory limit for live jobs. A stale value still counts, because a node that is
     /// down is expected to return with the same limit.
     pub(crate) fn jobs_memory(&self, node: NodeId) -> Option<u64> {
-        self.0.heard.lock().get(&node).map(|heard| heard.facts.jobs_memory)
+        self.0
+            .received
+            .lock()
+            .get(&node)
+            .map(|received| received.facts.jobs_memory)
     }
 
     /// Returns a peer's disk space level, unless it is unknown or stale.
@@ -133,7 +139,7 @@ impl Facts {
                     header: Some(channels.header(*other)),
                     facts: Some(self.own()),
                 };
-                tokio::spawn(self.clone().tell(*other, client, message));
+                tokio::spawn(self.clone().exchange_with(*other, client, message));
             }
             tokio::select! {
                 _ = tick.tick() => {}
@@ -145,17 +151,17 @@ impl Facts {
         }
     }
 
-    async fn tell(self, other: NodeId, mut client: crate::peer::Client, message: wire::ExchangeRequest) {
+    async fn exchange_with(self, other: NodeId, mut client: crate::peer::Client, message: wire::ExchangeRequest) {
         let mut request = Request::new(message);
-        request.set_timeout(ANSWER);
-        let asked = Instant::now();
+        request.set_timeout(REQUEST_TIMEOUT);
+        let sent_at = Instant::now();
         // Errors are ignored here, because the replication monitor reports unresponsive nodes.
-        if let Ok(Ok(reply)) = tokio::time::timeout(ANSWER, client.exchange(request)).await
+        if let Ok(Ok(reply)) = tokio::time::timeout(REQUEST_TIMEOUT, client.exchange(request)).await
             && let Some(facts) = reply.into_inner().facts
         {
             if facts.clock != 0 {
                 // Assume that the peer read its clock halfway through the round trip.
-                self.0.clock.read(other, facts.clock, asked + asked.elapsed() / 2);
+                self.0.clock.read(other, facts.clock, sent_at + sent_at.elapsed() / 2);
             }
             self.note(other, facts);
         }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The number of confirmations to retain. Several are needed because the newest may be ahead of the applied index.
-const KEPT: usize = 16;
+const CONFIRMATIONS_MAX: usize = 16;
 
 /// The most recent read indexes that a leader confirmed. Cheap to clone; clones share their state.
 #[derive(Clone, Debug, Default)]
@@ -21,19 +21,19 @@ pub(crate) struct Confirmations(Arc<Mutex<VecDeque<Confirmation>>>);
 
 #[derive(Clone, Copy, Debug)]
 struct Confirmation {
-    asked_at: Instant,
+    requested_at: Instant,
     index: LogIndex,
 }
 
 impl Confirmations {
     /// Records a leader's confirmation that the state at `index` includes every write acknowledged before
     /// `requested_at`.
-    pub(crate) fn add(&self, asked_at: Instant, index: LogIndex) {
+    pub(crate) fn add(&self, requested_at: Instant, index: LogIndex) {
         let mut kept = self.0.lock();
-        if kept.len() >= KEPT {
+        if kept.len() >= CONFIRMATIONS_MAX {
             kept.pop_front();
         }
-        kept.push_back(Confirmation { asked_at, index });
+        kept.push_back(Confirmation { requested_at, index });
     }
 
     /// Returns an upper bound on the staleness at `now` of the state at index `applied`, or `None` if no retained
@@ -42,8 +42,8 @@ impl Confirmations {
         let kept = self.0.lock();
         let newest = kept
             .iter()
-            .filter(|answer| answer.index <= applied)
-            .map(|answer| answer.asked_at)
+            .filter(|confirmation| confirmation.index <= applied)
+            .map(|confirmation| confirmation.requested_at)
             .max()?;
         Some(now.saturating_duration_since(newest))
     }

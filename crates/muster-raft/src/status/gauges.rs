@@ -18,14 +18,14 @@ use crate::types::{LogId, OpenRaft};
 const EVERY: Duration = Duration::from_secs(1);
 
 /// The data sources of the gauges.
-pub(crate) struct Figures {
+pub(crate) struct GaugePublisher {
     pub(crate) node: NodeId,
     pub(crate) raft: OpenRaft,
     pub(crate) state: Arc<Mutex<AppliedState>>,
     pub(crate) confirmations: Confirmations,
 }
 
-impl Figures {
+impl GaugePublisher {
     /// Updates the gauges periodically until `stop` is cancelled.
     pub(crate) async fn publish(self, stop: CancellationToken) {
         let last = metrics::gauge!("muster_raft_last_log_index");
@@ -43,14 +43,14 @@ impl Figures {
                 () = stop.cancelled() => return,
             }
             let (membership, applied_index) = {
-                let figures = self.raft.metrics();
-                let figures = figures.borrow_watched();
+                let raft_metrics = self.raft.metrics();
+                let raft_metrics = raft_metrics.borrow_watched();
                 let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
-                let applied_index = index(figures.last_applied);
-                last.set(figures.last_log_index.unwrap_or_default() as f64);
-                commit.set(index(figures.local_committed) as f64);
+                let applied_index = index(raft_metrics.last_applied);
+                last.set(raft_metrics.last_log_index.unwrap_or_default() as f64);
+                commit.set(index(raft_metrics.local_committed) as f64);
                 applied.set(applied_index as f64);
-                (Membership::from(&*figures.membership_config), applied_index)
+                (Membership::from(&*raft_metrics.membership_config), applied_index)
             };
             let members = membership.members.len();
             let voting = membership

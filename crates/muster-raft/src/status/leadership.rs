@@ -11,7 +11,7 @@ use crate::types::{LeaderId, OpenRaft};
 
 /// The current leader, to which commands are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lead {
+pub(crate) enum CurrentLeader {
     /// No leader is known.
     Nobody {
         /// The latest known term.
@@ -37,7 +37,7 @@ pub(crate) async fn watch_leadership(
     node: NodeId,
     raft: OpenRaft,
     mut applied: watch::Receiver<Option<LeaderId>>,
-    lead: watch::Sender<Lead>,
+    lead: watch::Sender<CurrentLeader>,
     role: watch::Sender<Role>,
     stop: CancellationToken,
 ) {
@@ -55,9 +55,9 @@ pub(crate) async fn watch_leadership(
         };
         let leads = state == ServerState::Leader && leader == Some(node);
         let now = match leader {
-            Some(_) if leads => Lead::Me { term },
-            Some(other) if other != node => Lead::Other { node: other, term },
-            _ => Lead::Nobody { term },
+            Some(_) if leads => CurrentLeader::Me { term },
+            Some(other) if other != node => CurrentLeader::Other { node: other, term },
+            _ => CurrentLeader::Nobody { term },
         };
         let new_role = if !leads {
             Role::Follower {

@@ -12,13 +12,13 @@ use crate::status::facts::Facts;
 use crate::types::OpenRaft;
 
 /// The longest wait for all members of a new cluster to report their feature levels.
-const HEAR_ALL: Duration = Duration::from_secs(30);
+const NEW_CLUSTER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest wait for members of an existing cluster that have not reported their feature levels.
-const HEAR_SOME: Duration = Duration::from_secs(5);
+const EXISTING_CLUSTER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between checks of the reported levels.
-const LOOK: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout of the proposal.
-const PROPOSE: Duration = Duration::from_secs(5);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The version and highest feature level of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,13 +33,13 @@ pub struct MemberLevel {
 /// Returns the version and highest feature level that each member reported recently.
 pub(crate) fn member_levels(raft: &OpenRaft, facts: &Facts, own: NodeId) -> Vec<MemberLevel> {
     let membership = raft.server_metrics().borrow_watched().membership_config.clone();
-    let understood = |node: NodeId| {
+    let supported = |node: NodeId| {
         let facts = if node == own { Some(facts.own()) } else { facts.of(node) };
         facts.map(|facts| (facts.version, facts.level_max))
     };
     let member = |(node, _): (&NodeId, _)| MemberLevel {
         node: *node,
-        understands: understood(*node),
+        understands: supported(*node),
     };
     membership.nodes().map(member).collect()
 }
@@ -56,21 +56,21 @@ pub(crate) struct NewCluster {
 impl NewCluster {
     /// Returns true unless a member is known not to support `level`. Waits a limited time for members that have not
     /// reported their level.
-    pub(crate) async fn can_have(&self, level: u32, stop: &CancellationToken) -> bool {
-        let end = Instant::now() + HEAR_SOME;
+    pub(crate) async fn members_support(&self, level: u32, stop: &CancellationToken) -> bool {
+        let end = Instant::now() + EXISTING_CLUSTER_TIMEOUT;
         loop {
             let members = member_levels(&self.raft, &self.facts, self.node).into_iter();
             let levels: Vec<_> = members
                 .map(|member| member.understands.map(|(_, level)| level))
                 .collect();
-            if levels.iter().flatten().any(|understood| *understood < level) {
+            if levels.iter().flatten().any(|supported| *supported < level) {
                 return false;
             }
             if Instant::now() >= end || levels.iter().all(Option::is_some) {
                 return true;
             }
             tokio::select! {
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(CHECK_INTERVAL) => {}
                 () = stop.cancelled() => return false,
             }
         }
@@ -78,14 +78,14 @@ impl NewCluster {
 
     /// Proposes the highest level that all members support. If this fails, an operator can raise the level later.
     pub(crate) async fn raise(self, submitter: Submitter, stop: CancellationToken) {
-        let end = Instant::now() + HEAR_ALL;
+        let end = Instant::now() + NEW_CLUSTER_TIMEOUT;
         let level = loop {
             let levels = member_levels(&self.raft, &self.facts, self.node);
-            let understood: Option<Vec<u32>> = levels
+            let supported: Option<Vec<u32>> = levels
                 .into_iter()
                 .map(|member| member.understands.map(|(_, level)| level))
                 .collect();
-            if let Some(level) = understood.and_then(|levels| levels.into_iter().min()) {
+            if let Some(level) = supported.and_then(|levels| levels.into_iter().min()) {
                 break level;
             }
             if Instant::now() >= end {
@@ -95,12 +95,12 @@ impl NewCluster {
                 return;
             }
             tokio::select! {
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(CHECK_INTERVAL) => {}
                 () = stop.cancelled() => return,
             }
         };
         let raised = submitter
-            .submit(vec![Command::SetLevel { level }], Instant::now() + PROPOSE)
+            .submit(vec![Command::SetLevel { level }], Instant::now() + PROPOSE_TIMEOUT)
             .await;
         if let Err(error) = raised {
             tracing::warn!(

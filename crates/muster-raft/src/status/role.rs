@@ -97,11 +97,11 @@ mod tests {
     #[test]
     fn role_reports_matching_term_and_leader() {
         let follower = |leader| Role::Follower { term: 7, leader };
-        let told = |role: Role| (role.term(), role.leader(2));
-        assert_eq!(told(Role::Leader { term: 6 }), (6, Some(2)));
-        assert_eq!(told(Role::BecomingLeader { term: 8 }), (8, Some(2)));
+        let term_and_leader = |role: Role| (role.term(), role.leader(2));
+        assert_eq!(term_and_leader(Role::Leader { term: 6 }), (6, Some(2)));
+        assert_eq!(term_and_leader(Role::BecomingLeader { term: 8 }), (8, Some(2)));
         assert_eq!(
-            [Some(3), None].map(|leader| told(follower(leader))),
+            [Some(3), None].map(|leader| term_and_leader(follower(leader))),
             [(7, Some(3)), (7, None)]
         );
     }

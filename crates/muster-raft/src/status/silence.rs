@@ -16,9 +16,9 @@ use crate::types::OpenRaft;
 
 /// A loss of contact that lasts longer than this cannot be explained by an election, and is reported as a loss of
 /// quorum.
-const LONG: Duration = Duration::from_secs(5);
+const QUORUM_LOSS_THRESHOLD: Duration = Duration::from_secs(5);
 /// The interval between checks of the members.
-const LOOK: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// On the leader, returns whether each other member has responded within `recent`.
 pub(crate) fn answered(raft: &OpenRaft, node: NodeId, recent: Duration) -> BTreeMap<NodeId, bool> {
@@ -50,12 +50,12 @@ pub(crate) async fn report_silence(
     recent: Duration,
     stop: CancellationToken,
 ) {
-    let mut look = housekeeping::every(LOOK);
+    let mut interval = housekeeping::every(CHECK_INTERVAL);
     let mut known = BTreeMap::new();
-    let mut stands_still = false;
+    let mut is_quorum_lost = false;
     loop {
         tokio::select! {
-            _ = look.tick() => {}
+            _ = interval.tick() => {}
             () = stop.cancelled() => return,
         }
         let leads = raft.server_metrics().borrow_watched().current_leader == Some(node);
@@ -64,23 +64,23 @@ pub(crate) async fn report_silence(
         } else {
             contact.silence()
         };
-        let stood_still = std::mem::replace(&mut stands_still, silence > LONG);
-        if stands_still && !stood_still {
+        let was_quorum_lost = std::mem::replace(&mut is_quorum_lost, silence > QUORUM_LOSS_THRESHOLD);
+        if is_quorum_lost && !was_quorum_lost {
             tracing::warn!(
                 node,
                 leads,
                 "quorum lost: writes are unavailable because a majority of nodes is not reachable; start the other \
                  nodes or repair the network"
             );
-        } else if stood_still && !stands_still {
+        } else if was_quorum_lost && !is_quorum_lost {
             tracing::info!(node, "quorum restored");
         }
         let mut now = answered(&raft, node, recent);
         for other in channels.sending() {
-            now.entry(other).and_modify(|answers| *answers = true);
+            now.entry(other).and_modify(|is_responding| *is_responding = true);
         }
-        for (other, answers) in &now {
-            match (known.get(other), answers) {
+        for (other, is_responding) in &now {
+            match (known.get(other), is_responding) {
                 (Some(false), true) => tracing::info!(node, member = other, "member is responding again"),
                 (Some(true), false) => tracing::warn!(
                     node,

@@ -17,7 +17,7 @@ use crate::storage::snapshot::SnapshotData;
 use crate::storage::state::{AppliedState, StateFacts};
 
 /// The number of job rows taken per lock of the state, which takes about a millisecond.
-const PART: usize = 2_000;
+const ROWS_PER_PART: usize = 2_000;
 /// The maximum number of parts in one checkpoint. The remaining rows are then taken at once, so that the checkpoint
 /// finishes however fast jobs change.
 const PARTS_MAX: usize = 2_000;
@@ -37,7 +37,7 @@ pub struct PinnedState {
 pub(crate) struct CheckpointWriter {
     store: Store,
     state: Arc<Mutex<AppliedState>>,
-    turn: Arc<Mutex<()>>,
+    write_lock: Arc<Mutex<()>>,
     /// Records the duration of each state lock that is held to take rows.
     held_for_rows: Histogram,
     /// Records the duration of each state lock that is held to page out payloads.
@@ -49,7 +49,7 @@ impl CheckpointWriter {
         Self {
             store,
             state,
-            turn: Arc::default(),
+            write_lock: Arc::default(),
             held_for_rows: StateUser::Checkpoint.histogram(),
             held_for_paging: StateUser::Paging.histogram(),
         }
@@ -58,15 +58,15 @@ impl CheckpointWriter {
     /// Writes the changes since the last checkpoint, blocking on disk I/O. After an error, the changes are lost to this
     /// process, which must exit and replay the log.
     pub(crate) fn write(&self) -> Result<CheckpointStats, Error> {
-        let _turn = self.turn.lock();
-        self.write_in_turn(|_| ()).map(|(stats, ())| stats)
+        let _guard = self.write_lock.lock();
+        self.write_locked(|_| ()).map(|(stats, ())| stats)
     }
 
     /// Writes a checkpoint, and calls `inspect` on exactly the state that it contains. The caller must hold the write
     /// lock.
-    fn write_in_turn<R>(&self, look: impl FnOnce(&AppliedState) -> R) -> Result<(CheckpointStats, R), Error> {
+    fn write_locked<R>(&self, inspect: impl FnOnce(&AppliedState) -> R) -> Result<(CheckpointStats, R), Error> {
         failpoint!("checkpoint.take.before", Error::injected);
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut ahead = Vec::new();
         let mut locked = Duration::ZERO;
         let mut held = |since: Instant| {
@@ -76,15 +76,17 @@ impl CheckpointWriter {
         };
         let mut parts = 0;
         let pager = self.store.state().pager();
-        let (checkpoint, applied, seen, crowded) = loop {
+        let (checkpoint, applied, seen, needs_paging) = loop {
             let mut state = self.state.lock();
             let since = Instant::now();
             // Before the first entry, there is no log position for the checkpoint. The rows must not be taken either:
             // rows that are taken but not written are lost, and these rows may never change again.
             let Some(applied) = state.last else {
-                return Ok((CheckpointStats::default(), look(&state)));
+                return Ok((CheckpointStats::default(), inspect(&state)));
             };
-            let part = (parts < PARTS_MAX).then(|| state.core.take_some(PART)).flatten();
+            let part = (parts < PARTS_MAX)
+                .then(|| state.core.take_some(ROWS_PER_PART))
+                .flatten();
             if let Some(rows) = part {
                 // Hand the lock to the apply thread if it is waiting. Otherwise, that thread would have to wait for all
                 // parts.
@@ -95,23 +97,27 @@ impl CheckpointWriter {
                 failpoint!("checkpoint.take.between_parts", Error::injected);
                 continue;
             }
-            let seen = look(&state);
-            let crowded = pager.is_due(state.core.in_memory());
+            let seen = inspect(&state);
+            let needs_paging = pager.is_due(state.core.in_memory());
             let checkpoint = state.take_checkpoint(ahead);
             drop(state);
             held(since);
-            break (checkpoint, applied, seen, crowded);
+            break (checkpoint, applied, seen, needs_paging);
         };
         failpoint!("checkpoint.take.after", Error::injected);
         let rows = checkpoint.ahead.iter().chain(&checkpoint.changes.put);
-        let waiting = if crowded { pager.candidates(rows) } else { Vec::new() };
+        let waiting = if needs_paging {
+            pager.candidates(rows)
+        } else {
+            Vec::new()
+        };
         let written = self.store.state().write(checkpoint)?;
         self.page_out(waiting);
-        metrics::histogram!("muster_checkpoint_seconds").record(begun.elapsed());
+        metrics::histogram!("muster_checkpoint_seconds").record(started.elapsed());
         let stats = CheckpointStats {
             applied: applied.index,
             locked,
-            took: begun.elapsed(),
+            took: started.elapsed(),
             written,
         };
         Ok((stats, seen))
@@ -124,7 +130,7 @@ impl CheckpointWriter {
         }
         let paged = self.state.lock().core.paged();
         let moved = self.store.state().pager().take(jobs, paged);
-        for part in moved.chunks(PART) {
+        for part in moved.chunks(ROWS_PER_PART) {
             // Allocate the new specs, and free the old ones, outside the lock, so that entries can still be applied.
             let moved = part
                 .iter()
@@ -142,15 +148,15 @@ impl CheckpointWriter {
 
     /// Writes a checkpoint and pins it as a snapshot, blocking on disk I/O.
     pub(crate) fn snapshot(&self) -> Result<Arc<PinnedSnapshot>, Error> {
-        let _turn = self.turn.lock();
-        self.write_in_turn(|_| ())?;
+        let _guard = self.write_lock.lock();
+        self.write_locked(|_| ())?;
         Ok(self.store.state().pin_snapshot()?)
     }
 
     /// Like `snapshot`, but also returns the summary that a backup records. Returns `None` before the first entry.
     pub(crate) fn pin(&self) -> Result<Option<PinnedState>, Error> {
-        let _turn = self.turn.lock();
-        let (_, facts) = self.write_in_turn(AppliedState::facts)?;
+        let _guard = self.write_lock.lock();
+        let (_, facts) = self.write_locked(AppliedState::facts)?;
         let Some(facts) = facts else { return Ok(None) };
         let snapshot = self.store.state().pin_snapshot()?;
         Ok(Some(PinnedState { snapshot, facts }))
@@ -166,7 +172,7 @@ impl CheckpointWriter {
         level_max: u32,
         jobs_memory: u64,
     ) -> Result<SnapshotInfo, Error> {
-        let _turn = self.turn.lock();
+        let _guard = self.write_lock.lock();
         let path = match snapshot {
             SnapshotData::Received(path) => path.clone(),
             SnapshotData::Own(pinned) => self.packed(pinned)?,
@@ -180,7 +186,7 @@ impl CheckpointWriter {
                 newest: level_max,
             });
         }
-        let begun = Instant::now();
+        let started = Instant::now();
         failpoint!("snapshot.install.before_restore", Error::injected);
         // The memory plan leaves a quarter of `jobs_memory` unused.
         let mut locked = Some(self.state.lock()).filter(|old| jobs_memory != 0 && old.core.memory() > jobs_memory / 4);
@@ -196,7 +202,7 @@ impl CheckpointWriter {
         let old = std::mem::replace(&mut *locked.unwrap_or_else(|| self.state.lock()), restored);
         // Drop the old state after releasing the lock, because it can consist of millions of allocations.
         drop(old);
-        tracing::info!(node, applied = info.applied.map(|applied| applied.index), took = ?begun.elapsed(), "snapshot installed");
+        tracing::info!(node, applied = info.applied.map(|applied| applied.index), took = ?started.elapsed(), "snapshot installed");
         Ok(info)
     }
 

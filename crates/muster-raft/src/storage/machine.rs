@@ -30,7 +30,7 @@ use crate::time::clock::ReplicatedClock;
 use crate::types::{LeaderId, LogId, Replies, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// The time after which a long replay yields, so that heartbeats are not delayed.
-const TURN: Duration = Duration::from_millis(2);
+const YIELD_INTERVAL: Duration = Duration::from_millis(2);
 /// Larger entries are applied on a blocking thread, so that the Raft thread can replicate the next entry meanwhile. For
 /// smaller entries, the two context switches would cost more than that gains.
 const INLINE_BYTES_MAX: usize = 32 << 10;
@@ -66,7 +66,7 @@ pub(crate) struct MachineParts {
     pub(crate) clock: Arc<ReplicatedClock>,
     pub(crate) proposed: Proposed,
     pub(crate) memory: Memory,
-    pub(crate) book: StateHashes,
+    pub(crate) state_hashes: StateHashes,
     /// This node's id.
     pub(crate) node: NodeId,
     pub(crate) level_max: u32,
@@ -148,9 +148,9 @@ impl Machine {
             .sink
             .witness()
             .map(|witness| (witness, data, entry.commands().to_vec()));
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut state = self.parts.state.lock();
-        self.waited.record(begun.elapsed());
+        self.waited.record(started.elapsed());
         let ended = state.ended.len();
         let outcome = state.apply(entry)?;
         if let Some((witness, data, commands)) = witnessed {
@@ -175,7 +175,7 @@ impl Machine {
                 _ => {}
             }
         }
-        self.parts.book.applied(id.index, comparable(&state.core));
+        self.parts.state_hashes.applied(id.index, comparable(&state.core));
         self.parts.memory.set_used(state.core.memory());
         let applied = AppliedEntry {
             index: id.index,
@@ -190,7 +190,7 @@ impl Machine {
         };
         let offset = state.core.clock_offset();
         drop(state);
-        self.applied.record(begun.elapsed());
+        self.applied.record(started.elapsed());
         self.parts.clock.saw(applied.now, offset);
         failpoint!("apply.entry.before_announce");
         self.announce(id);
@@ -232,7 +232,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut turn = Instant::now();
+        let mut yielded_at = Instant::now();
         while let Some((entry, responder)) = entries.try_next().await? {
             let index = entry.log_id.index;
             let data = match &entry.payload {
@@ -243,7 +243,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             // cached commands to the proposer, which may need them for a retry.
             let lent = responder.as_ref().and_then(|_| self.parts.proposed.take(&data));
             let entry = Decoded::new(entry, lent).map_err(|error| {
-                self.refuse(Error::NotUnderstood {
+                self.refuse(Error::UndecodableEntry {
                     node: self.parts.node,
                     index,
                     detail: error.to_string(),
@@ -265,9 +265,9 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 responder.send(Replies(replies));
                 failpoint!("apply.entry.after_answer", io::Error::from);
             }
-            if turn.elapsed() > TURN {
+            if yielded_at.elapsed() > YIELD_INTERVAL {
                 tokio::task::yield_now().await;
-                turn = Instant::now();
+                yielded_at = Instant::now();
             }
         }
         Ok(())

@@ -104,10 +104,10 @@ pub(crate) struct AppliedState {
 impl AppliedState {
     /// Rebuilds the applied state from the saved data.
     pub(crate) fn restore(loaded: Restored) -> Result<Self, Error> {
-        let damaged = |text: String| Error::Storage(format!("could not restore the saved state: {text}"));
-        let mut core = loaded.core.map_err(|err| damaged(err.to_string()))?;
+        let corrupt = |text: String| Error::Storage(format!("could not restore the saved state: {text}"));
+        let mut core = loaded.core.map_err(|err| corrupt(err.to_string()))?;
         let membership =
-            convert::stored_membership_from_bytes(loaded.membership).map_err(|err| damaged(err.to_string()))?;
+            convert::stored_membership_from_bytes(loaded.membership).map_err(|err| corrupt(err.to_string()))?;
 
         core.adopt_members(&convert::core_members(membership.membership()));
         Ok(Self {
@@ -129,12 +129,12 @@ impl AppliedState {
             Work::Commands(batch) => (Some(batch), None),
             Work::Members(members) => (None, Some(members)),
         };
-        let roll = members.as_ref().map(convert::core_members);
+        let core_members = members.as_ref().map(convert::core_members);
         let outcome = catch_unwind(AssertUnwindSafe(|| {
             if let Some(batch) = batch {
                 core.apply(index, batch)
-            } else if let Some(roll) = roll {
-                core.set_members(index, &roll)
+            } else if let Some(core_members) = core_members {
+                core.set_members(index, &core_members)
             } else {
                 core.skip(index);
                 Default::default()

@@ -151,7 +151,7 @@ impl StoreBuilder<TypeConfig, FromFirst, Machine, Guard> for Builder {
             clock: Arc::new(ReplicatedClock::new(0, wall_clock())),
             proposed: Proposed::default(),
             memory: Memory::default(),
-            book: StateHashes::new(1),
+            state_hashes: StateHashes::new(1),
             node: 0,
             level_max: muster_core::LEVEL_MAX,
             fatal: Arc::new(watch::Sender::new(None)),

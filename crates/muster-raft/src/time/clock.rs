@@ -19,14 +19,14 @@ use crate::test_hooks::ManualClock;
 use crate::time::clocks::Clocks;
 
 /// The maximum difference between correctly synchronised clocks, including the error of reading them over the network.
-pub(crate) const CLOSE: Millis = 1_000;
+pub(crate) const CLOCK_TOLERANCE: Millis = 1_000;
 /// If replicated time is ahead of the clocks by more than this, it advances at normal speed. Running at half speed
 /// until the clocks catch up would slow timers for too long.
 const SLOW_MAX: Millis = 60_000;
 /// The longest time that a new leader waits for readings of the other voters' clocks.
-const HEAR: Duration = Duration::from_secs(3);
+const PEER_CLOCKS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the wall clock of a sole voter must stay ahead before replicated time follows it.
-const STAYS: Duration = Duration::from_secs(10);
+const SOLE_VOTER_JUMP_DELAY: Duration = Duration::from_secs(10);
 
 /// An estimate of replicated time on this node.
 pub(crate) struct ReplicatedClock {
@@ -112,7 +112,7 @@ impl State {
 
     /// Returns true unless the wall clock is far ahead of the last entry's timestamp plus the time elapsed since.
     fn fits(&self, wall: Timestamp, at: Instant) -> bool {
-        self.replicated(wall) <= self.anchor.steady(at).saturating_add(CLOSE)
+        self.replicated(wall) <= self.anchor.steady(at).saturating_add(CLOCK_TOLERANCE)
     }
 
     /// Converts a wall-clock time to replicated time.
@@ -123,15 +123,15 @@ impl State {
     fn now(&mut self, wall: Timestamp, at: Instant) -> Timestamp {
         let (steady, fits) = (self.anchor.steady(at), self.fits(wall, at));
         let shown = match self.most(wall, at) {
-            Some(most) if wall.abs_diff(most) > CLOSE => most,
+            Some(most) if wall.abs_diff(most) > CLOCK_TOLERANCE => most,
             None if !fits => return steady,
             _ => wall,
         };
         // A sole voter has no other clock to compare with. It follows a forward jump only after a delay, because a
         // clock that is set incorrectly is usually corrected soon.
-        if fits || !self.stamped || !self.clocks.is_one() {
+        if fits || !self.stamped || !self.clocks.has_single_voter() {
             self.ahead_since = None;
-        } else if at.saturating_duration_since(*self.ahead_since.get_or_insert(at)) < STAYS {
+        } else if at.saturating_duration_since(*self.ahead_since.get_or_insert(at)) < SOLE_VOTER_JUMP_DELAY {
             return steady;
         }
         let shown = self.replicated(shown);
@@ -154,7 +154,7 @@ impl State {
             return true;
         }
         let since = *self.waits_since.get_or_insert(at);
-        at.saturating_duration_since(since) >= HEAR
+        at.saturating_duration_since(since) >= PEER_CLOCKS_TIMEOUT
     }
 
     fn compare(&mut self, nodes: &[NodeId], wall: Timestamp, at: Instant) -> ClockStatus {
@@ -166,7 +166,7 @@ impl State {
         let show = |node: &NodeId| Some((*node, ahead(self.clocks.show(*node, own, at)?)));
         ClockStatus {
             nodes: nodes.iter().filter_map(show).collect(),
-            agree: self.clocks.agree(most, CLOSE, own, at),
+            agree: self.clocks.agree(most, CLOCK_TOLERANCE, own, at),
             cluster: Some(ahead(self.now(wall, at).saturating_add_signed(self.offset))),
         }
     }
@@ -312,15 +312,15 @@ mod tests {
 
     #[test]
     fn clock_jump_on_one_node_does_not_move_replicated_time() {
-        let mut bed = Harness::new(3);
-        bed.hear(&[2, 3]);
-        assert_eq!(bed.stamp(), YEAR);
-        bed.ahead = YEAR;
+        let mut harness = Harness::new(3);
+        harness.hear(&[2, 3]);
+        assert_eq!(harness.stamp(), YEAR);
+        harness.ahead = YEAR;
         for _ in 0..4 {
-            bed.passed += 500;
-            bed.hear(&[2, 3]);
-            assert_eq!(bed.stamp(), bed.right());
-            let status = bed.ask(|state, wall, at| state.compare(&[1, 2, 4], wall, at));
+            harness.passed += 500;
+            harness.hear(&[2, 3]);
+            assert_eq!(harness.stamp(), harness.right());
+            let status = harness.ask(|state, wall, at| state.compare(&[1, 2, 4], wall, at));
             let expected = ClockStatus {
                 nodes: [(1, YEAR as i64), (2, 0)].into(),
                 cluster: Some(0),
@@ -328,84 +328,87 @@ mod tests {
             };
             assert_eq!(status, expected);
         }
-        bed.ahead = 0;
-        bed.passed += 500;
-        assert_eq!(bed.stamp(), bed.right());
+        harness.ahead = 0;
+        harness.passed += 500;
+        assert_eq!(harness.stamp(), harness.right());
     }
 
     #[test]
     fn without_peer_clocks_time_continues_from_last_entry() {
-        let mut bed = Harness::new(3);
-        bed.saw(YEAR);
-        (bed.ahead, bed.passed) = (YEAR, 700);
-        assert_eq!(bed.stamp(), YEAR + 700);
+        let mut harness = Harness::new(3);
+        harness.saw(YEAR);
+        (harness.ahead, harness.passed) = (YEAR, 700);
+        assert_eq!(harness.stamp(), YEAR + 700);
         // A wall clock within the tolerance is preferred, because it is more precise.
-        (bed.ahead, bed.passed) = (CLOSE, 800);
-        assert_eq!(bed.stamp(), YEAR + 800 + CLOSE);
+        (harness.ahead, harness.passed) = (CLOCK_TOLERANCE, 800);
+        assert_eq!(harness.stamp(), YEAR + 800 + CLOCK_TOLERANCE);
     }
 
     #[test]
     fn after_outage_time_follows_majority_once_clocks_are_known() {
-        let mut bed = Harness::new(3);
-        bed.saw(YEAR - HOUR);
-        assert!(!bed.ask(State::is_settled));
-        bed.passed = 200;
-        bed.hear(&[3]);
-        assert!(bed.ask(State::is_settled));
-        assert_eq!(bed.stamp(), bed.right());
+        let mut harness = Harness::new(3);
+        harness.saw(YEAR - HOUR);
+        assert!(!harness.ask(State::is_settled));
+        harness.passed = 200;
+        harness.hear(&[3]);
+        assert!(harness.ask(State::is_settled));
+        assert_eq!(harness.stamp(), harness.right());
     }
 
     #[test]
     fn leader_wait_for_peer_clocks_times_out() {
-        let mut bed = Harness::new(3);
-        bed.saw(YEAR - HOUR);
-        assert!(!bed.ask(State::is_settled));
-        bed.passed = 3_000;
-        assert!(bed.ask(State::is_settled));
-        assert_eq!(bed.stamp(), YEAR - HOUR + 3_000);
+        let mut harness = Harness::new(3);
+        harness.saw(YEAR - HOUR);
+        assert!(!harness.ask(State::is_settled));
+        harness.passed = 3_000;
+        assert!(harness.ask(State::is_settled));
+        assert_eq!(harness.stamp(), YEAR - HOUR + 3_000);
     }
 
     #[test]
     fn sole_voter_follows_clock_that_stays_ahead() {
-        let mut bed = Harness::new(1);
-        bed.saw(YEAR - HOUR);
-        assert!(bed.ask(State::is_settled));
-        assert_eq!(bed.stamp(), YEAR);
-        (bed.ahead, bed.passed) = (YEAR, 2_000);
-        assert_eq!(bed.stamp(), bed.right());
-        (bed.ahead, bed.passed) = (0, MINUTE);
-        assert_eq!(bed.stamp(), bed.right());
+        let mut harness = Harness::new(1);
+        harness.saw(YEAR - HOUR);
+        assert!(harness.ask(State::is_settled));
+        assert_eq!(harness.stamp(), YEAR);
+        (harness.ahead, harness.passed) = (YEAR, 2_000);
+        assert_eq!(harness.stamp(), harness.right());
+        (harness.ahead, harness.passed) = (0, MINUTE);
+        assert_eq!(harness.stamp(), harness.right());
         // The machine was suspended for an hour.
-        bed.ahead = HOUR;
-        assert_eq!(bed.stamp(), bed.right());
-        bed.passed += 10_000;
-        assert_eq!(bed.stamp(), bed.right() + HOUR);
+        harness.ahead = HOUR;
+        assert_eq!(harness.stamp(), harness.right());
+        harness.passed += 10_000;
+        assert_eq!(harness.stamp(), harness.right() + HOUR);
     }
 
     #[test]
     fn time_slightly_ahead_runs_at_half_speed_until_clocks_catch_up() {
-        let mut bed = Harness::new(1);
-        bed.saw(YEAR + MINUTE);
+        let mut harness = Harness::new(1);
+        harness.saw(YEAR + MINUTE);
         for (passed, expected) in [(0, 0), (2_000, 1_000), (4_000, 2_000), (124_000, 64_000)] {
-            bed.passed = passed;
-            assert_eq!(bed.stamp(), YEAR + MINUTE + expected, "after {passed} ms");
+            harness.passed = passed;
+            assert_eq!(harness.stamp(), YEAR + MINUTE + expected, "after {passed} ms");
         }
     }
 
     #[test]
     fn time_far_ahead_keeps_its_speed_and_never_decreases() {
-        let mut bed = Harness::new(1);
-        bed.saw(3 * YEAR);
-        bed.passed = 2_000;
-        assert_eq!(bed.stamp(), 3 * YEAR + 2_000);
-        bed.saw(YEAR);
-        assert_eq!(bed.stamp(), 3 * YEAR + 2_000);
-        let status = |bed: &mut Harness| bed.ask(|state, wall, at| state.compare(&[], wall, at));
-        assert_eq!(status(&mut bed).cluster, Some(2 * YEAR as i64));
+        let mut harness = Harness::new(1);
+        harness.saw(3 * YEAR);
+        harness.passed = 2_000;
+        assert_eq!(harness.stamp(), 3 * YEAR + 2_000);
+        harness.saw(YEAR);
+        assert_eq!(harness.stamp(), 3 * YEAR + 2_000);
+        let status = |harness: &mut Harness| harness.ask(|state, wall, at| state.compare(&[], wall, at));
+        assert_eq!(status(&mut harness).cluster, Some(2 * YEAR as i64));
         // After an operator records the offset, replicated time follows the clocks again.
-        bed.state.offset = -2 * YEAR as i64;
-        assert_eq!((bed.stamp(), status(&mut bed).cluster), (3 * YEAR + 2_000, Some(0)));
-        (bed.passed, bed.ahead) = (5_000, 900);
-        assert_eq!(bed.stamp(), 3 * YEAR + 5_900);
+        harness.state.offset = -2 * YEAR as i64;
+        assert_eq!(
+            (harness.stamp(), status(&mut harness).cluster),
+            (3 * YEAR + 2_000, Some(0))
+        );
+        (harness.passed, harness.ahead) = (5_000, 900);
+        assert_eq!(harness.stamp(), 3 * YEAR + 5_900);
     }
 }

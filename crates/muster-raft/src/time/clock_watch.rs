@@ -9,17 +9,17 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::membership::{Parts, leave_lead};
+use crate::membership::{Parts, relinquish_leadership};
 use crate::status::facts::EVERY;
-use crate::time::clock::{CLOSE, ClockStatus, ReplicatedClock};
+use crate::time::clock::{CLOCK_TOLERANCE, ClockStatus, ReplicatedClock};
 use crate::time::housekeeping;
 
 /// The offset from the majority time, in milliseconds, above which a clock is considered wrong.
-const WRONG: u64 = 5_000;
+const NODE_OFFSET_MAX: u64 = 5_000;
 /// A warning is logged if cluster time is ahead of the majority time by more than this many milliseconds.
-const EARLY: i64 = 60_000;
+const CLUSTER_OFFSET_MAX: i64 = 60_000;
 /// The minimum time between attempts to transfer leadership.
-const AGAIN: Duration = Duration::from_secs(10);
+const TRANSFER_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The background task that monitors the clocks.
 pub(crate) struct ClockWatch {
@@ -40,13 +40,13 @@ impl ClockWatch {
                 _ = tick.tick() => {}
                 () = stop.cancelled() => return,
             }
-            let status = self.look();
+            let status = self.clock_status();
             let ahead = status.nodes.get(&node).copied();
             set(&own, ahead);
             set(&cluster, status.cluster);
             // Unless a majority of clocks agree, it is impossible to tell which clock is correct.
-            let is_early = status.agree && status.cluster.is_some_and(|ahead| ahead > EARLY);
-            let is_wrong = status.agree && ahead.is_some_and(|ahead| ahead.unsigned_abs() > WRONG);
+            let is_early = status.agree && status.cluster.is_some_and(|ahead| ahead > CLUSTER_OFFSET_MAX);
+            let is_wrong = status.agree && ahead.is_some_and(|ahead| ahead.unsigned_abs() > NODE_OFFSET_MAX);
             match (was_wrong, is_wrong) {
                 (false, true) => tracing::warn!(
                     node,
@@ -69,21 +69,21 @@ impl ClockWatch {
             // change.
             let stays_wrong = was_wrong && is_wrong;
             (was_wrong, was_early) = (is_wrong, is_early);
-            if stays_wrong && handed_over.is_none_or(|at| at.elapsed() > AGAIN) {
+            if stays_wrong && handed_over.is_none_or(|at| at.elapsed() > TRANSFER_INTERVAL) {
                 let right = |node| {
                     status
                         .nodes
                         .get(&node)
-                        .is_some_and(|ahead| ahead.unsigned_abs() < CLOSE)
+                        .is_some_and(|ahead| ahead.unsigned_abs() < CLOCK_TOLERANCE)
                 };
-                if leave_lead(&self.parts, right).await.is_some() {
+                if relinquish_leadership(&self.parts, right).await.is_some() {
                     handed_over = Some(Instant::now());
                 }
             }
         }
     }
 
-    fn look(&self) -> ClockStatus {
+    fn clock_status(&self) -> ClockStatus {
         let members = self
             .parts
             .raft

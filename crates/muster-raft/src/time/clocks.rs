@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::environment::millis;
 
 /// The age at which a reading is ignored, because the clock may have been adjusted since.
-const FRESH: Duration = Duration::from_secs(3);
+const READING_AGE_MAX: Duration = Duration::from_secs(3);
 
 /// The latest clock readings of the other members.
 #[derive(Debug, Default)]
@@ -46,7 +46,7 @@ impl Clocks {
         }
         let reading = self.read.get(&node)?;
         let since = now.saturating_duration_since(reading.at);
-        (since < FRESH).then(|| reading.time.saturating_add(millis(since)))
+        (since < READING_AGE_MAX).then(|| reading.time.saturating_add(millis(since)))
     }
 
     /// Returns the latest time that the clocks of a majority of voters have reached, or `None` if too few clocks are
@@ -62,10 +62,10 @@ impl Clocks {
     }
 
     /// Returns true if the clocks of a majority of voters differ from `time` by less than `tolerance`.
-    pub(crate) fn agree(&self, time: Timestamp, apart: Millis, own: (NodeId, Timestamp), now: Instant) -> bool {
+    pub(crate) fn agree(&self, time: Timestamp, tolerance: Millis, own: (NodeId, Timestamp), now: Instant) -> bool {
         self.voters.iter().all(|voters| {
             let times = self.shown(voters, own, now);
-            let close = times.iter().filter(|shown| shown.abs_diff(time) < apart);
+            let close = times.iter().filter(|shown| shown.abs_diff(time) < tolerance);
             close.count() * 2 > voters.len()
         })
     }
@@ -76,7 +76,7 @@ impl Clocks {
     }
 
     /// Returns true if the cluster has a single voter, so that there is no other clock to compare with.
-    pub(crate) fn is_one(&self) -> bool {
+    pub(crate) fn has_single_voter(&self) -> bool {
         matches!(self.voters.as_slice(), [voters] if voters.len() == 1)
     }
 }
@@ -132,9 +132,9 @@ mod tests {
     #[test]
     fn reading_is_extrapolated_until_it_expires() {
         let mut clocks = Clocks::default();
-        let begun = Instant::now();
-        clocks.note(2, 1_000, begun);
-        let after = |ms| clocks.show(2, (1, 0), begun + Duration::from_millis(ms));
+        let start = Instant::now();
+        clocks.note(2, 1_000, start);
+        let after = |ms| clocks.show(2, (1, 0), start + Duration::from_millis(ms));
         assert_eq!((after(0), after(2_999), after(3_000)), (Some(1_000), Some(3_999), None));
     }
 }

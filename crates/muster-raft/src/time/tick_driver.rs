@@ -19,7 +19,7 @@ use crate::types::OpenRaft;
 /// Replaces openraft's periodic ticks wherever that is safe, until `stop` is cancelled. `handover` is notified of each
 /// leadership transfer request and re-enables the ticks: if the transfer fails, any node may have to stand for election
 /// immediately, however recent its last contact with the leader.
-pub(crate) async fn keep_time(raft: OpenRaft, options: RaftOptions, handover: Arc<Notify>, stop: CancellationToken) {
+pub(crate) async fn drive_ticks(raft: OpenRaft, options: RaftOptions, handover: Arc<Notify>, stop: CancellationToken) {
     let mut server = raft.server_metrics();
     loop {
         let (leads, has_leader) = {
@@ -28,9 +28,9 @@ pub(crate) async fn keep_time(raft: OpenRaft, options: RaftOptions, handover: Ar
         };
         let turn = async {
             if leads {
-                beat(&raft, options.heartbeat).await;
+                send_heartbeats(&raft, options.heartbeat).await;
             } else if has_leader {
-                listen(&raft, options.quiet()).await;
+                suspend_follower_ticks(&raft, options.quiet()).await;
             } else {
                 std::future::pending::<()>().await;
             }
@@ -48,7 +48,7 @@ pub(crate) async fn keep_time(raft: OpenRaft, options: RaftOptions, handover: Ar
 }
 
 /// On the leader, disables the ticks and sends heartbeats periodically, the first one immediately.
-async fn beat(raft: &OpenRaft, every: Duration) {
+async fn send_heartbeats(raft: &OpenRaft, every: Duration) {
     raft.runtime_config().tick(false);
     let mut due = housekeeping::every(every);
     loop {
@@ -60,13 +60,13 @@ async fn beat(raft: &OpenRaft, every: Duration) {
 }
 
 /// On a follower, suspends the ticks as long as the last contact with the leader is more recent than `quiet`.
-async fn listen(raft: &OpenRaft, quiet: Duration) {
+async fn suspend_follower_ticks(raft: &OpenRaft, quiet: Duration) {
     // Wait for a full period first, so that only contact from now on counts. A vote that was loaded from disk must not
     // postpone an election.
     let mut wait = quiet;
     loop {
         tokio::time::sleep(wait).await;
-        let silence = raft.with_raft_state(|state| state.vote_last_modified().map(|heard| heard.elapsed()));
+        let silence = raft.with_raft_state(|state| state.vote_last_modified().map(|modified_at| modified_at.elapsed()));
         let Ok(silence) = silence.await else { return };
         let left = silence.map_or(Duration::ZERO, |silence| quiet.saturating_sub(silence));
         raft.runtime_config().tick(left.is_zero());

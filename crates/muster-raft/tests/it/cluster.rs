@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::common::{Cluster, PATIENCE, enqueue, enqueue_command, eventually, has, job, soon};
+use crate::common::{Cluster, TIMEOUT, enqueue, enqueue_command, eventually, has, job, soon};
 use muster_core::{Command, LEVEL_MAX, Reply, SessionId};
 use muster_raft::{Error, ProposeError, Role};
 use muster_store::{Store, StoreOptions};
@@ -236,9 +236,9 @@ async fn session_renewals_reach_leader() {
     for node in [leader, follower] {
         cluster.raft(node).vouch(vec![SessionId(u128::MAX - 5)]).await.unwrap();
     }
-    let heard = cluster.nodes[&leader].sink.vouched.lock().unwrap().clone();
+    let renewals = cluster.nodes[&leader].sink.vouched.lock().unwrap().clone();
     assert_eq!(
-        heard,
+        renewals,
         [leader, follower].map(|node| (node, vec![SessionId(u128::MAX - 5)]))
     );
     cluster.stop_all().await;
@@ -302,7 +302,7 @@ async fn snapshot_with_unsupported_feature_level_is_not_installed() {
 
     cluster.change = |options| options.level_max = 1;
     cluster.start_one(behind).await.unwrap();
-    let refused = tokio::time::timeout(PATIENCE, cluster.raft(behind).fatal()).await;
+    let refused = tokio::time::timeout(TIMEOUT, cluster.raft(behind).fatal()).await;
     let refused = refused.expect("the older program ends");
     assert!(
         matches!(
@@ -334,8 +334,8 @@ async fn log_is_purged_automatically_and_offline_node_receives_snapshot() {
     let mut cluster = Cluster::new(3);
     cluster.change = |options| options.log_keep_bytes = 1 << 20;
     cluster.start_all().await;
-    let (leader, away) = (cluster.leader().await, cluster.follower().await);
-    cluster.stop(away).await;
+    let (leader, offline) = (cluster.leader().await, cluster.follower().await);
+    cluster.stop(offline).await;
     let raft = cluster.raft(leader).clone();
     // The payloads are incompressible and total 4 MiB.
     for id in 0..64 {
@@ -357,14 +357,14 @@ async fn log_is_purged_automatically_and_offline_node_receives_snapshot() {
     // Restart the leader, because it may still hold entries in memory that it read for the offline node.
     cluster.stop(leader).await;
     cluster.start_one(leader).await.unwrap();
-    cluster.start_one(away).await.unwrap();
-    cluster.raft(away).linearize(soon()).await.unwrap();
-    assert!(cluster.raft(away).read(|core| (0..64).all(|id| has(core, id))));
-    assert_eq!(*cluster.nodes[&away].sink.restored.lock().unwrap(), 1);
+    cluster.start_one(offline).await.unwrap();
+    cluster.raft(offline).linearize(soon()).await.unwrap();
+    assert!(cluster.raft(offline).read(|core| (0..64).all(|id| has(core, id))));
+    assert_eq!(*cluster.nodes[&offline].sink.restored.lock().unwrap(), 1);
     // All nodes restart from their saved states and the remainder of their logs.
     cluster.stop_all().await;
     cluster.start_all().await;
-    cluster.raft(away).linearize(soon()).await.unwrap();
-    assert!(cluster.raft(away).read(|core| (0..64).all(|id| has(core, id))));
+    cluster.raft(offline).linearize(soon()).await.unwrap();
+    assert!(cluster.raft(offline).read(|core| (0..64).all(|id| has(core, id))));
     cluster.stop_all().await;
 }

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub struct Sink {
@@ -138,7 +138,7 @@ impl Cluster {
     }
 
     /// Allocates a new address for node `id`, adds it to the configured members, and returns the address.
-    pub fn place(&mut self, id: NodeId) -> String {
+    pub fn allocate_address(&mut self, id: NodeId) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         self.listeners.insert(id, listener);
@@ -252,15 +252,15 @@ pub fn header(cluster: u128, from: NodeId, to: NodeId) -> wire::Header {
 
 /// Waits for a condition, with a deadline.
 pub async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !condition() {
-        assert!(Instant::now() < deadline, "waited {PATIENCE:?} for {what}");
+        assert!(Instant::now() < deadline, "waited {TIMEOUT:?} for {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
 pub fn soon() -> Instant {
-    Instant::now() + PATIENCE
+    Instant::now() + TIMEOUT
 }
 
 pub fn job(id: u128) -> JobSpec {

@@ -33,7 +33,7 @@ async fn token(raft: &Raft, node: NodeId, replaces: NodeId) -> Result<JoinToken,
 }
 
 /// Waits until no membership change is in progress, and returns the most recently finished change.
-async fn ended(raft: &Raft) -> EndedChange {
+async fn finished_change(raft: &Raft) -> EndedChange {
     let mut last = None;
     eventually("the end of the change", || {
         let changes = raft.read(|core| core.membership_changes().clone());
@@ -56,7 +56,7 @@ async fn change(raft: &Raft, change: MembershipChange) -> EndedChange {
         })
     })
     .await;
-    ended(raft).await
+    finished_change(raft).await
 }
 
 fn voters(raft: &Raft) -> Vec<NodeId> {
@@ -69,10 +69,10 @@ fn voters(raft: &Raft) -> Vec<NodeId> {
 async fn add(cluster: &mut Cluster, id: NodeId) {
     let leader = cluster.leader().await;
     let token = token(cluster.raft(leader), id, 0).await.unwrap();
-    cluster.place(id);
+    cluster.allocate_address(id);
     cluster.start_with(id, token).await.unwrap();
     let leader = cluster.leader().await;
-    assert_eq!(ended(cluster.raft(leader)).await.outcome, ChangeOutcome::Done);
+    assert_eq!(finished_change(cluster.raft(leader)).await.outcome, ChangeOutcome::Done);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -83,9 +83,9 @@ async fn node_joins_with_token_and_becomes_voter() {
     }
     let leader = cluster.leader().await;
     let token = token(cluster.raft(leader), 4, 0).await.unwrap();
-    cluster.place(4);
+    cluster.allocate_address(4);
     cluster.start_with(4, token.clone()).await.unwrap();
-    assert_eq!(ended(cluster.raft(leader)).await.outcome, ChangeOutcome::Done);
+    assert_eq!(finished_change(cluster.raft(leader)).await.outcome, ChangeOutcome::Done);
     assert_eq!(voters(cluster.raft(leader)), [1, 2, 3, 4]);
     cluster.raft(4).linearize(soon()).await.unwrap();
     assert!(cluster.raft(4).read(|core| has(core, 50)));
@@ -121,7 +121,7 @@ async fn invalid_token_is_rejected_and_valid_token_waits_for_other_change() {
         "{used:?}"
     );
     let good = token(&raft, 2, 0).await.unwrap();
-    cluster.place(2);
+    cluster.allocate_address(2);
     let foreign = JoinToken::mint(77, 2);
     let refused = cluster.start_with(2, foreign).await;
     assert!(
@@ -157,7 +157,7 @@ async fn invalid_token_is_rejected_and_valid_token_waits_for_other_change() {
         reason: "it does not come".into(),
     };
     command(&raft, abort).await.unwrap();
-    let outcome = ended(&raft).await.outcome;
+    let outcome = finished_change(&raft).await.outcome;
     assert_eq!(
         outcome,
         ChangeOutcome::Undone {
@@ -269,7 +269,7 @@ async fn leader_can_be_removed() {
     })
     .await;
     enqueue(&raft, 2).await.unwrap();
-    assert_eq!(ended(&raft).await.outcome, ChangeOutcome::Done);
+    assert_eq!(finished_change(&raft).await.outcome, ChangeOutcome::Done);
     drop(raft);
     cluster.stop_all().await;
 }
@@ -290,7 +290,7 @@ async fn lost_node_is_replaced_at_same_address() {
     cluster.members.push(member);
     cluster.start_with(4, token).await.unwrap();
     let leader = cluster.leader().await;
-    let done = ended(cluster.raft(leader)).await;
+    let done = finished_change(cluster.raft(leader)).await;
     assert_eq!(done.outcome, ChangeOutcome::Done, "{done:?}");
     let expected: Vec<NodeId> = (1..=4).filter(|id| *id != lost).collect();
     assert_eq!(voters(cluster.raft(leader)), expected);
@@ -304,12 +304,12 @@ async fn new_leader_completes_interrupted_change() {
     let mut cluster = Cluster::started(3).await;
     let leader = cluster.leader().await;
     let token = token(cluster.raft(leader), 4, 0).await.unwrap();
-    cluster.place(4);
+    cluster.allocate_address(4);
     cluster.start_with(4, token).await.unwrap();
     // Stop the leader at whichever step the change has reached.
     cluster.stop(leader).await;
     let next = cluster.leader().await;
-    assert_eq!(ended(cluster.raft(next)).await.outcome, ChangeOutcome::Done);
+    assert_eq!(finished_change(cluster.raft(next)).await.outcome, ChangeOutcome::Done);
     assert_eq!(voters(cluster.raft(next)), [1, 2, 3, 4]);
     cluster.start_one(leader).await.unwrap();
     cluster.raft(leader).linearize(soon()).await.unwrap();
@@ -396,7 +396,7 @@ async fn moved_node_starts_only_after_address_change() {
     let moved = cluster.follower().await;
     cluster.stop(moved).await;
     let before = cluster.members.clone();
-    let address = cluster.place(moved);
+    let address = cluster.allocate_address(moved);
     let refused = cluster.start_one(moved).await;
     assert!(
         matches!(&refused, Err(Error::AddressDiffers { peer, .. }) if **peer == *address),

@@ -50,7 +50,7 @@ async fn propose(node: &Node, ids: std::ops::Range<u128>) {
         .unwrap();
 }
 
-fn all_are_whole(core: &Core) {
+fn assert_payloads_intact(core: &Core) {
     for id in 1..=JOBS {
         let spec: std::sync::Arc<JobSpec> = core.job(JobId(id)).unwrap().spec.clone();
         assert_eq!(spec.payload.data, payload(id), "job {id}");
@@ -76,12 +76,12 @@ async fn backlog_payloads_are_paged_out_even_after_restart() {
         paged > 4 << 20 && in_memory < 6 << 20,
         "{paged} in files, {in_memory} in memory"
     );
-    first.raft.read(all_are_whole);
+    first.raft.read(assert_payloads_intact);
     stop(first).await;
 
     let second = node(dir.path()).await;
     assert!(second.raft.read(|core| core.paged() > 4 << 20));
-    second.raft.read(all_are_whole);
+    second.raft.read(assert_payloads_intact);
     let cancel = |id| Command::Cancel {
         tenant: "default".into(),
         job: JobId(id),

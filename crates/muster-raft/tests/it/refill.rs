@@ -48,9 +48,9 @@ async fn complete(node: &Node) {
 async fn corrupt_follower_and_corrupt_leader_are_refilled() {
     let mut cluster = Cluster::started(3).await;
     let mut next = 1;
-    for aims_at_leader in [false, true] {
+    for corrupts_leader in [false, true] {
         let leader = cluster.leader().await;
-        let victim = if aims_at_leader {
+        let victim = if corrupts_leader {
             leader
         } else {
             cluster.follower().await
@@ -157,7 +157,7 @@ async fn refill_after_purge_uses_snapshot() {
 }
 
 /// Sends a vote, a pre-vote and a leadership transfer request to a node that is being refilled, and returns the errors.
-async fn ask(cluster: &Cluster, to: NodeId, id: u128) -> Vec<Status> {
+async fn send_election_requests(cluster: &Cluster, to: NodeId, id: u128) -> Vec<Status> {
     let mut client = cluster.peer_client(to).await;
     let header = Some(header(id, 1, to));
     let vote = Some(wire::Vote {
@@ -213,7 +213,7 @@ async fn corrupt_node_does_not_elect_leader_that_lacks_acknowledged_entry() {
     cluster.start_one(behind).await.unwrap();
     let raft = cluster.raft(behind).clone();
     let term = raft.status().term;
-    for status in ask(&cluster, damaged, id).await {
+    for status in send_election_requests(&cluster, damaged, id).await {
         assert_eq!(status.code(), Code::FailedPrecondition);
         assert!(status.message().contains("does not vote"), "{}", status.message());
     }
@@ -283,7 +283,7 @@ async fn interrupted_refill_resumes_and_single_node_cannot_be_refilled() {
     let alone = Cluster::new(1);
     let refused = wait_for_leader(&alone.options(1), 7, BTreeMap::new(), "its log is gone").await;
     assert!(
-        matches!(refused, Err(Error::NobodyToRefillFrom { node: 1, .. })),
+        matches!(refused, Err(Error::NoRefillSource { node: 1, .. })),
         "{refused:?}"
     );
 }

@@ -24,7 +24,7 @@ const PAYLOAD_BYTES: usize = 2_000_000;
 
 /// Starts a proxy to `to` that limits each connection to `rate` bytes per second in that direction, and returns the
 /// proxy's address.
-async fn slow_way(to: String, rate: u32) -> SocketAddr {
+async fn throttled_proxy(to: String, rate: u32) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
@@ -33,14 +33,14 @@ async fn slow_way(to: String, rate: u32) -> SocketAddr {
                 continue;
             };
             let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
-            tokio::spawn(carry(near_in, far_out, Some(rate)));
-            tokio::spawn(carry(far_in, near_out, None));
+            tokio::spawn(forward(near_in, far_out, Some(rate)));
+            tokio::spawn(forward(far_in, near_out, None));
         }
     });
     address
 }
 
-async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, rate: Option<u32>) {
+async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, rate: Option<u32>) {
     let mut bytes = [0; 4_096];
     while let Ok(count @ 1..) = from.read(&mut bytes).await {
         if let Some(rate) = rate {
@@ -58,7 +58,7 @@ async fn started_over_links(rate: u32) -> Cluster {
     for id in 1..=3 {
         let mut dial = BTreeMap::new();
         for member in cluster.members.iter().filter(|member| member.id != id) {
-            dial.insert(member.id, slow_way(member.peer.clone(), rate).await.to_string());
+            dial.insert(member.id, throttled_proxy(member.peer.clone(), rate).await.to_string());
         }
         let mut options = cluster.options(id);
         options.dial = dial;

@@ -20,10 +20,10 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 
-use crate::common::{Cluster, PATIENCE, enqueue, eventually, has, soon};
+use crate::common::{Cluster, TIMEOUT, enqueue, eventually, has, soon};
 
 fn options(dir: &Path, node: u64) -> TlsOptions {
-    let mut options = TlsOptions::default().beside(dir).of_node(node);
+    let mut options = TlsOptions::default().relative_to(dir).for_node(node);
     if node != 1 {
         // Only node 1 has the CA key, and so can sign certificates for new nodes.
         options.authority_key = dir.join("none");
@@ -80,7 +80,7 @@ async fn new_node_obtains_certificate_with_join_token() {
     let (mut cluster, dir) = encrypted(2).await;
     enqueue(cluster.raft(1), 1).await.unwrap();
     let token = token(&cluster, 3).await;
-    cluster.place(3);
+    cluster.allocate_address(3);
     let enrolment = Enrolment::begin().unwrap();
     let mut new = cluster.plain_options(3);
     let signed = enrol(&new, &token, enrolment.public_key()).await.unwrap();
@@ -130,7 +130,7 @@ async fn member_renews_its_certificate() {
     enrolment.finish(&signed, &own).unwrap();
     let after = Certificate::read(&own.certificate).unwrap().remove(0);
     assert_ne!(after.digest, before.digest);
-    assert_eq!(after.life(), before.life());
+    assert_eq!(after.validity_period(), before.validity_period());
     assert_eq!((after.names, after.addresses), (before.names, before.addresses));
     cluster.stop_all().await;
 }
@@ -161,18 +161,21 @@ async fn untrusted_callers_are_rejected() {
     let name = ServerName::try_from("anybody").unwrap();
     let endpoint = Endpoint::from_shared(format!("http://{}", cluster.members[0].peer)).unwrap();
     let channel = connect_tls_lazy(&endpoint, Arc::new(move || Ok((Arc::clone(&config), name.clone()))));
-    let nobody = PeerClient::new(channel)
+    let anonymous = PeerClient::new(channel)
         .hello(wire::HelloRequest { from: 2, to: 1 })
         .await;
-    let nobody = nobody.unwrap_err();
-    assert_eq!(nobody.code(), Code::PermissionDenied, "{nobody:?}");
-    assert!(nobody.message().contains("did not present a certificate"), "{nobody:?}");
+    let anonymous = anonymous.unwrap_err();
+    assert_eq!(anonymous.code(), Code::PermissionDenied, "{anonymous:?}");
+    assert!(
+        anonymous.message().contains("did not present a certificate"),
+        "{anonymous:?}"
+    );
 
     // A node of another cluster, which has a different CA.
     let other = tempfile::tempdir().unwrap();
     issue(&authority(other.path()), other.path(), 2);
-    let stranger = hello(&cluster, load(other.path(), 2)).await;
-    assert_eq!(stranger.code(), Code::Unavailable, "{stranger:?}");
+    let foreign = hello(&cluster, load(other.path(), 2)).await;
+    assert_eq!(foreign.code(), Code::Unavailable, "{foreign:?}");
     // A caller that expects a different node at this address.
     let tls = load(dir.path(), 1);
     let endpoint = Endpoint::from_shared(format!("http://{}", cluster.members[0].peer)).unwrap();
@@ -206,7 +209,7 @@ async fn certificate_reload_causes_no_connection_failure() {
     let port = Port {
         key: "api",
         connections_max: 100,
-        silence: PATIENCE,
+        silence: TIMEOUT,
         tls: Some(Arc::new(move || shown.peer())),
         age_max: None,
     };
@@ -216,12 +219,12 @@ async fn certificate_reload_causes_no_connection_failure() {
             stream.write_u8(byte).await.unwrap();
         }
     }));
-    let keeping = tokio::spawn(tls.clone().keep());
+    let reloading = tokio::spawn(tls.clone().watch_files());
     let first = connect(address, &tls).await;
     issue(&authority, dir.path(), 1);
     let changed = async { while connect(address, &tls).await == first {} };
-    tokio::time::timeout(PATIENCE, changed).await.unwrap();
-    keeping.abort();
+    tokio::time::timeout(TIMEOUT, changed).await.unwrap();
+    reloading.abort();
     serving.abort();
 }
 
@@ -235,7 +238,7 @@ async fn plaintext_request_receives_explanatory_error() {
     let port = Port {
         key: "api",
         connections_max: 100,
-        silence: PATIENCE,
+        silence: TIMEOUT,
         tls: Some(Arc::new(move || tls.api())),
         age_max: None,
     };
@@ -243,15 +246,15 @@ async fn plaintext_request_receives_explanatory_error() {
     let ask = async {
         let mut caller = TcpStream::connect(address).await.unwrap();
         caller.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
-        let mut heard = String::new();
-        caller.read_to_string(&mut heard).await.unwrap();
-        heard
+        let mut response = String::new();
+        caller.read_to_string(&mut response).await.unwrap();
+        response
     };
     tokio::select! {
         _ = connections.next() => panic!("it was not encrypted"),
-        heard = ask => assert!(
-            heard.starts_with("HTTP/1.1 400 ") && heard.ends_with("This port requires TLS: use https://\n"),
-            "{heard}"
+        response = ask => assert!(
+            response.starts_with("HTTP/1.1 400 ") && response.ends_with("This port requires TLS: use https://\n"),
+            "{response}"
         ),
     }
 }

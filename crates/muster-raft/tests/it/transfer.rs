@@ -33,20 +33,29 @@ async fn offset_request_does_not_disturb_transfer_from_another_sender() {
     let bytes = || std::fs::metadata(&arrived).map_or(0, |found| found.len());
     eventually("the first part", || bytes() == 1_000).await;
 
-    let question = |from, id_of_snapshot| wire::SnapshotOffsetRequest {
+    let offset_request = |from, id_of_snapshot| wire::SnapshotOffsetRequest {
         header: Some(header(id, from, 1)),
         id: id_of_snapshot,
     };
-    let refused = client.snapshot_offset(Request::new(question(3, 9))).await.unwrap_err();
+    let refused = client
+        .snapshot_offset(Request::new(offset_request(3, 9)))
+        .await
+        .unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable, "{refused}");
     assert_eq!(bytes(), 1_000, "what arrived is still there");
 
     // The sender disconnects, and can later resume at the received offset.
     drop(parts);
     transfer.await.unwrap().unwrap_err();
-    let offset = client.snapshot_offset(Request::new(question(2, 5))).await.unwrap();
+    let offset = client
+        .snapshot_offset(Request::new(offset_request(2, 5)))
+        .await
+        .unwrap();
     assert_eq!(offset.into_inner().offset, 1_000);
-    let offset = client.snapshot_offset(Request::new(question(3, 9))).await.unwrap();
+    let offset = client
+        .snapshot_offset(Request::new(offset_request(3, 9)))
+        .await
+        .unwrap();
     assert_eq!(
         (offset.into_inner().offset, bytes()),
         (0, 0),

@@ -147,8 +147,8 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
             }
         }
         (Command::Rollout(command), Reply::Done) => effects.push(rollouts_and_alerts::rollout(command)),
-        (Command::Batch(command), Reply::Done) => effects.extend(batches_and_events::batch_asked(command)),
-        (Command::Event(command), _) => effects.extend(batches_and_events::event_asked(command, reply)),
+        (Command::Batch(command), Reply::Done) => effects.extend(batches_and_events::batch_command_effect(command)),
+        (Command::Event(command), _) => effects.extend(batches_and_events::event_command_effect(command, reply)),
         (Command::SetDefaults(command), Reply::DefaultsSet(defaults)) => {
             effects.push(Effect::Defaults(Box::new(Defaults {
                 tenant: command.tenant.clone(),
@@ -207,7 +207,7 @@ fn requested(effects: &mut Vec<Effect>, rows: &Rows<'_>, spec: &JobSpec, reply: 
         return;
     };
     let Some(row) = rows.of(reply.job) else { return };
-    let open = spec.open_options();
+    let open = spec.unspecified_options();
     let (attempts, backoff) = (open.has(OptionSet::MAX_ATTEMPTS), open.has(OptionSet::BACKOFF));
     if attempts {
         job.max_attempts = row.spec.options.max_attempts;

@@ -20,13 +20,13 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::addresses::Binding;
 use crate::metrics::recorder::NodeRecorder;
-use crate::metrics::series::begin_at_zero;
+use crate::metrics::series::register_at_zero;
 use crate::probes::Readiness;
 use crate::run::{RunningNode, listen};
 use crate::{Error, ServerConfig};
 
 /// The interval at which the recorder's upkeep runs and the open-file count is updated.
-const LOOK: Duration = Duration::from_secs(5);
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum size of a request. Even a browser's request is smaller.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// The minimum length of the key. Failed attempts are not throttled, so the key must be too long to guess.
@@ -79,9 +79,9 @@ pub(crate) fn serve(
     )?;
     let listener = tokio::net::TcpListener::from_std(listener).map_err(|error| failed(error.to_string()))?;
     let recorder = NodeRecorder::new().map_err(|error| failed(error.to_string()))?;
-    let figures = recorder.handle();
+    let prometheus = recorder.handle();
     metrics::set_global_recorder(recorder).map_err(|error| failed(error.to_string()))?;
-    begin_at_zero();
+    register_at_zero();
     if !address.ip().is_loopback() {
         if tls.is_none() {
             tracing::warn!(
@@ -96,7 +96,7 @@ pub(crate) fn serve(
             );
         }
     }
-    tokio::spawn(keep(figures.clone()));
+    tokio::spawn(upkeep_loop(prometheus.clone()));
     let port = Port {
         key: "metrics",
         connections_max: 64,
@@ -107,12 +107,12 @@ pub(crate) fn serve(
     tokio::spawn(async move {
         let mut scrapes = pin!(incoming(listener, port));
         while let Some(Ok(scrape)) = scrapes.next().await {
-            let (figures, key_file, readiness) = (figures.clone(), key_file.clone(), readiness.clone());
+            let (prometheus, key_file, readiness) = (prometheus.clone(), key_file.clone(), readiness.clone());
             let exporters = exporters.clone();
             let lacks_certificate = requires_certificate && scrape.certificate().is_none();
             tokio::spawn(async move {
                 // Ignore errors: a scraper that disconnects before the response scrapes again later.
-                let _gone = answer(scrape, lacks_certificate, &figures, key_file, &readiness, &exporters).await;
+                let _gone = respond(scrape, lacks_certificate, &prometheus, key_file, &readiness, &exporters).await;
             });
         }
     });
@@ -120,10 +120,10 @@ pub(crate) fn serve(
 }
 
 /// Serves a single request and closes the connection. Keep-alive is unnecessary, because scrapes are seconds apart.
-async fn answer(
+async fn respond(
     mut scrape: impl AsyncRead + AsyncWrite + Unpin,
     lacks_certificate: bool,
-    figures: &PrometheusHandle,
+    prometheus: &PrometheusHandle,
     key_file: Option<PathBuf>,
     readiness: &Readiness,
     exporters: &Exporters,
@@ -145,13 +145,13 @@ async fn answer(
         let help = "a client certificate is required, because client_certificates is set in [tls]\n";
         ("403 Forbidden", help.to_owned())
     } else if let Some(file) = key_file
-        && !tokio::task::spawn_blocking(move || shows_key(&request, &file)).await?
+        && !tokio::task::spawn_blocking(move || has_valid_key(&request, &file)).await?
     {
         let help = "authentication required: send the key from [metrics] key_file as Authorization: Bearer KEY\n";
         ("401 Unauthorized\r\nwww-authenticate: Bearer", help.to_owned())
     } else {
         let computed = exporters.render().await?;
-        ("200 OK", figures.render() + &computed)
+        ("200 OK", prometheus.render() + &computed)
     };
     let head = format!(
         "HTTP/1.1 {status}\r\ncontent-type: text/plain; version=0.0.4; charset=utf-8\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
@@ -181,27 +181,27 @@ pub(crate) fn key(file: &Path) -> Result<blake3::Hash, String> {
 
 /// Returns whether the request presents the key. The file is read each time, so that changing the key requires no
 /// restart.
-fn shows_key(request: &[u8], file: &Path) -> bool {
+fn has_valid_key(request: &[u8], file: &Path) -> bool {
     let request = String::from_utf8_lossy(request);
-    let shown = request.lines().find_map(|line| {
+    let presented = request.lines().find_map(|line| {
         let (name, value) = line.split_once(':')?;
         let (scheme, key) = value.trim().split_once(' ')?;
         let is_key = name.eq_ignore_ascii_case("authorization") && scheme.eq_ignore_ascii_case("bearer");
         is_key.then(|| blake3::hash(key.trim().as_bytes()))
     });
     let key = key(file).inspect_err(|reason| tracing::warn!(reason, "rejected a metrics request"));
-    key.is_ok_and(|key| shown == Some(key))
+    key.is_ok_and(|key| presented == Some(key))
 }
 
-async fn keep(figures: PrometheusHandle) {
+async fn upkeep_loop(prometheus: PrometheusHandle) {
     let open = metrics::gauge!("muster_open_files");
     metrics::gauge!("muster_open_files_limit").set(files::raise_limit() as f64);
     while let Ok(count) = tokio::task::spawn_blocking(files::in_use).await {
         if let Some(count) = count {
             open.set(count as f64);
         }
-        figures.run_upkeep();
-        muster_raft::next_tick(LOOK).await;
+        prometheus.run_upkeep();
+        muster_raft::next_tick(UPKEEP_INTERVAL).await;
     }
 }
 
@@ -215,11 +215,11 @@ mod tests {
         let (mut scraper, port) = tokio::io::duplex(4_096);
         let request = format!("GET {path} HTTP/1.1\r\n{header}\r\n\r\n");
         scraper.write_all(request.as_bytes()).await.unwrap();
-        let figures = NodeRecorder::new().unwrap().handle();
-        answer(
+        let prometheus = NodeRecorder::new().unwrap().handle();
+        respond(
             port,
             false,
-            &figures,
+            &prometheus,
             key_file.map(Path::to_owned),
             &Readiness::default(),
             &Exporters::default(),
@@ -235,16 +235,16 @@ mod tests {
     async fn scrape_requires_current_key_from_file() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("metrics.key");
-        let (bare, shown) = ("Host: node", "Authorization: Bearer 0123456789abcdef");
+        let (bare, presented) = ("Host: node", "Authorization: Bearer 0123456789abcdef");
         write(&file, "0123456789abcdef\r\n", Readers::Owner).unwrap();
         assert_eq!(status("/metrics", bare, None).await, "200");
         assert_eq!(status("/metrics", bare, Some(&file)).await, "401");
         assert_eq!(status("/health", bare, Some(&file)).await, "200");
         assert_eq!(status("/live", bare, Some(&file)).await, "200");
         assert_eq!(status("/ready?verbose", bare, Some(&file)).await, "503");
-        assert_eq!(status("/metrics", shown, Some(&file)).await, "200");
+        assert_eq!(status("/metrics", presented, Some(&file)).await, "200");
         write(&file, "fedcba9876543210", Readers::Owner).unwrap();
-        assert_eq!(status("/metrics", shown, Some(&file)).await, "401");
+        assert_eq!(status("/metrics", presented, Some(&file)).await, "401");
         write(&file, "", Readers::Owner).unwrap();
         assert_eq!(status("/metrics", bare, Some(&file)).await, "401");
         assert!(key(&file).unwrap_err().contains("at least 16"));

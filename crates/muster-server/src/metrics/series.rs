@@ -142,7 +142,7 @@ const PORTS: [&str; 3] = ["api", "peer", "metrics"];
 
 /// Registers all series that are known in advance, with a value of 0. Prometheus does not count the first sample of a
 /// series as an increase, so an alert on the first failed backup or the first actor crash needs an earlier sample of 0.
-pub(crate) fn begin_at_zero() {
+pub(crate) fn register_at_zero() {
     for &(name, help) in COUNTERS {
         describe_counter!(name, help);
         counter!(name).increment(0);
@@ -311,7 +311,7 @@ mod tests {
     #[test]
     fn fresh_node_exports_every_documented_metric_as_zero() {
         let recorder = NodeRecorder::new().unwrap();
-        ::metrics::with_local_recorder(&recorder, begin_at_zero);
+        ::metrics::with_local_recorder(&recorder, register_at_zero);
         let text = recorder.handle().render();
         let types = text
             .lines()
@@ -336,11 +336,11 @@ mod tests {
     }
 
     /// Collects the names of the metrics that are recorded in the source files under `dir`.
-    fn counted(dir: &Path, names: &mut BTreeSet<String>) {
+    fn collect_metric_names(dir: &Path, names: &mut BTreeSet<String>) {
         for entry in std::fs::read_dir(dir).expect("a directory") {
             let path = entry.expect("an entry").path();
             if path.is_dir() {
-                counted(&path, names);
+                collect_metric_names(&path, names);
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 let text = std::fs::read_to_string(&path).expect("a text");
                 let mut parts = text.split("\"muster_");
@@ -361,7 +361,7 @@ mod tests {
         let mut names = BTreeSet::from(HISTOGRAMS.map(|(_, name)| name.to_owned()));
         let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         for entry in std::fs::read_dir(crates).expect("the crates") {
-            counted(&entry.expect("an entry").path().join("src"), &mut names);
+            collect_metric_names(&entry.expect("an entry").path().join("src"), &mut names);
         }
         let documented: BTreeSet<String> = documented().keys().map(ToString::to_string).collect();
         assert_eq!(names, documented);

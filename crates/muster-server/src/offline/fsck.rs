@@ -41,7 +41,7 @@ pub fn fsck(args: &FsckArgs) -> u8 {
         OutputFormat::Table => muster_print::line(table(&found).trim_end()),
         OutputFormat::Json => muster_print::line(format_args!("{:#}", json(&found))),
     }
-    u8::from(!found.is_whole())
+    u8::from(!found.is_intact())
 }
 
 fn part(part: Part) -> &'static str {
@@ -100,7 +100,7 @@ fn table(found: &Inspection) -> String {
     if found.more > 0 {
         let _ = writeln!(text, "DAMAGE     {} more findings not shown", found.more);
     }
-    let verdict = if found.is_whole() {
+    let verdict = if found.is_intact() {
         "No corruption was found."
     } else if found
         .findings
@@ -123,7 +123,7 @@ fn json(found: &Inspection) -> Value {
     let finding =
         |finding: &Finding| json!({"part": part(finding.part), "damage": finding.damage, "text": finding.text});
     json!({
-        "whole": found.is_whole(),
+        "whole": found.is_intact(),
         "node": found.identity.map(|identity| identity.node),
         "cluster_id": found.identity.map(|identity| format!("{:032x}", identity.cluster)),
         "log": {
@@ -148,7 +148,7 @@ fn json(found: &Inspection) -> Value {
 
 /// Shows a progress bar for the log and then one for the state, on standard error if that is a terminal.
 struct Bar {
-    begun: Instant,
+    started_at: Instant,
     drawn: Option<ProgressBar>,
     log: bool,
 }
@@ -156,14 +156,14 @@ struct Bar {
 impl Bar {
     fn new() -> Self {
         Self {
-            begun: Instant::now(),
+            started_at: Instant::now(),
             drawn: None,
             log: true,
         }
     }
 
     fn show(&mut self, progress: Progress) {
-        if self.begun.elapsed() < SHOW_AFTER {
+        if self.started_at.elapsed() < SHOW_AFTER {
             return;
         }
         let (log, done, of) = match progress {

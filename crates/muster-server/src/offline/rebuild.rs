@@ -25,8 +25,8 @@ pub fn rebuild(args: &RebuildArgs) -> Result<(), Error> {
     };
     let node = config.node(args.node).map_err(invalid)?.clone();
     let reason = "an operator requested it with `muster node rebuild`";
-    let identity =
-        Store::request_refill(config.store_options(&node), reason).map_err(|source| open::refusal(&node, source))?;
+    let identity = Store::request_refill(config.store_options(&node), reason)
+        .map_err(|source| open::store_error(&node, source))?;
     if identity.node != node.id {
         return Err(Error::Raft {
             node: node.id,

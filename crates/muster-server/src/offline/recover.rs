@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use muster_raft::offline::{Beginning, INDEX_GAP, OfflineState, further};
+use muster_raft::offline::{INDEX_GAP, NewClusterParams, OfflineState, is_more_up_to_date};
 use muster_raft::{MemberConfig, StateFacts, survey};
 use muster_store::{LogPosition, Store, offline};
 
@@ -14,7 +14,7 @@ use crate::offline::restore;
 use crate::{NodeConfig, ServerConfig};
 
 /// How long to wait for other nodes to respond before they are considered unreachable.
-const PATIENCE: Duration = Duration::from_secs(4);
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The parameters of a recovery.
 #[derive(Clone, Debug)]
@@ -47,7 +47,7 @@ pub enum RecoverError {
     },
     /// A safety check failed.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
 }
 
 /// The log position and state of a surviving node.
@@ -81,7 +81,7 @@ pub struct Recovered {
     /// The log index at which the new cluster starts.
     pub begin_index: u64,
     /// The path to which the old data directory was moved.
-    pub kept: Option<PathBuf>,
+    pub old_data_dir: Option<PathBuf>,
     /// Other nodes that survived; their data is not part of the new cluster.
     pub survivors: Vec<u64>,
 }
@@ -89,10 +89,10 @@ pub struct Recovered {
 /// Creates a new single-node cluster from a surviving node, if the safety checks pass.
 pub async fn recover(request: &RecoverRequest<'_>) -> Result<Recovered, RecoverError> {
     let node = request.config.node(request.node).map_err(RecoverError::Config)?;
-    let working = beside(&node.data, "recovering");
+    let working = sibling_path(&node.data, "recovering");
     // Remove any copy left by an interrupted recovery.
     remove(&working);
-    let outcome = in_copy(request, node, &working).await;
+    let outcome = recover_in_copy(request, node, &working).await;
     if outcome.is_err() || request.dry_run {
         remove(&working);
     }
@@ -101,17 +101,17 @@ pub async fn recover(request: &RecoverRequest<'_>) -> Result<Recovered, RecoverE
         return Ok(recovered);
     }
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let kept = beside(&node.data, &format!("before-recover-{}", since_epoch.as_secs()));
-    let placed = offline::rename(&node.data, &kept).and_then(|()| offline::put_in_place(&working, &node.data));
+    let old_data_dir = sibling_path(&node.data, &format!("before-recover-{}", since_epoch.as_secs()));
+    let placed = offline::rename(&node.data, &old_data_dir).and_then(|()| offline::put_in_place(&working, &node.data));
     placed.map_err(|error| data_error(&node.data, error))?;
-    recovered.kept = Some(kept);
+    recovered.old_data_dir = Some(old_data_dir);
     Ok(recovered)
 }
 
 /// Inspects the log and state of a stopped node, using a copy of its data directory.
 pub async fn inspect(config: &ServerConfig, node: u64) -> Result<Inspected, RecoverError> {
     let node = config.node(node).map_err(RecoverError::Config)?;
-    let working = beside(&node.data, "inspecting");
+    let working = sibling_path(&node.data, "inspecting");
     remove(&working);
     let options = muster_store::StoreOptions {
         dir: working.clone(),
@@ -127,7 +127,11 @@ pub async fn inspect(config: &ServerConfig, node: u64) -> Result<Inspected, Reco
 }
 
 /// Performs the recovery in a copy of the data directory, so that a failure leaves the survivor's data unchanged.
-async fn in_copy(request: &RecoverRequest<'_>, node: &NodeConfig, working: &Path) -> Result<Recovered, RecoverError> {
+async fn recover_in_copy(
+    request: &RecoverRequest<'_>,
+    node: &NodeConfig,
+    working: &Path,
+) -> Result<Recovered, RecoverError> {
     let (state, found, facts) = blocking({
         let (data, working, id) = (node.data.clone(), working.to_owned(), node.id);
         let options = muster_store::StoreOptions {
@@ -137,12 +141,12 @@ async fn in_copy(request: &RecoverRequest<'_>, node: &NodeConfig, working: &Path
         move || open_copy(&data, &working, options, id)
     })
     .await?;
-    let survivors = judge(request, node, &found, &facts).await?;
+    let survivors = check_preconditions(request, node, &found, &facts).await?;
     let begin_index = found.log_end.index + INDEX_GAP;
     let mut recovered = Recovered {
         begin_index,
         cluster: None,
-        kept: None,
+        old_data_dir: None,
         survivors,
         found,
     };
@@ -153,7 +157,7 @@ async fn in_copy(request: &RecoverRequest<'_>, node: &NodeConfig, working: &Path
         })
         .await;
     }
-    let beginning = Beginning {
+    let beginning = NewClusterParams {
         cluster: new_id(),
         predecessor: Some(recovered.found.cluster),
         node: node.id,
@@ -224,74 +228,74 @@ fn open_copy(
 }
 
 /// Checks that a recovery is necessary and safe, and returns the other survivors.
-async fn judge(
+async fn check_preconditions(
     request: &RecoverRequest<'_>,
     node: &NodeConfig,
     found: &Inspected,
     facts: &StateFacts,
 ) -> Result<Vec<u64>, RecoverError> {
-    let refused = |reason: String| Err(RecoverError::Refused(reason));
+    let reject = |reason: String| Err(RecoverError::Rejected(reason));
     let voters = &found.voters;
     if !voters.contains(&node.id) {
-        return refused(format!(
+        return reject(format!(
             "node {} is not a voter (the voters are {voters:?}), so it may be missing acknowledged entries",
             node.id
         ));
     }
     for lost in &request.lost {
         if *lost == node.id {
-            return refused(format!("node {lost} is the surviving node; remove it from --lost"));
+            return reject(format!("node {lost} is the surviving node; remove it from --lost"));
         }
         if !facts.members.iter().any(|member| member.id == *lost) {
-            return refused(format!(
+            return reject(format!(
                 "node {lost} is not a member; the members are {:?}",
                 ids(&facts.members)
             ));
         }
     }
-    let left: Vec<u64> = voters.iter().copied().filter(|id| !request.lost.contains(id)).collect();
-    if left.len() * 2 > voters.len() {
-        return refused(format!(
-            "nodes {left:?} are a majority of {voters:?}; start them, and the cluster continues without data loss. \
+    let remaining: Vec<u64> = voters.iter().copied().filter(|id| !request.lost.contains(id)).collect();
+    if remaining.len() * 2 > voters.len() {
+        return reject(format!(
+            "nodes {remaining:?} are a majority of {voters:?}; start them, and the cluster continues without data loss. \
              List nodes in --lost only if their disks are permanently lost"
         ));
     }
-    let others = others(node.id, facts, &restore::members(request.config));
+    let others = other_members(node.id, facts, &restore::members(request.config));
     let mut survivors = Vec::new();
     let tls = request.config.read_certificates(node);
     let tls = tls.map_err(|error| RecoverError::Config(error.to_string()))?;
-    for (member, answer) in survey(node.id, &others, tls, PATIENCE).await {
+    for (member, response) in survey(node.id, &others, tls, SURVEY_TIMEOUT).await {
         let lost = request.lost.contains(&member.id);
-        match answer {
-            Some(answer) if answer.cluster.is_some_and(|cluster| cluster != found.cluster) => {
-                return refused(format!(
+        match response {
+            Some(response) if response.cluster.is_some_and(|cluster| cluster != found.cluster) => {
+                return reject(format!(
                     "node {} is running and belongs to cluster {:032x}; this cluster appears to have been recovered \
                      already",
                     member.id,
-                    answer.cluster.unwrap_or_default()
+                    response.cluster.unwrap_or_default()
                 ));
             }
             Some(_) if lost => {
-                return refused(format!(
+                return reject(format!(
                     "node {} is responding at {}, so it is not lost. Start all remaining nodes and check `muster \
                      cluster status`",
                     member.id, member.peer
                 ));
             }
-            Some(answer) => {
-                if let Some(leader) = answer.leader {
-                    return refused(format!(
+            Some(response) => {
+                if let Some(leader) = response.leader {
+                    return reject(format!(
                         "node {} is following leader {leader}, so the cluster has a quorum",
                         member.id
                     ));
                 }
-                compare(found, member.id, answer.last_log)?;
+                check_not_behind(found, member.id, response.last_log)?;
             }
             None if lost => continue,
             None => match request.others.iter().find(|(id, _)| *id == member.id) {
-                Some((_, position)) => compare(found, member.id, Some(*position))?,
+                Some((_, position)) => check_not_behind(found, member.id, Some(*position))?,
                 None => {
-                    return refused(format!(
+                    return reject(format!(
                         "node {0} is not responding and is not listed in --lost. Start it, add it to --lost, or pass \
                          its last log position as --survivor {0}=TERM.NODE.INDEX. To print that position, run \
                          `muster cluster recover --node {0} --inspect` on its machine",
@@ -306,9 +310,9 @@ async fn judge(
 }
 
 /// Returns the other members of the cluster, according to the membership in the log rather than the configuration file.
-fn others(own: u64, facts: &StateFacts, configured: &[MemberConfig]) -> Vec<MemberConfig> {
+fn other_members(own: u64, facts: &StateFacts, configured: &[MemberConfig]) -> Vec<MemberConfig> {
     // Prefer the addresses in the configuration file, which are current. Nodes that are not members are ignored.
-    let place = |member: &MemberConfig| {
+    let with_current_address = |member: &MemberConfig| {
         let configured = configured.iter().find(|other| other.id == member.id);
         configured.unwrap_or(member).clone()
     };
@@ -316,13 +320,13 @@ fn others(own: u64, facts: &StateFacts, configured: &[MemberConfig]) -> Vec<Memb
         .members
         .iter()
         .filter(|member| member.id != own)
-        .map(place)
+        .map(with_current_address)
         .collect()
 }
 
-fn compare(found: &Inspected, other: u64, theirs: Option<LogPosition>) -> Result<(), RecoverError> {
-    if further(theirs, Some(found.log_end)) {
-        return Err(RecoverError::Refused(format!(
+fn check_not_behind(found: &Inspected, other: u64, theirs: Option<LogPosition>) -> Result<(), RecoverError> {
+    if is_more_up_to_date(theirs, Some(found.log_end)) {
+        return Err(RecoverError::Rejected(format!(
             "node {other} has a more recent log: it ends at {}, while the log of node {} ends at {}. Run the \
              recovery on that node",
             position(theirs.unwrap_or(found.log_end)),
@@ -346,7 +350,7 @@ fn new_id() -> u128 {
     muster_object_storage::new_cluster_id()
 }
 
-fn beside(data: &Path, suffix: &str) -> PathBuf {
+fn sibling_path(data: &Path, suffix: &str) -> PathBuf {
     let mut name = data.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{suffix}"));
     data.with_file_name(name)
@@ -372,5 +376,5 @@ async fn blocking<R: Send + 'static>(
 ) -> Result<R, RecoverError> {
     tokio::task::spawn_blocking(work)
         .await
-        .map_err(|error| RecoverError::Refused(format!("the background task failed: {error}")))?
+        .map_err(|error| RecoverError::Rejected(format!("the background task failed: {error}")))?
 }

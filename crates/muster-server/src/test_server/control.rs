@@ -25,10 +25,10 @@ use super::settle::Settler;
 const BODY_BYTES_MAX: usize = 16 << 10;
 const TIMEOUT: Duration = Duration::from_mins(1);
 const TIMEOUT_MAX: Duration = Duration::from_hours(1);
-const PATIENCE: Duration = Duration::from_secs(5);
+const DEFAULT_PATIENCE: Duration = Duration::from_secs(5);
 const ADVANCE_MAX: Duration = Duration::from_hours(3_650 * 24);
 /// The times that the clock can show: from the start of the year 2000 to the start of 2200.
-const TIMES: std::ops::RangeInclusive<i64> = 946_684_800_000..=7_258_118_400_000;
+const TIME_RANGE: std::ops::RangeInclusive<i64> = 946_684_800_000..=7_258_118_400_000;
 
 /// The body of `POST /drain` and `POST /advance`.
 #[derive(Deserialize)]
@@ -113,7 +113,7 @@ impl Wait {
             text.as_ref()
                 .map_or(Ok(default), |text| parse_duration(field, text, TIMEOUT_MAX))
         };
-        let patience = limited("patience", &self.patience, PATIENCE)?;
+        let patience = limited("patience", &self.patience, DEFAULT_PATIENCE)?;
         let timeout = limited("timeout", &self.timeout, TIMEOUT)?;
         if timeout.is_zero() {
             return Err(invalid("timeout is 0s; expected more than 0s"));
@@ -128,7 +128,7 @@ impl Wait {
             (None, Some(to)) => parse_time(to).map_err(|reason| invalid(format!("to: {reason}")))?,
             _ => return Err(invalid("specify exactly one of by and to")),
         };
-        let latest = (now + ADVANCE_MAX.as_millis() as u64).min(TIMES.end().cast_unsigned());
+        let latest = (now + ADVANCE_MAX.as_millis() as u64).min(TIME_RANGE.end().cast_unsigned());
         if !(now..=latest).contains(&target) {
             let field = if self.to.is_some() {
                 "to"
@@ -173,7 +173,9 @@ fn parse_duration(field: &str, text: &str, max: Duration) -> Result<Duration, Co
 
 pub(super) fn parse_time(text: &str) -> Result<Timestamp, String> {
     let millis = text.parse().ok().map(jiff::Timestamp::as_millisecond);
-    let millis = millis.filter(|millis| TIMES.contains(millis)).map(i64::cast_unsigned);
+    let millis = millis
+        .filter(|millis| TIME_RANGE.contains(millis))
+        .map(i64::cast_unsigned);
     millis
         .ok_or_else(|| format!("{text:?} is not a time between the years 2000 and 2200, such as 2030-01-01T00:00:00Z"))
 }

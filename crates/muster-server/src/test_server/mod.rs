@@ -27,7 +27,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use self::cluster::Cluster;
 use self::faults::Faults;
 use crate::addresses::Binding;
-use crate::run::{Entry, Running, RunningNode, listen, start_on};
+use crate::run::{JoinOptions, Running, RunningNode, listen, start_on};
 use crate::{Error, LogFormat, ServerConfig, logs};
 
 const NODES: u64 = 3;
@@ -146,7 +146,8 @@ async fn start_nodes(
     let starting = config.nodes.iter().zip(listeners).map(|(node, (api, peer))| {
         let (config, node) = (config.clone(), node.clone());
         let handlers = HandlerRegistry::default();
-        let task = tokio::spawn(async move { start_on(&config, &node, Entry::default(), handlers, api, peer).await });
+        let task =
+            tokio::spawn(async move { start_on(&config, &node, JoinOptions::default(), handlers, api, peer).await });
         async { task.await.map_err(failed)? }
     });
     let nodes = try_join_all(starting).await?;

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::faults::Faults;
 
 /// The minimum time that a call waits for a worker to connect or to request an available job.
-const WORKER_PATIENCE: Duration = Duration::from_secs(5);
+const WORKER_WAIT_MIN: Duration = Duration::from_secs(5);
 /// How far ahead to search for the time at which a rate-limited redrive can continue.
 const REDRIVE_HORIZON: u64 = 366 * 86_400_000;
 
@@ -71,7 +71,7 @@ impl Settler {
     pub(super) fn blocker(&mut self, core: &Core, now: Timestamp, faults: &Faults) -> Option<Pending> {
         let (pending, at) = (self.pending(core, now, faults), Instant::now());
         let current: HashSet<_> = pending.iter().collect();
-        let worker_patience = self.patience.max(WORKER_PATIENCE);
+        let worker_patience = self.patience.max(WORKER_WAIT_MIN);
         // Absent workers are waited for once per call, although their jobs come and go.
         let is_absence = |item: &Pending, since: Instant| *item == Pending::Workers && at - since >= worker_patience;
         self.since

@@ -12,7 +12,7 @@ use muster_proto::v1::limit_service_client::LimitServiceClient;
 use muster_proto::v1::queue_service_client::QueueServiceClient;
 use muster_proto::v1::tenant_service_client::TenantServiceClient;
 use muster_proto::v1::worker_service_client::WorkerServiceClient;
-use muster_server::{Entry, RunningNode, ServerConfig, start_node};
+use muster_server::{JoinOptions, RunningNode, ServerConfig, start_node};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
@@ -21,7 +21,7 @@ use tonic::{Status, Streaming};
 use crate::identities::as_tenant;
 
 /// The timeout for every wait in these tests.
-pub const LONG: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct Cluster {
     pub nodes: Vec<RunningNode>,
@@ -60,7 +60,7 @@ impl Cluster {
         let starting = config
             .nodes
             .iter()
-            .map(|node| start_node(&config, node, Entry::default(), HandlerRegistry::default()));
+            .map(|node| start_node(&config, node, JoinOptions::default(), HandlerRegistry::default()));
         let mut nodes = Vec::new();
         for started in join_all(starting.collect()).await {
             nodes.push(started.expect("the node starts"));
@@ -95,27 +95,27 @@ impl Cluster {
     }
 
     pub async fn enqueue(&self, job: v1::JobSpec) -> Result<v1::Enqueued, Status> {
-        let answer = self.jobs(0).enqueue(v1::EnqueueRequest { job: Some(job) }).await?;
-        Ok(answer.into_inner().job.expect("an accepted job"))
+        let response = self.jobs(0).enqueue(v1::EnqueueRequest { job: Some(job) }).await?;
+        Ok(response.into_inner().job.expect("an accepted job"))
     }
 
     pub async fn get(&self, id: &str) -> Result<v1::Job, Status> {
-        let answer = self
+        let response = self
             .jobs(1)
             .get_job(v1::GetJobRequest {
                 id: id.to_owned(),
                 ..Default::default()
             })
             .await?;
-        Ok(answer.into_inner().job.expect("a job"))
+        Ok(response.into_inner().job.expect("a job"))
     }
 
     pub async fn wait(&self, id: &str) -> v1::Job {
         let request = v1::WaitJobRequest { id: id.to_owned() };
-        let answer = tokio::time::timeout(LONG, self.jobs(2).wait_job(request))
+        let response = tokio::time::timeout(TIMEOUT, self.jobs(2).wait_job(request))
             .await
             .expect("in time");
-        answer.expect("waits").into_inner().job.expect("a job")
+        response.expect("waits").into_inner().job.expect("a job")
     }
 
     pub async fn worker(&self, node: usize, kind: &str, credits: u32) -> Worker {
@@ -185,8 +185,8 @@ pub fn job(kind: &str, payload: &str) -> v1::JobSpec {
 /// A minimal worker that sends and receives raw frames.
 pub struct Worker {
     frames: mpsc::Sender<v1::WorkRequest>,
-    pub answers: Streaming<v1::WorkResponse>,
-    seen: v1::NodeFrame,
+    pub responses: Streaming<v1::WorkResponse>,
+    received: v1::NodeFrame,
 }
 
 impl Worker {
@@ -202,19 +202,19 @@ impl Worker {
         };
         frames.send(first).await.expect("room");
         let mut client = WorkerServiceClient::new(channel);
-        let mut answers = client
+        let mut responses = client
             .work(as_tenant("", key, ReceiverStream::new(receiver)))
             .await?
             .into_inner();
-        let welcome = answers.message().await?.and_then(|answer| answer.frame);
+        let welcome = responses.message().await?.and_then(|response| response.frame);
         assert!(
             matches!(welcome, Some(v1::work_response::Frame::Welcome(_))),
             "{welcome:?}"
         );
         Ok(Self {
             frames,
-            answers,
-            seen: v1::NodeFrame::default(),
+            responses,
+            received: v1::NodeFrame::default(),
         })
     }
 
@@ -228,8 +228,8 @@ impl Worker {
     /// Waits for the next leased job.
     pub async fn job(&mut self) -> v1::LeasedJob {
         loop {
-            if !self.seen.jobs.is_empty() {
-                return self.seen.jobs.remove(0);
+            if !self.received.jobs.is_empty() {
+                return self.received.jobs.remove(0);
             }
             self.receive().await;
         }
@@ -238,8 +238,8 @@ impl Worker {
     /// Waits for the next acknowledgement of a report.
     pub async fn ack(&mut self) -> v1::ReportAck {
         loop {
-            if !self.seen.acks.is_empty() {
-                return self.seen.acks.remove(0);
+            if !self.received.acks.is_empty() {
+                return self.received.acks.remove(0);
             }
             self.receive().await;
         }
@@ -248,24 +248,24 @@ impl Worker {
     /// Waits for the next request to stop an attempt.
     pub async fn stop(&mut self) -> v1::StopAttempt {
         loop {
-            if !self.seen.stops.is_empty() {
-                return self.seen.stops.remove(0);
+            if !self.received.stops.is_empty() {
+                return self.received.stops.remove(0);
             }
             self.receive().await;
         }
     }
 
     async fn receive(&mut self) {
-        let answer = tokio::time::timeout(LONG, self.answers.message())
+        let response = tokio::time::timeout(TIMEOUT, self.responses.message())
             .await
             .expect("a frame in time");
-        let frame = answer.expect("the session lives").expect("the stream is open").frame;
+        let frame = response.expect("the session lives").expect("the stream is open").frame;
         let Some(v1::work_response::Frame::Work(frame)) = frame else {
             panic!("not a work frame: {frame:?}");
         };
-        self.seen.jobs.extend(frame.jobs);
-        self.seen.acks.extend(frame.acks);
-        self.seen.stops.extend(frame.stops);
+        self.received.jobs.extend(frame.jobs);
+        self.received.acks.extend(frame.acks);
+        self.received.stops.extend(frame.stops);
     }
 
     pub async fn report(&mut self, job: &v1::LeasedJob, outcome: v1::attempt_report::Outcome) -> v1::ReportAck {

@@ -36,9 +36,9 @@ async fn any_node_explains_job() {
     assert_eq!(reasons, [Some(Reason::NoWorker(v1::NoWorker {}))]);
     let workers = explained.workers.expect("it is live");
     assert_eq!((workers.version, workers.accept), (1, 0), "all but the labels match");
-    let told = explained.job.expect("the job");
-    assert_eq!(told.required_labels["gpu"], "a100");
-    assert_eq!(told.payload, None);
+    let job_info = explained.job.expect("the job");
+    assert_eq!(job_info.required_labels["gpu"], "a100");
+    assert_eq!(job_info.payload, None);
     assert_eq!((explained.share, explained.freshness), (None, None));
 
     let running = cluster.explain_job(&plain.id, 1).await.expect("explained");
@@ -47,16 +47,19 @@ async fn any_node_explains_job() {
     assert_eq!(running.freshness.expect("a stale answer").node_id, 3);
 
     worker.report(&leased, succeeded("")).await;
-    let ended = cluster.explain_job(&plain.id, 0).await.expect("explained");
-    assert_eq!(ended.job.expect("the job").state(), JobState::Succeeded);
-    assert_eq!((ended.reasons, ended.workers), (vec![], None));
+    let finished = cluster.explain_job(&plain.id, 0).await.expect("explained");
+    assert_eq!(finished.job.expect("the job").state(), JobState::Succeeded);
+    assert_eq!((finished.reasons, finished.workers), (vec![], None));
 
-    let nobody = "0190a5d2-0000-7000-8000-00000000ffff";
-    let status = cluster.explain_job(nobody, 0).await.expect_err("not there");
+    let unknown_id = "0190a5d2-0000-7000-8000-00000000ffff";
+    let status = cluster.explain_job(unknown_id, 0).await.expect_err("not there");
     check(&status, Code::NotFound, "JOB_NOT_FOUND");
     let status = cluster.explain_job("job-1", 0).await.expect_err("not an id");
     check(&status, Code::InvalidArgument, "ID_INVALID");
-    let status = cluster.explain_job(nobody, 9).await.expect_err("no such consistency");
+    let status = cluster
+        .explain_job(unknown_id, 9)
+        .await
+        .expect_err("no such consistency");
     check(&status, Code::InvalidArgument, "ENUM_INVALID");
     cluster.stop().await;
 }

@@ -9,7 +9,7 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Request, Status};
 
 use crate::check;
-use crate::cluster::{Cluster, LONG, Worker, hello, job};
+use crate::cluster::{Cluster, TIMEOUT, Worker, hello, job};
 
 pub fn grant(tenant: &str, role: v1::Role) -> v1::Grant {
     v1::Grant {
@@ -38,8 +38,8 @@ pub async fn create_key(cluster: &Cluster, by: &str, name: &str, grants: Vec<v1:
         ttl: None,
     };
     let mut keys = KeyServiceClient::new(cluster.channels[0].clone());
-    let made = keys.create_key(as_tenant("", by, request)).await?;
-    Ok(made.into_inner().secret)
+    let created = keys.create_key(as_tenant("", by, request)).await?;
+    Ok(created.into_inner().secret)
 }
 
 async fn create_tenant(cluster: &Cluster, key: &str, name: &str) {
@@ -66,12 +66,12 @@ fn enqueue(kind: &str, tenant: &str) -> v1::EnqueueRequest {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn key_grants_its_rights_until_revoked() {
     let cluster = Cluster::start_with("[identity]\nrequired = true").await;
-    let refused = cluster.enqueue(job("mail", "")).await.expect_err("no key");
-    check(&refused, Code::Unauthenticated, "KEY_REQUIRED");
-    let refused = create_key(&cluster, "mst_guessed", "x", Vec::new())
+    let rejected = cluster.enqueue(job("mail", "")).await.expect_err("no key");
+    check(&rejected, Code::Unauthenticated, "KEY_REQUIRED");
+    let rejected = create_key(&cluster, "mst_guessed", "x", Vec::new())
         .await
         .expect_err("no key");
-    check(&refused, Code::Unauthenticated, "KEY_INVALID");
+    check(&rejected, Code::Unauthenticated, "KEY_INVALID");
 
     // The first key is created through a node's admin socket.
     let socket = format!("unix:{}", cluster.data(1).join("admin.sock").display());
@@ -84,11 +84,11 @@ async fn key_grants_its_rights_until_revoked() {
         grants: vec![grant("*", v1::Role::ClusterAdmin)],
         ..Default::default()
     };
-    let made = KeyServiceClient::new(local)
+    let created = KeyServiceClient::new(local)
         .create_key(request)
         .await
         .expect("its user may do everything");
-    let admin = made.into_inner().secret;
+    let admin = created.into_inner().secret;
     create_tenant(&cluster, &admin, "shop").await;
     create_tenant(&cluster, &admin, "docs").await;
 
@@ -97,11 +97,11 @@ async fn key_grants_its_rights_until_revoked() {
         .await
         .unwrap();
     let mut jobs = cluster.jobs(2);
-    let made = jobs
+    let created = jobs
         .enqueue(as_tenant("", &producer, enqueue("mail", "")))
         .await
         .expect("accepted");
-    let id = made.into_inner().job.unwrap().id;
+    let id = created.into_inner().job.unwrap().id;
     let get = |id: &str| v1::GetJobRequest {
         id: id.to_owned(),
         ..Default::default()
@@ -112,11 +112,11 @@ async fn key_grants_its_rights_until_revoked() {
         .expect("there")
         .into_inner();
     assert_eq!(found.job.unwrap().tenant, "shop");
-    let refused = jobs
+    let rejected = jobs
         .enqueue(as_tenant("", &producer, enqueue("mail", "docs")))
         .await
         .unwrap_err();
-    check(&refused, Code::NotFound, "TENANT_NOT_FOUND");
+    check(&rejected, Code::NotFound, "TENANT_NOT_FOUND");
     let mut keys = KeyServiceClient::new(cluster.channels[1].clone());
     let request = as_tenant("", &producer, v1::GetCallerRequest::default());
     let caller = keys.get_caller(request).await.expect("it is known").into_inner();
@@ -133,13 +133,13 @@ async fn key_grants_its_rights_until_revoked() {
             v1::Right::ReadPayloads
         ]
     );
-    let refused = create_key(&cluster, &producer, "more", vec![grant("shop", v1::Role::Viewer)])
+    let rejected = create_key(&cluster, &producer, "more", vec![grant("shop", v1::Role::Viewer)])
         .await
         .unwrap_err();
-    check(&refused, Code::PermissionDenied, "NOT_PERMITTED");
+    check(&rejected, Code::PermissionDenied, "NOT_PERMITTED");
 
     // The key's use is recorded, and its revocation reaches all nodes and open streams.
-    let begun = Instant::now();
+    let started = Instant::now();
     let info = loop {
         let listed = keys
             .list_keys(as_tenant("shop", &admin, v1::ListKeysRequest::default()))
@@ -149,7 +149,7 @@ async fn key_grants_its_rights_until_revoked() {
         if own.used_at.is_some() {
             break own;
         }
-        assert!(begun.elapsed() < LONG, "its use is not shown");
+        assert!(started.elapsed() < TIMEOUT, "its use is not shown");
     };
     assert!(producer.starts_with(&format!("mst_{}_", info.id)));
     let watch = v1::WatchJobRequest { id };
@@ -174,7 +174,7 @@ async fn key_grants_its_rights_until_revoked() {
             .await
             .is_ok()
         {
-            assert!(begun.elapsed() < LONG, "a node takes a revoked key");
+            assert!(started.elapsed() < TIMEOUT, "a node takes a revoked key");
         }
     }
     cluster.stop().await;
@@ -206,11 +206,11 @@ async fn worker_cannot_finish_another_tenants_job() {
         tenants: vec!["*".to_owned()],
         ..hello("mail")
     };
-    let refused = Worker::open_with(cluster.channels[0].clone(), all, &key)
+    let rejected = Worker::open_with(cluster.channels[0].clone(), all, &key)
         .await
         .err()
         .expect("not of all");
-    check(&refused, Code::PermissionDenied, "NOT_PERMITTED");
+    check(&rejected, Code::PermissionDenied, "NOT_PERMITTED");
     cluster.stop().await;
 }
 
@@ -265,13 +265,13 @@ async fn viewer_sees_no_payloads_and_schedule_changes_are_audited() {
             name: "yearly".to_owned(),
         };
         let schedule = schedules.get_schedule(as_tenant("", &key, get)).await.unwrap();
-        for answer in [
+        for response in [
             format!("{got:?}"),
             format!("{waited:?}"),
             format!("{watched:?}"),
             format!("{schedule:?}"),
         ] {
-            assert_eq!(answer.contains("private"), sees, "{role:?}: {answer}");
+            assert_eq!(response.contains("private"), sees, "{role:?}: {response}");
         }
     }
 
@@ -303,13 +303,13 @@ async fn recreated_tenant_is_isolated_from_callers_of_purged_tenant() {
     let mut jobs = cluster.jobs(0);
     let (frames, stream) = tokio::sync::mpsc::channel(1);
     let stream = as_tenant("shop", &old, tokio_stream::wrappers::ReceiverStream::new(stream));
-    let mut answers = jobs.enqueue_stream(stream).await.unwrap().into_inner();
+    let mut responses = jobs.enqueue_stream(stream).await.unwrap().into_inner();
     let job = Some(job("mail", "private"));
-    let made = jobs
+    let created = jobs
         .enqueue(as_tenant("shop", &old, v1::EnqueueRequest { job: job.clone() }))
         .await;
     let get = v1::GetJobRequest {
-        id: made.unwrap().into_inner().job.unwrap().id,
+        id: created.unwrap().into_inner().job.unwrap().id,
         ..Default::default()
     };
     let reads = async |key: &str| {
@@ -324,9 +324,9 @@ async fn recreated_tenant_is_isolated_from_callers_of_purged_tenant() {
     };
     // After the first read is recorded, further reads are aggregated for ten seconds.
     let recorded = async |count| {
-        let (end, mut looks) = (Instant::now() + LONG, tokio::time::interval(LONG / 200));
+        let (end, mut polls) = (Instant::now() + TIMEOUT, tokio::time::interval(TIMEOUT / 200));
         while reads("").await < count {
-            assert!(looks.tick().await < end, "{count} reads are not recorded");
+            assert!(polls.tick().await < end, "{count} reads are not recorded");
         }
     };
     jobs.get_job(as_tenant("shop", &old, get.clone())).await.unwrap();
@@ -352,14 +352,14 @@ async fn recreated_tenant_is_isolated_from_callers_of_purged_tenant() {
         ..Default::default()
     };
     frames.send(frame).await.unwrap();
-    let answer = format!("{:?}", answers.message().await);
+    let response = format!("{:?}", responses.message().await);
     let new = create_key(&cluster, "", "new", vec![grant("shop", v1::Role::TenantAdmin)]).await;
     recorded(2).await;
     assert_eq!(
-        (answer.contains("does not exist"), reads(&new.unwrap()).await),
+        (response.contains("does not exist"), reads(&new.unwrap()).await),
         (true, 0),
-        "{answer}"
+        "{response}"
     );
-    drop((frames, answers));
+    drop((frames, responses));
     cluster.stop().await;
 }

@@ -92,14 +92,14 @@ async fn set_priority_changes_jobs_and_rejects_invalid_requests() {
         priority: Priority::Critical.into(),
         ..Default::default()
     };
-    let answer = cluster.set_priority(by_filter.clone()).await.expect("changed");
-    assert_eq!((answer.changed, answer.next_page_token.as_str()), (2, ""));
+    let response = cluster.set_priority(by_filter.clone()).await.expect("changed");
+    assert_eq!((response.changed, response.next_page_token.as_str()), (2, ""));
     assert_eq!(
         cluster.get(&ids[0]).await.expect("there").priority(),
         Priority::Critical
     );
 
-    let refused = |request, reason: &'static str| {
+    let assert_rejected = |request, reason: &'static str| {
         let cluster = &cluster;
         async move {
             let status = cluster.set_priority(request).await.expect_err(reason);
@@ -110,33 +110,33 @@ async fn set_priority_changes_jobs_and_rejects_invalid_requests() {
         priority,
         ..by_id.clone()
     };
-    refused(with(0), "FIELD_REQUIRED").await;
-    refused(with(6), "ENUM_INVALID").await;
+    assert_rejected(with(0), "FIELD_REQUIRED").await;
+    assert_rejected(with(6), "ENUM_INVALID").await;
     let both = v1::SetPriorityRequest {
         ids: ids.clone(),
         ..by_filter.clone()
     };
-    refused(both, "FIELDS_EXCLUSIVE").await;
+    assert_rejected(both, "FIELDS_EXCLUSIVE").await;
     let neither = v1::SetPriorityRequest {
         ids: vec![],
         ..by_id.clone()
     };
-    refused(neither, "FIELD_REQUIRED").await;
+    assert_rejected(neither, "FIELD_REQUIRED").await;
     let many = v1::SetPriorityRequest {
         ids: vec![ids[0].clone(); 1_001],
         ..by_id.clone()
     };
-    refused(many, "TOO_MANY").await;
+    assert_rejected(many, "TOO_MANY").await;
     let token = v1::SetPriorityRequest {
         page_token: "7".to_owned(),
         ..by_filter
     };
-    refused(token, "PAGE_TOKEN_INVALID").await;
+    assert_rejected(token, "PAGE_TOKEN_INVALID").await;
     let with_ids = v1::SetPriorityRequest {
         page_token: ids[0].clone(),
         ..by_id
     };
-    refused(with_ids, "FIELDS_EXCLUSIVE").await;
+    assert_rejected(with_ids, "FIELDS_EXCLUSIVE").await;
     cluster.stop().await;
 }
 
@@ -144,8 +144,8 @@ async fn set_priority_changes_jobs_and_rejects_invalid_requests() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_priority_can_be_retried_after_matching_jobs_change() {
     let cluster = Cluster::start().await;
-    let ended = cluster.enqueue(job("call", "")).await.expect("accepted").id;
-    let lives = cluster.enqueue(job("call", "")).await.expect("accepted").id;
+    let finished = cluster.enqueue(job("call", "")).await.expect("accepted").id;
+    let live = cluster.enqueue(job("call", "")).await.expect("accepted").id;
     let set = |change: &v1::SetPriorityRequest, id: &'static str| {
         let mut request = Request::new(change.clone());
         request
@@ -155,19 +155,19 @@ async fn set_priority_can_be_retried_after_matching_jobs_change() {
         async move { jobs.set_priority(request).await.expect("changed").into_inner() }
     };
     let by_id = v1::SetPriorityRequest {
-        ids: vec![ended.clone(), lives.clone()],
+        ids: vec![finished.clone(), live.clone()],
         priority: Priority::High.into(),
         ..Default::default()
     };
     let first = "0190f5f0-7e6b-7000-8000-000000000001";
     assert_eq!(set(&by_id, first).await.changed, 2);
     let cancel = v1::CancelJobRequest {
-        id: ended.clone(),
+        id: finished.clone(),
         ..Default::default()
     };
     cluster.jobs(0).cancel_job(cancel).await.expect("cancelled");
     let again = set(&by_id, first).await;
-    assert_eq!((again.changed, again.not_live), (2, vec![ended]));
+    assert_eq!((again.changed, again.not_live), (2, vec![finished]));
 
     let by_filter = v1::SetPriorityRequest {
         filter: Some(JobFilter::default()),
@@ -178,7 +178,7 @@ async fn set_priority_can_be_retried_after_matching_jobs_change() {
     assert_eq!(set(&by_filter, second).await.changed, 1);
     let late = cluster.enqueue(job("call", "")).await.expect("accepted").id;
     assert_eq!(set(&by_filter, second).await.changed, 1, "the one that came in between");
-    for id in [lives, late] {
+    for id in [live, late] {
         assert_eq!(cluster.get(&id).await.expect("there").priority(), Priority::Low);
     }
     cluster.stop().await;
@@ -196,8 +196,8 @@ async fn tenant_priority_order_is_set_and_validated() {
                 aging: seconds.map(|seconds| prost_types::Duration { seconds, nanos: 0 }),
                 ..Default::default()
             };
-            let answer = tenants.update_tenant(request).await?;
-            Ok::<_, Status>(answer.into_inner().tenant.expect("the tenant"))
+            let response = tenants.update_tenant(request).await?;
+            Ok::<_, Status>(response.into_inner().tenant.expect("the tenant"))
         }
     };
     let tenant = update(Some(PriorityOrder::Fifo), None).await.expect("set");

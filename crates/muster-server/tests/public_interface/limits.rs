@@ -44,8 +44,8 @@ fn seconds(seconds: i64) -> prost_types::Duration {
 impl Cluster {
     async fn set_limit(&self, limit: v1::Limit) -> Result<v1::Limit, Status> {
         let request = v1::SetLimitRequest { limit: Some(limit) };
-        let answer = self.limits().set_limit(request).await?;
-        Ok(answer.into_inner().limit.expect("the rule"))
+        let response = self.limits().set_limit(request).await?;
+        Ok(response.into_inner().limit.expect("the rule"))
     }
 
     async fn explain(&self, key: &str) -> v1::ExplainLimitResponse {
@@ -53,8 +53,8 @@ impl Cluster {
             level: LimitLevel::Key.into(),
             name: key.to_owned(),
         };
-        let answer = self.limits().explain_limit(request).await;
-        answer.expect("explained").into_inner()
+        let response = self.limits().explain_limit(request).await;
+        response.expect("explained").into_inner()
     }
 }
 
@@ -90,8 +90,8 @@ async fn rules_are_set_listed_explained_and_deleted() {
     let list = |all_tenants| {
         let mut limits = cluster.limits();
         async move {
-            let answer = limits.list_limits(v1::ListLimitsRequest { all_tenants }).await;
-            answer.expect("listed").into_inner().limits
+            let response = limits.list_limits(v1::ListLimitsRequest { all_tenants }).await;
+            response.expect("listed").into_inner().limits
         }
     };
     let rules = list(false).await;
@@ -201,11 +201,11 @@ async fn invalid_limits_are_rejected_with_field_and_reason() {
         let violations = status.get_details_bad_request().expect("fields").field_violations;
         assert_eq!(violations[0].field, field);
     }
-    let nobodys = v1::Limit {
+    let unknown_tenant = v1::Limit {
         tenants: "nobody".to_owned(),
         ..one
     };
-    let status = cluster.set_limit(nobodys).await.expect_err("no such tenant");
+    let status = cluster.set_limit(unknown_tenant).await.expect_err("no such tenant");
     check(&status, Code::NotFound, "TENANT_NOT_FOUND");
 
     let costing = |cost| v1::LimitKey {
@@ -311,8 +311,8 @@ async fn dead_strict_job_blocks_key_until_redriven_or_released() {
         .expect("accepted");
     let leased = worker.job().await;
     assert_eq!((&leased.id, leased.ordering_key.as_str()), (&first.id, "account:1"));
-    let place = leased.sequence;
-    assert!(place > 0);
+    let position = leased.sequence;
+    assert!(position > 0);
     worker.report(&leased, fatal("broken")).await;
 
     let held = || async {
@@ -320,8 +320,8 @@ async fn dead_strict_job_blocks_key_until_redriven_or_released() {
             queue: "default".to_owned(),
             ..Default::default()
         };
-        let answer = cluster.queues().list_held_orders(request).await;
-        answer.expect("listed").into_inner().orders
+        let response = cluster.queues().list_held_orders(request).await;
+        response.expect("listed").into_inner().orders
     };
     let orders = held().await;
     assert_eq!(orders.len(), 1);
@@ -342,17 +342,17 @@ async fn dead_strict_job_blocks_key_until_redriven_or_released() {
         id: first.id.clone(),
         new_id: String::new(),
     };
-    let revived = cluster
+    let redriven = cluster
         .jobs(1)
         .redrive_job(redrive)
         .await
         .expect("revived")
         .into_inner();
-    let revived = revived.job.expect("a job");
+    let redriven = redriven.job.expect("a job");
     let leased = worker.job().await;
-    assert_eq!((&leased.id, leased.sequence), (&revived.id, place));
+    assert_eq!((&leased.id, leased.sequence), (&redriven.id, position));
     worker.report(&leased, fatal("broken again")).await;
-    assert_eq!(held().await[0].held_by, revived.id);
+    assert_eq!(held().await[0].held_by, redriven.id);
 
     // After the release, the other jobs run in order. A dead job with the `SkipDead` policy does not block the key.
     let release = v1::ReleaseOrderRequest {
@@ -362,7 +362,7 @@ async fn dead_strict_job_blocks_key_until_redriven_or_released() {
     cluster.queues().release_order(release.clone()).await.expect("released");
     let leased = worker.job().await;
     assert_eq!(leased.id, second.id);
-    assert!(leased.sequence > place);
+    assert!(leased.sequence > position);
     assert_eq!(cluster.get(&third.id).await.expect("there").state(), JobState::Blocked);
     worker.report(&leased, fatal("skipped")).await;
     let leased = worker.job().await;

@@ -20,7 +20,7 @@ mod quotas;
 use std::collections::HashSet;
 use std::time::Duration;
 
-use cluster::{Cluster, LONG, Worker, hello, job};
+use cluster::{Cluster, TIMEOUT, Worker, hello, job};
 use muster_proto::v1;
 use muster_proto::v1::JobState;
 use muster_proto::v1::attempt_report::Outcome;
@@ -75,9 +75,9 @@ async fn job_runs_once_and_duplicates_return_it() {
     assert_eq!(ack.result(), v1::report_ack::Result::Accepted);
     assert_eq!(ack.state(), JobState::Succeeded);
 
-    let ended = cluster.wait(&accepted.id).await;
+    let finished = cluster.wait(&accepted.id).await;
     assert_eq!(
-        (ended.state(), ended.result.as_ref(), ended.attempts),
+        (finished.state(), finished.result.as_ref(), finished.attempts),
         (JobState::Succeeded, &b"done"[..], 1)
     );
     assert_eq!(
@@ -149,7 +149,7 @@ async fn stream_frames_are_acknowledged_and_jobs_listed_in_pages() {
             timeout: None,
         }
     });
-    let mut answers = cluster
+    let mut responses = cluster
         .jobs(2)
         .enqueue_stream(tokio_stream::iter(frames.collect::<Vec<_>>()))
         .await
@@ -157,10 +157,10 @@ async fn stream_frames_are_acknowledged_and_jobs_listed_in_pages() {
         .into_inner();
     let mut sequences = HashSet::new();
     let mut accepted = HashSet::new();
-    while let Some(answer) = answers.message().await.expect("answers") {
-        assert!(sequences.insert(answer.sequence));
-        assert_eq!(answer.results.len(), 50);
-        for (position, result) in answer.results.into_iter().enumerate() {
+    while let Some(response) = responses.message().await.expect("answers") {
+        assert!(sequences.insert(response.sequence));
+        assert_eq!(response.results.len(), 50);
+        for (position, result) in response.results.into_iter().enumerate() {
             match result.result.expect("a result") {
                 v1::enqueue_result::Result::Job(job) => assert!(accepted.insert(job.id)),
                 v1::enqueue_result::Result::Error(error) => {
@@ -194,8 +194,8 @@ async fn stream_frames_are_acknowledged_and_jobs_listed_in_pages() {
         if page.next_page_token.is_empty() {
             break;
         }
-        let to_come = accepted.difference(&listed).next();
-        for id in listed.iter().next().into_iter().chain(to_come) {
+        let not_yet_listed = accepted.difference(&listed).next();
+        for id in listed.iter().next().into_iter().chain(not_yet_listed) {
             let cancel = v1::CancelJobRequest {
                 id: id.clone(),
                 ..Default::default()
@@ -240,31 +240,31 @@ async fn jobs_are_cancelled_and_redriven() {
         id: id.to_owned(),
         ..Default::default()
     };
-    let answer = cluster
+    let response = cluster
         .jobs(0)
         .cancel_job(cancel(&waiting.id))
         .await
         .expect("cancelled")
         .into_inner();
-    assert_eq!(answer.state(), JobState::Cancelled);
-    let answer = cluster
+    assert_eq!(response.state(), JobState::Cancelled);
+    let response = cluster
         .jobs(1)
         .cancel_job(cancel(&waiting.id))
         .await
         .expect("ended already")
         .into_inner();
-    assert_eq!(answer.state(), JobState::Cancelled);
+    assert_eq!(response.state(), JobState::Cancelled);
 
     // For a running job, the worker is asked to stop.
     let running = cluster.enqueue(job("work", "b")).await.expect("accepted");
     let leased = worker.job().await;
-    let answer = cluster
+    let response = cluster
         .jobs(2)
         .cancel_job(cancel(&running.id))
         .await
         .expect("asked")
         .into_inner();
-    assert_eq!(answer.state(), JobState::Running);
+    assert_eq!(response.state(), JobState::Running);
     let stop = worker.stop().await;
     assert_eq!(
         (stop.fence, stop.reason()),
@@ -280,8 +280,8 @@ async fn jobs_are_cancelled_and_redriven() {
     let leased = worker.job().await;
     let ack = worker.report(&leased, fatal("broken")).await;
     assert_eq!(ack.state(), JobState::Dead);
-    let ended = cluster.get(&dead.id).await.expect("in the history");
-    assert_eq!(ended.error.expect("an error").message, "broken");
+    let finished = cluster.get(&dead.id).await.expect("in the history");
+    assert_eq!(finished.error.expect("an error").message, "broken");
     let new_id = "01900000-0000-7000-8000-000000000abc";
     let redrive = v1::RedriveJobRequest {
         id: dead.id.clone(),
@@ -316,8 +316,8 @@ async fn jobs_are_cancelled_and_redriven() {
             id: dead.id.clone(),
             ..Default::default()
         };
-        let answer = cluster.jobs(0).redrive_job(plain).await.expect("revived").into_inner();
-        jobs.push(answer.job.expect("a job"));
+        let response = cluster.jobs(0).redrive_job(plain).await.expect("revived").into_inner();
+        jobs.push(response.job.expect("a job"));
     }
     assert_eq!([jobs[0].existed, jobs[1].existed], [true, true]);
     assert_eq!([&jobs[0].id, &jobs[1].id], [new_id, new_id]);
@@ -392,9 +392,9 @@ async fn invalid_input_is_rejected_with_field_and_limit() {
     );
 
     let empty = tokio_stream::iter([v1::EnqueueStreamRequest::default()]);
-    let mut answers = cluster.jobs(0).enqueue_stream(empty).await.expect("open").into_inner();
+    let mut responses = cluster.jobs(0).enqueue_stream(empty).await.expect("open").into_inner();
     check(
-        &answers.message().await.expect_err("no jobs"),
+        &responses.message().await.expect_err("no jobs"),
         Code::InvalidArgument,
         "FIELD_REQUIRED",
     );
@@ -441,7 +441,7 @@ async fn invalid_job_does_not_affect_workers_other_jobs() {
     let states = [worker.ack().await.state(), worker.ack().await.state()];
     assert_eq!(states, [JobState::Dead, JobState::Succeeded]);
     assert_eq!(cluster.wait(&good).await.result.len(), 64 << 10);
-    for (id, class, said) in [
+    for (id, class, expected_text) in [
         (large, "MessageTooLarge", "at most 65536"),
         (bad, "ReportInvalid", "succeeded.result is 65537 bytes long"),
     ] {
@@ -451,7 +451,7 @@ async fn invalid_job_does_not_affect_workers_other_jobs() {
             (job.state(), job.crashes, error.class.as_str()),
             (JobState::Dead, 0, class)
         );
-        assert!(error.message.contains(said), "{error:?}");
+        assert!(error.message.contains(expected_text), "{error:?}");
     }
     cluster.stop().await;
 }
@@ -465,13 +465,13 @@ async fn tenants_and_queues_are_administered() {
         ..Default::default()
     };
     let create = v1::CreateTenantRequest { tenant: Some(tenant) };
-    let made = cluster
+    let created = cluster
         .tenants()
         .create_tenant(create.clone())
         .await
         .expect("made")
         .into_inner();
-    assert_eq!(made.tenant.expect("a tenant").weight, 300);
+    assert_eq!(created.tenant.expect("a tenant").weight, 300);
     let status = cluster.tenants().create_tenant(create).await.expect_err("it exists");
     check(&status, Code::AlreadyExists, "TENANT_EXISTS");
     let update = v1::UpdateTenantRequest {
@@ -533,7 +533,7 @@ async fn tenants_and_queues_are_administered() {
     let leased = worker.job().await;
     worker.report(&leased, succeeded("")).await;
     let mut last = now;
-    while let Some(change) = tokio::time::timeout(LONG, changes.message())
+    while let Some(change) = tokio::time::timeout(TIMEOUT, changes.message())
         .await
         .expect("in time")
         .expect("open")
@@ -558,15 +558,15 @@ async fn serves_health_reflection_and_status_and_stops_promptly() {
         service: "muster.v1.JobService".to_owned(),
     };
     let mut states = health.watch(request).await.expect("watched").into_inner();
-    let mut told = async |wanted| {
+    let mut wait_for_status = async |wanted| {
         loop {
-            let state = tokio::time::timeout(LONG, states.message()).await.expect("in time");
+            let state = tokio::time::timeout(TIMEOUT, states.message()).await.expect("in time");
             if state.expect("open").expect("open").status() == wanted {
                 break;
             }
         }
     };
-    told(ServingStatus::Serving).await;
+    wait_for_status(ServingStatus::Serving).await;
 
     let mut reflection =
         tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient::new(cluster.channels[0].clone());
@@ -574,19 +574,19 @@ async fn serves_health_reflection_and_status_and_stops_promptly() {
         host: String::new(),
         message_request: Some(MessageRequest::ListServices(String::new())),
     };
-    let mut answers = reflection
+    let mut responses = reflection
         .server_reflection_info(tokio_stream::iter([list]))
         .await
         .expect("open")
         .into_inner();
-    let answer = answers
+    let response = responses
         .message()
         .await
         .expect("open")
         .expect("an answer")
         .message_response;
-    let Some(MessageResponse::ListServicesResponse(list)) = answer else {
-        panic!("not a list: {answer:?}");
+    let Some(MessageResponse::ListServicesResponse(list)) = response else {
+        panic!("not a list: {response:?}");
     };
     let names: HashSet<_> = list.service.into_iter().map(|service| service.name).collect();
     for service in [
@@ -617,11 +617,13 @@ async fn serves_health_reflection_and_status_and_stops_promptly() {
     let stream = tokio_stream::wrappers::ReceiverStream::<v1::EnqueueStreamRequest>::new(receiver);
     let _answers = cluster.jobs(1).enqueue_stream(stream).await.expect("open");
     for node in [cluster.nodes.remove(2), cluster.nodes.remove(0)] {
-        tokio::time::timeout(LONG, node.stop()).await.expect("it stops in time");
+        tokio::time::timeout(TIMEOUT, node.stop())
+            .await
+            .expect("it stops in time");
     }
     // The remaining node has no majority.
-    told(ServingStatus::NotServing).await;
-    tokio::time::timeout(LONG, cluster.stop())
+    wait_for_status(ServingStatus::NotServing).await;
+    tokio::time::timeout(TIMEOUT, cluster.stop())
         .await
         .expect("it stops in time");
     drop((frames, worker));

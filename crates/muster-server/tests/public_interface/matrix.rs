@@ -17,11 +17,11 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
 use tonic_types::StatusExt;
 
-use crate::cluster::{Cluster, LONG, Worker, hello, job};
+use crate::cluster::{Cluster, TIMEOUT, Worker, hello, job};
 use crate::identities::{as_tenant, create_key, grant};
 
 /// A marker that appears in all of the other tenant's data and in no request.
-const MARK: &str = "xyzzy";
+const MARKER: &str = "xyzzy";
 const ABSENT: &str = "01900000-0000-7000-8000-000000000001";
 
 /// A codec that passes messages through as raw bytes.
@@ -91,7 +91,7 @@ impl Requests {
 
     /// Builds a request with every field set, so that it names `job` and `tenant` in every field that can refer to
     /// them.
-    fn naming(&self, path: &str, job: &str, tenant: &str) -> Vec<u8> {
+    fn build(&self, path: &str, job: &str, tenant: &str) -> Vec<u8> {
         self.fill(&self.calls[path], job, tenant, 0)
     }
 
@@ -141,24 +141,27 @@ async fn call(channel: &Channel, path: &str, key: &str, tenant: &str, message: V
     let mut client = Grpc::new(channel.clone()).max_decoding_message_size(32 << 20);
     client.ready().await.expect("connected");
     let mut request = as_tenant(tenant, key, message);
-    request.set_timeout(LONG);
+    request.set_timeout(TIMEOUT);
     let path = path.parse().expect("a path");
-    let answers = tokio::time::timeout(LONG, async {
-        let mut answers = client.server_streaming(request, path, Raw).await?.into_inner();
-        answers.message().await
+    let responses = tokio::time::timeout(TIMEOUT, async {
+        let mut responses = client.server_streaming(request, path, Raw).await?.into_inner();
+        responses.message().await
     });
-    answers.await.expect("an answer in time").map(Option::unwrap_or_default)
+    responses
+        .await
+        .expect("an answer in time")
+        .map(Option::unwrap_or_default)
 }
 
-fn reason(answer: &Result<Vec<u8>, Status>) -> String {
-    let Err(status) = answer else { return String::new() };
+fn reason(response: &Result<Vec<u8>, Status>) -> String {
+    let Err(status) = response else { return String::new() };
     let info = status.get_details_error_info();
     info.unwrap_or_else(|| panic!("no reason: {status:?}")).reason
 }
 
-fn shows(answer: &Result<Vec<u8>, Status>) -> bool {
-    let contains = |bytes: &[u8]| bytes.windows(MARK.len()).any(|part| part == MARK.as_bytes());
-    match answer {
+fn leaks_marker(response: &Result<Vec<u8>, Status>) -> bool {
+    let contains = |bytes: &[u8]| bytes.windows(MARKER.len()).any(|part| part == MARKER.as_bytes());
+    match response {
         Ok(bytes) => contains(bytes),
         Err(status) => contains(status.message().as_bytes()) || contains(status.details()),
     }
@@ -166,7 +169,7 @@ fn shows(answer: &Result<Vec<u8>, Status>) -> bool {
 
 /// Creates one object of every type in the other tenant. Returns the id of its running job, and the worker that runs
 /// it.
-async fn furnish(cluster: &Cluster, admin: &str) -> (String, Worker) {
+async fn populate(cluster: &Cluster, admin: &str) -> (String, Worker) {
     for name in ["shop", "docs"] {
         let tenant = v1::Tenant {
             name: name.to_owned(),
@@ -180,21 +183,21 @@ async fn furnish(cluster: &Cluster, admin: &str) -> (String, Worker) {
             .unwrap();
     }
     let worker = v1::WorkerHello {
-        name: MARK.to_owned(),
+        name: MARKER.to_owned(),
         tenants: vec!["docs".to_owned()],
         // The worker stays silent while the test runs, so its session needs a long TTL.
         session_ttl: Some(prost_types::Duration { seconds: 600, nanos: 0 }),
-        ..hello(MARK)
+        ..hello(MARKER)
     };
     let mut worker = Worker::open(cluster.channels[0].clone(), worker).await.unwrap();
     let spec = v1::JobSpec {
-        queue: MARK.to_owned(),
+        queue: MARKER.to_owned(),
         tenant: "docs".to_owned(),
         limit_keys: vec![v1::LimitKey {
-            key: MARK.to_owned(),
+            key: MARKER.to_owned(),
             ..Default::default()
         }],
-        ..job(MARK, MARK)
+        ..job(MARKER, MARKER)
     };
     let id = cluster.enqueue(spec.clone()).await.unwrap().id;
     cluster.enqueue(spec).await.unwrap();
@@ -205,8 +208,8 @@ async fn furnish(cluster: &Cluster, admin: &str) -> (String, Worker) {
     worker.send(frame).await;
     worker.job().await;
     let pause = v1::PauseQueueRequest {
-        queue: format!("{MARK}-2"),
-        note: MARK.to_owned(),
+        queue: format!("{MARKER}-2"),
+        note: MARKER.to_owned(),
     };
     cluster
         .queues()
@@ -215,9 +218,9 @@ async fn furnish(cluster: &Cluster, admin: &str) -> (String, Worker) {
         .unwrap();
     let limit = v1::Limit {
         level: v1::LimitLevel::Key.into(),
-        names: MARK.to_owned(),
+        names: MARKER.to_owned(),
         concurrency: 9,
-        note: MARK.to_owned(),
+        note: MARKER.to_owned(),
         ..Default::default()
     };
     let request = v1::SetLimitRequest { limit: Some(limit) };
@@ -226,17 +229,17 @@ async fn furnish(cluster: &Cluster, admin: &str) -> (String, Worker) {
         .set_limit(as_tenant("docs", admin, request))
         .await
         .unwrap();
-    create_key(cluster, admin, MARK, vec![grant("docs", v1::Role::Viewer)])
+    create_key(cluster, admin, MARKER, vec![grant("docs", v1::Role::Viewer)])
         .await
         .unwrap();
-    furnish_sources(cluster, admin, &id).await;
+    populate_sources(cluster, admin, &id).await;
     (id, worker)
 }
 
 /// Creates the other tenant's schedule, event rule, batch and workflow, with the name and id that the generated
 /// requests use.
-async fn furnish_sources(cluster: &Cluster, admin: &str, id: &str) {
-    let made = || Some(job(MARK, MARK));
+async fn populate_sources(cluster: &Cluster, admin: &str, id: &str) {
+    let made = || Some(job(MARKER, MARKER));
     let schedule = v1::Schedule {
         name: "x".to_owned(),
         cron: "@yearly".to_owned(),
@@ -246,19 +249,19 @@ async fn furnish_sources(cluster: &Cluster, admin: &str, id: &str) {
     let rule = v1::EventRule {
         name: "x".to_owned(),
         event: "x".to_owned(),
-        job: Some(job(MARK, "")),
+        job: Some(job(MARKER, "")),
         ..Default::default()
     };
     let batch = v1::OpenBatchRequest {
         id: id.to_owned(),
-        name: MARK.to_owned(),
+        name: MARKER.to_owned(),
         ..Default::default()
     };
     let workflow = v1::RunWorkflowRequest {
         id: id.to_owned(),
-        name: MARK.to_owned(),
+        name: MARKER.to_owned(),
         jobs: vec![v1::WorkflowJob {
-            name: MARK.to_owned(),
+            name: MARKER.to_owned(),
             job: made(),
             ..v1::WorkflowJob::default()
         }],
@@ -325,7 +328,7 @@ fn expected(right: v1::Right, has: bool, tenant: &str) -> Option<&'static str> {
     }
 }
 
-const REFUSED: [&str; 5] = [
+const ACCESS_ERRORS: [&str; 5] = [
     "NOT_PERMITTED",
     "TENANT_NOT_FOUND",
     "KEY_REQUIRED",
@@ -334,7 +337,7 @@ const REFUSED: [&str; 5] = [
 ];
 
 /// Tests one RPC with a role in `shop`: in `shop`, in another tenant, and with references to another tenant's objects.
-async fn try_in_one(
+async fn check_single_tenant_role(
     channel: &Channel,
     requests: &Requests,
     (path, right, has): (&str, v1::Right, bool),
@@ -342,22 +345,22 @@ async fn try_in_one(
     foreign: &str,
 ) {
     for tenant in ["shop", "docs"] {
-        let answer = call(channel, path, key, tenant, Vec::new()).await;
+        let response = call(channel, path, key, tenant, Vec::new()).await;
         match expected(right, has, tenant) {
-            Some(reason_wanted) => assert_eq!(reason(&answer), reason_wanted, "{name} for {tenant}"),
+            Some(reason_wanted) => assert_eq!(reason(&response), reason_wanted, "{name} for {tenant}"),
             None => assert!(
-                !REFUSED.contains(&reason(&answer).as_str()),
-                "{name} for {tenant}: {answer:?}"
+                !ACCESS_ERRORS.contains(&reason(&response).as_str()),
+                "{name} for {tenant}: {response:?}"
             ),
         }
-        assert!(!shows(&answer), "{name} for {tenant} shows what is of docs");
+        assert!(!leaks_marker(&response), "{name} for {tenant} shows what is of docs");
     }
     // The other tenant's objects must be indistinguishable from nonexistent ones.
-    let theirs = call(channel, path, key, "shop", requests.naming(path, foreign, "docs")).await;
-    let absent = call(channel, path, key, "shop", requests.naming(path, ABSENT, "none")).await;
-    assert!(!shows(&theirs), "{name} shows what is of docs");
-    let told = |answer: Result<Vec<u8>, Status>, job: &str, tenant: &str| {
-        let status = answer.err()?;
+    let theirs = call(channel, path, key, "shop", requests.build(path, foreign, "docs")).await;
+    let absent = call(channel, path, key, "shop", requests.build(path, ABSENT, "none")).await;
+    assert!(!leaks_marker(&theirs), "{name} shows what is of docs");
+    let normalised_error = |response: Result<Vec<u8>, Status>, job: &str, tenant: &str| {
+        let status = response.err()?;
         Some((
             status.code(),
             status
@@ -367,14 +370,14 @@ async fn try_in_one(
         ))
     };
     assert_eq!(
-        told(theirs, foreign, "docs"),
-        told(absent, ABSENT, "none"),
+        normalised_error(theirs, foreign, "docs"),
+        normalised_error(absent, ABSENT, "none"),
         "{name} tells docs from none"
     );
 }
 
 /// Tests every RPC with one role.
-async fn try_all(channel: Channel, role: Role, key: Option<String>, key_for_all: String, foreign: String) {
+async fn check_role(channel: Channel, role: Role, key: Option<String>, key_for_all: String, foreign: String) {
     let requests = Requests::read();
     for (path, right) in muster_proto::rights() {
         let name = format!("{path} as {}", role.as_str());
@@ -383,12 +386,12 @@ async fn try_all(channel: Channel, role: Role, key: Option<String>, key_for_all:
             .iter()
             .any(|own| format!("{own:?}") == format!("{right:?}"));
         if let Some(key) = &key {
-            try_in_one(&channel, &requests, (&path, right, has), (&name, key), &foreign).await;
+            check_single_tenant_role(&channel, &requests, (&path, right, has), (&name, key), &foreign).await;
         }
         // Test the same role when it is granted in all tenants.
-        let answer = call(&channel, &path, &key_for_all, "docs", Vec::new()).await;
-        let refused = REFUSED.contains(&reason(&answer).as_str());
-        assert_eq!(refused, !has, "{name} for all tenants: {answer:?}");
+        let response = call(&channel, &path, &key_for_all, "docs", Vec::new()).await;
+        let denied = ACCESS_ERRORS.contains(&reason(&response).as_str());
+        assert_eq!(denied, !has, "{name} for all tenants: {response:?}");
     }
 }
 
@@ -398,10 +401,10 @@ async fn every_role_has_declared_rights_and_sees_only_its_tenants() {
     let admin = create_key(&cluster, "", "admin", vec![grant("*", v1::Role::ClusterAdmin)])
         .await
         .unwrap();
-    let (foreign, worker) = furnish(&cluster, &admin).await;
+    let (foreign, worker) = populate(&cluster, &admin).await;
     let before = state(&cluster, &admin, &foreign).await;
-    assert!(shows(&Ok(before.concat())), "the administrator sees it");
-    let mut trying = JoinSet::new();
+    assert!(leaks_marker(&Ok(before.concat())), "the administrator sees it");
+    let mut checks = JoinSet::new();
     for (wire, role) in (1..).zip(Role::ALL) {
         let role_in = |tenant: &str| {
             vec![v1::Grant {
@@ -413,7 +416,7 @@ async fn every_role_has_declared_rights_and_sees_only_its_tenants() {
         let own = create_key(&cluster, &admin, "one", role_in("shop")).await;
         // The cluster administrator role cannot be granted for a single tenant.
         assert_eq!(own.is_err(), *role == Role::ClusterAdmin);
-        trying.spawn(try_all(
+        checks.spawn(check_role(
             cluster.channels[1].clone(),
             *role,
             own.ok(),
@@ -421,7 +424,7 @@ async fn every_role_has_declared_rights_and_sees_only_its_tenants() {
             foreign.clone(),
         ));
     }
-    while let Some(tried) = trying.join_next().await {
+    while let Some(tried) = checks.join_next().await {
         tried.expect("every cell is as declared");
     }
     assert!(

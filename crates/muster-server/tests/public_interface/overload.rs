@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, job};
 const TABLES: &str = "[raft]\nmemory_limit = \"344MiB\"\n[store]\nlog_tail = \"1MiB\"\ncache = \"1MiB\"";
 const PAYLOAD: usize = 128 << 10;
 /// The memory that a job uses in addition to its payload: 512 bytes plus its names.
-const BESIDE: u64 = 600;
+const JOB_OVERHEAD: u64 = 600;
 
 fn as_greedy<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
@@ -41,7 +41,7 @@ async fn greedy_tenant_is_rejected_but_its_neighbour_is_not() {
     let limit = memory(&cluster).await.limit_bytes;
     assert!(limit < 344 << 20 && limit > 16 << 20, "{limit}");
     // The tenant can use four fifths of the limit.
-    let fits = (limit * 4 / 5 / (PAYLOAD as u64 + BESIDE)) as usize;
+    let fits = (limit * 4 / 5 / (PAYLOAD as u64 + JOB_OVERHEAD)) as usize;
     let tenant = v1::Tenant {
         name: "greedy".to_owned(),
         ..Default::default()
@@ -50,19 +50,19 @@ async fn greedy_tenant_is_rejected_but_its_neighbour_is_not() {
     cluster.tenants().create_tenant(request).await.expect("made");
 
     let payload = "x".repeat(PAYLOAD);
-    let mut taken = Vec::new();
+    let mut accepted = Vec::new();
     let status = loop {
-        assert!(taken.len() < 2 * fits, "never refused");
+        assert!(accepted.len() < 2 * fits, "never refused");
         match enqueue_as_greedy(&cluster, job("mail", &payload)).await {
-            Ok(job) => taken.push(job.id),
+            Ok(job) => accepted.push(job.id),
             Err(status) => break status,
         }
     };
     // The node decides from its applied state, which may not include the last job yet.
     assert!(
-        (fits - 1..=fits + 2).contains(&taken.len()),
+        (fits - 1..=fits + 2).contains(&accepted.len()),
         "{} were taken of {fits}",
-        taken.len()
+        accepted.len()
     );
     check(&status, Code::ResourceExhausted, "MEMORY_FULL");
     let details = status.get_error_details();
@@ -82,14 +82,14 @@ async fn greedy_tenant_is_rejected_but_its_neighbour_is_not() {
 
     // A duplicate is not a new job, and a tenant that uses little memory can still enqueue.
     let again = v1::JobSpec {
-        id: taken[0].clone(),
+        id: accepted[0].clone(),
         ..job("mail", &payload)
     };
     assert!(enqueue_as_greedy(&cluster, again).await.expect("known").existed);
     cluster.enqueue(job("mail", &payload)).await.expect("accepted");
 
     // Commands that finish jobs are still accepted, and they free memory.
-    for id in taken.drain(..4) {
+    for id in accepted.drain(..4) {
         let cancel = as_greedy(v1::CancelJobRequest {
             id: id.clone(),
             ..Default::default()

@@ -7,7 +7,7 @@ use tonic_types::StatusExt;
 use crate::check;
 use crate::cluster::{Cluster, job};
 
-fn of(tenant: &str) -> v1::JobSpec {
+fn job_of(tenant: &str) -> v1::JobSpec {
     v1::JobSpec {
         tenant: tenant.to_owned(),
         ..job("mail", "")
@@ -31,12 +31,17 @@ async fn each_job_is_accepted_or_rejected_for_its_own_tenant() {
 
     let frame = v1::EnqueueStreamRequest {
         sequence: 1,
-        jobs: ["nobody", "", "acme", "acme", "a b", "default"].map(of).into(),
+        jobs: ["nobody", "", "acme", "acme", "a b", "default"].map(job_of).into(),
         timeout: None,
     };
-    let answers = cluster.jobs(0).enqueue_stream(tokio_stream::iter([frame])).await;
-    let answer = answers.expect("open").into_inner().message().await.expect("an answer");
-    let results = answer.expect("an answer").results.into_iter();
+    let responses = cluster.jobs(0).enqueue_stream(tokio_stream::iter([frame])).await;
+    let response = responses
+        .expect("open")
+        .into_inner()
+        .message()
+        .await
+        .expect("an answer");
+    let results = response.expect("an answer").results.into_iter();
     let results: Vec<Result<v1::Enqueued, v1::ItemError>> = results
         .map(|result| match result.result.expect("a result") {
             v1::enqueue_result::Result::Job(job) => Ok(job),
@@ -64,7 +69,7 @@ async fn each_job_is_accepted_or_rejected_for_its_own_tenant() {
     cluster.jobs(1).get_job(request).await.expect("acme's");
 
     let all_or_none = v1::EnqueueManyRequest {
-        jobs: ["", "acme"].map(of).into(),
+        jobs: ["", "acme"].map(job_of).into(),
         all_or_nothing: true,
     };
     let status = cluster.jobs(0).enqueue_many(all_or_none).await.expect_err("two owners");

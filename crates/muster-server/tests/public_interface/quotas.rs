@@ -22,19 +22,19 @@ impl Cluster {
         self.tenants().create_tenant(request).await.expect("made");
     }
 
-    async fn shown(&self) -> v1::Tenant {
+    async fn tenant(&self) -> v1::Tenant {
         let request = v1::GetTenantRequest {
             name: "acme".to_owned(),
             ..Default::default()
         };
-        let answer = self.tenants().get_tenant(request).await.expect("shown");
-        answer.into_inner().tenant.expect("a tenant")
+        let response = self.tenants().get_tenant(request).await.expect("shown");
+        response.into_inner().tenant.expect("a tenant")
     }
 
     async fn enqueue_as_acme(&self, job: v1::JobSpec) -> Result<v1::Enqueued, Status> {
         let request = as_acme(v1::EnqueueRequest { job: Some(job) });
-        let answer = self.jobs(1).enqueue(request).await?;
-        Ok(answer.into_inner().job.expect("a job"))
+        let response = self.jobs(1).enqueue(request).await?;
+        Ok(response.into_inner().job.expect("a job"))
     }
 
     /// Waits until the node that receives the enqueues has applied the changes made through other nodes, by making a
@@ -85,9 +85,9 @@ async fn quota_rejects_with_details_until_capacity_is_freed() {
     };
     assert!(cluster.enqueue_as_acme(again).await.expect("known").existed);
 
-    let shown = cluster.shown().await;
-    assert_eq!((shown.bytes, shown.available, shown.enqueue_tokens), (3, 2, None));
-    assert_eq!(shown.quota.expect("bounded").jobs_max, 2);
+    let current = cluster.tenant().await;
+    assert_eq!((current.bytes, current.available, current.enqueue_tokens), (3, 2, None));
+    assert_eq!(current.quota.expect("bounded").jobs_max, 2);
 
     // Another tenant is not affected by the quota.
     cluster.enqueue(job("mail", "4")).await.expect("accepted");
@@ -107,8 +107,12 @@ async fn quota_rejects_with_details_until_capacity_is_freed() {
     cluster.tenants().update_tenant(update).await.expect("changed");
     cluster.caught_up(&first.id).await;
     cluster.enqueue_as_acme(job("mail", "6")).await.expect("accepted");
-    let shown = cluster.shown().await.quota.expect("bounded");
-    assert_eq!((shown.jobs_max, shown.bytes_max), (0, 1_000), "what is not given stays");
+    let current = cluster.tenant().await.quota.expect("bounded");
+    assert_eq!(
+        (current.jobs_max, current.bytes_max),
+        (0, 1_000),
+        "what is not given stays"
+    );
     cluster.stop().await;
 }
 
@@ -133,8 +137,8 @@ async fn quota_rejects_items_individually_or_atomically() {
             jobs: vec![job("mail", "x"); jobs],
             all_or_nothing,
         });
-        let answer = cluster.jobs(2).enqueue_many(request).await.expect("answered");
-        answer
+        let response = cluster.jobs(2).enqueue_many(request).await.expect("answered");
+        response
             .into_inner()
             .results
             .into_iter()
@@ -144,8 +148,8 @@ async fn quota_rejects_items_individually_or_atomically() {
                 None => panic!("no result"),
             })
     };
-    let refused: Vec<_> = many(4, true).await.collect();
-    let reasons = refused
+    let rejected: Vec<_> = many(4, true).await.collect();
+    let reasons = rejected
         .iter()
         .map(|item| item.as_ref().expect_err("none").reason.as_str());
     assert_eq!(
@@ -157,20 +161,20 @@ async fn quota_rejects_items_individually_or_atomically() {
             "QUOTA_EXCEEDED"
         ]
     );
-    let last = refused[3].as_ref().expect_err("refused");
+    let last = rejected[3].as_ref().expect_err("refused");
     assert_eq!(last.retry_after, None, "four never fit into a burst of three");
     assert_eq!(last.field, "quota.enqueue_rate");
 
-    let taken: Vec<_> = many(5, false).await.collect();
-    assert_eq!(taken.iter().filter(|item| item.is_ok()).count(), 3);
-    let last = taken[4].as_ref().expect_err("refused");
+    let results: Vec<_> = many(5, false).await.collect();
+    assert_eq!(results.iter().filter(|item| item.is_ok()).count(), 3);
+    let last = results[4].as_ref().expect_err("refused");
     assert_eq!(
         (last.code, last.reason.as_str()),
         (Code::ResourceExhausted as i32, "QUOTA_EXCEEDED")
     );
     let after = last.retry_after.as_ref().expect("when").seconds;
     assert!((3_500..=3_600).contains(&after), "{after}");
-    assert_eq!(cluster.shown().await.enqueue_tokens, Some(0));
+    assert_eq!(cluster.tenant().await.enqueue_tokens, Some(0));
     cluster.stop().await;
 }
 
@@ -197,11 +201,11 @@ async fn invalid_quota_or_unknown_tenant_is_rejected() {
         details.bad_request().expect("a field").field_violations[0].field,
         "enqueue_rate.period"
     );
-    let nobody = v1::GetTenantRequest {
+    let unknown = v1::GetTenantRequest {
         name: "nobody".to_owned(),
         ..Default::default()
     };
-    let status = cluster.tenants().get_tenant(nobody).await.expect_err("nobody");
+    let status = cluster.tenants().get_tenant(unknown).await.expect_err("nobody");
     check(&status, Code::NotFound, "TENANT_NOT_FOUND");
     cluster.stop().await;
 }

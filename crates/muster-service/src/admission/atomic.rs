@@ -11,15 +11,15 @@ use crate::validate::Context;
 
 impl Api {
     /// Returns the context for validating the jobs of `owner`.
-    pub(crate) fn context_of(&self, owner: &TenantView, access: &Access) -> Context {
+    pub(crate) fn validation_context(&self, owner: &TenantView, access: &Access) -> Context {
         let mut context = Context::new(self.raft().clock(), 0);
-        context.serve(&owner.name, owner.settings.payload_bytes_max);
+        context.use_tenant(&owner.name, owner.settings.payload_bytes_max);
         context.enqueued_by = self.enqueuer(access);
         context
     }
 
     /// Checks that the jobs fit into the tenant's share of the memory for live jobs.
-    pub(crate) fn check_room(&self, owner: &TenantView, jobs: &[JobSpec]) -> Result<(), Error> {
+    pub(crate) fn check_memory_budget(&self, owner: &TenantView, jobs: &[JobSpec]) -> Result<(), Error> {
         let limit = self.raft().memory().limit;
         let admitted = self.raft().read(|core| {
             let wanted = jobs.iter().map(|spec| core.memory_needed(owner.id, spec)).sum();
@@ -43,7 +43,7 @@ impl Api {
                 Payloads::plan(spec, self.raft().status().cluster, owner.id, self.raft().clock());
             }
         }
-        self.check_room(owner, jobs)?;
+        self.check_memory_budget(owner, jobs)?;
         self.store_all(jobs, deadline).await
     }
 }

@@ -36,7 +36,7 @@ impl DuplicateQuery {
 
     /// Asks the core whether the history must be searched for the id. The core can rule this out for a recently
     /// generated id.
-    pub(crate) fn ask(&mut self, core: &Core) {
+    pub(crate) fn check_id_forgotten(&mut self, core: &Core) {
         self.id_forgotten = self.id_given && core.may_have_forgotten(self.spec.id);
     }
 
@@ -52,12 +52,12 @@ pub(crate) async fn search(
     now: Timestamp,
     wanted: Vec<DuplicateQuery>,
 ) -> Result<(Vec<DuplicateQuery>, Vec<Option<Result<Enqueued, Error>>>), Error> {
-    let lookups: usize = wanted.iter().map(DuplicateQuery::lookups).sum();
-    if lookups == 0 {
+    let lookup_count: usize = wanted.iter().map(DuplicateQuery::lookups).sum();
+    if lookup_count == 0 {
         let found = wanted.iter().map(|_| None).collect();
         return Ok((wanted, found));
     }
-    if lookups <= INLINE_MAX {
+    if lookup_count <= INLINE_MAX {
         let found = search_all(store, now, &wanted)?;
         return Ok((wanted, found));
     }

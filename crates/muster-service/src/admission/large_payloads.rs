@@ -11,20 +11,20 @@ use crate::admission::pending::{Outcome, Pending};
 use crate::api::Api;
 use crate::bounds::JOBS_BYTES_MAX;
 use crate::errors::Error;
-use crate::validate::large_payload::Large;
+use crate::validate::large_payload::LargePayloadPolicy;
 
 /// The maximum number of concurrent uploads per call.
-const AT_ONCE: usize = 16;
+const CONCURRENT_UPLOADS: usize = 16;
 
 impl Api {
     /// Returns how this node currently handles large payloads.
-    pub(crate) fn large_payloads(&self) -> Large {
+    pub(crate) fn large_payloads(&self) -> LargePayloadPolicy {
         if self.payloads().is_none() {
-            Large::NoPlace
+            LargePayloadPolicy::NoObjectStore
         } else if !self.has(Feature::LargePayloads) {
-            Large::Later
+            LargePayloadPolicy::NeedsUpgrade
         } else {
-            Large::Stored(JOBS_BYTES_MAX)
+            LargePayloadPolicy::Stored(JOBS_BYTES_MAX)
         }
     }
 
@@ -36,7 +36,11 @@ impl Api {
         deadline: Instant,
         outcomes: &mut [Option<Outcome>],
     ) -> Pending {
-        let planned: Vec<_> = pending.wanted.iter_mut().map(|wanted| away(&mut wanted.spec)).collect();
+        let planned: Vec<_> = pending
+            .wanted
+            .iter_mut()
+            .map(|wanted| take_pending_upload(&mut wanted.spec))
+            .collect();
         if planned.iter().all(Option::is_none) {
             return pending;
         }
@@ -46,17 +50,17 @@ impl Api {
         };
         let refused = futures::stream::iter(planned)
             .map(put)
-            .buffered(AT_ONCE)
+            .buffered(CONCURRENT_UPLOADS)
             .collect()
             .await;
-        pending.refuse(refused, outcomes)
+        pending.reject(refused, outcomes)
     }
 
     /// Uploads the large payloads of jobs that are accepted atomically. Fails if any upload fails.
     pub(crate) async fn store_all(&self, jobs: &mut [JobSpec], deadline: Instant) -> Result<(), Error> {
-        let planned: Vec<_> = jobs.iter_mut().filter_map(away).collect();
+        let planned: Vec<_> = jobs.iter_mut().filter_map(take_pending_upload).collect();
         let puts = futures::stream::iter(planned).map(|planned| store(self.payloads().cloned(), planned, deadline));
-        puts.buffered(AT_ONCE).try_collect().await
+        puts.buffered(CONCURRENT_UPLOADS).try_collect().await
     }
 
     /// Gives a redriven job its own copy of the original's large payload. Returns `false` if that payload no longer
@@ -65,7 +69,7 @@ impl Api {
         let Some(from) = spec.blob().cloned() else {
             return Ok(true);
         };
-        let payloads = self.payloads().ok_or_else(no_place)?;
+        let payloads = self.payloads().ok_or_else(store_not_configured)?;
         let to = Blob {
             cluster: self.raft().status().cluster,
             job: spec.id,
@@ -98,13 +102,13 @@ impl Api {
 }
 
 /// Removes and returns the payload of a job that references the object store but still holds its data.
-fn away(spec: &mut JobSpec) -> Option<(Blob, Bytes)> {
-    let blob = spec.blob().filter(|_| spec.bytes_away() == 0).cloned()?;
+fn take_pending_upload(spec: &mut JobSpec) -> Option<(Blob, Bytes)> {
+    let blob = spec.blob().filter(|_| spec.bytes_to_fetch() == 0).cloned()?;
     Some((blob, std::mem::take(&mut spec.payload.data)))
 }
 
 async fn store(payloads: Option<Payloads>, (blob, data): (Blob, Bytes), deadline: Instant) -> Result<(), Error> {
-    let payloads = payloads.ok_or_else(no_place)?;
+    let payloads = payloads.ok_or_else(store_not_configured)?;
     match timeout_at(deadline, payloads.put(&blob, data)).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => Err(Error::NotDone(format!("could not store the payload: {error}"))),
@@ -112,6 +116,6 @@ async fn store(payloads: Option<Payloads>, (blob, data): (Blob, Bytes), deadline
     }
 }
 
-fn no_place() -> Error {
+fn store_not_configured() -> Error {
     Error::NotDone("no url is configured in [payloads] on this node".to_owned())
 }

@@ -13,7 +13,7 @@ use crate::errors::{Error, Violation};
 
 /// The maximum wait for a new cluster to reach its feature level, and the polling interval during that wait.
 const LEVEL_WAIT: Duration = Duration::from_secs(3);
-const LEVEL_LOOK: Duration = Duration::from_millis(50);
+const LEVEL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Api {
     /// Rejects the use of `field` unless the feature is active, because an older node could not read the command.
@@ -63,7 +63,7 @@ impl Api {
     pub(crate) async fn await_second_release(&self, deadline: Instant) {
         let end = deadline.min(Instant::now() + LEVEL_WAIT);
         while self.raft().read(Core::level) < SECOND_RELEASE && Instant::now() < end {
-            tokio::time::sleep(LEVEL_LOOK).await;
+            tokio::time::sleep(LEVEL_POLL_INTERVAL).await;
         }
     }
 

@@ -7,7 +7,7 @@ use muster_core::{Name, Right, TenantId};
 use muster_proto::v1;
 use tokio::time::Instant;
 
-use crate::admission::quota::refused_for_load;
+use crate::admission::quota::count_overload_rejections;
 use crate::api::Api;
 use crate::caller::access::Access;
 use crate::errors::Reason;
@@ -22,7 +22,7 @@ pub(crate) struct Owner {
     /// The tenant's maximum payload size.
     pub(crate) payload_bytes_max: u32,
     /// Accounts for the size of the tenant's jobs while the call is in flight.
-    _room: Permit,
+    _permit: Permit,
 }
 
 /// The owners of a call's jobs, by tenant name. An error applies to all jobs of that tenant.
@@ -41,7 +41,7 @@ impl Owners {
         }
     }
 
-    pub(crate) fn is_one(&self) -> bool {
+    pub(crate) fn is_single_tenant(&self) -> bool {
         self.by_name.len() == 1
     }
 }
@@ -56,15 +56,15 @@ impl Api {
         deadline: Instant,
     ) -> Result<Owners, Error> {
         let caller = access.tenant.clone();
-        let mut brought: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
+        let mut totals: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
         for job in jobs {
-            let (count, bytes) = brought.entry(owner(job, &caller)).or_default();
+            let (count, bytes) = totals.entry(owner(job, &caller)).or_default();
             (*count, *bytes) = (*count + 1, *bytes + weight(job));
         }
-        let owners = brought.into_iter().map(|(name, (count, bytes))| async move {
+        let owners = totals.into_iter().map(|(name, (count, bytes))| async move {
             let owner = self.owner(access, name, bytes, deadline).await;
             if let Err(Error::TenantOverloads { .. } | Error::Overloaded { .. }) = &owner {
-                refused_for_load("arriving", count);
+                count_overload_rejections("arriving", count);
             }
             (name.to_owned(), owner)
         });
@@ -85,7 +85,7 @@ impl Api {
         if name != access.tenant {
             access.check(Right::Enqueue, &name)?;
         }
-        let room = self.job_bytes().enter_with_jobs(&name, bytes)?;
+        let permit = self.job_bytes().enter_with_jobs(&name, bytes)?;
         let view = self.tenant(&name, deadline).await?;
         // A stream can outlive its tenant, and a new tenant may have taken the name.
         if !access.has_role(view.id) {
@@ -95,7 +95,7 @@ impl Api {
             id: view.id,
             name,
             payload_bytes_max: view.settings.payload_bytes_max,
-            _room: room,
+            _permit: permit,
         })
     }
 }

@@ -21,7 +21,7 @@ pub(crate) struct Pending {
 impl Pending {
     /// Records each error as the outcome of its job and returns the remaining jobs. In an atomic enqueue, one error
     /// rejects all jobs.
-    pub(crate) fn refuse(self, errors: Vec<Option<Error>>, outcomes: &mut [Option<Outcome>]) -> Self {
+    pub(crate) fn reject(self, errors: Vec<Option<Error>>, outcomes: &mut [Option<Outcome>]) -> Self {
         let first = errors.iter().position(Option::is_some);
         let first = first.filter(|_| self.all_or_nothing).map(|at| self.positions[at]);
         let other = first.map(|position| {

@@ -12,24 +12,24 @@ use crate::errors::Error;
 
 impl Api {
     /// Rejects the new jobs that exceed a quota or the memory budget, and returns the others.
-    pub(crate) fn refuse_without_room(&self, pending: Pending, outcomes: &mut [Option<Outcome>]) -> Pending {
+    pub(crate) fn reject_over_capacity(&self, pending: Pending, outcomes: &mut [Option<Outcome>]) -> Pending {
         // Use the clock, because the replicated time does not advance while this check rejects every job.
         let now = self.raft().clock();
         let memory = self.raft().memory();
-        match self.raft().read(|core| without_room(core, &pending, now, memory)) {
-            Some(errors) => pending.refuse(errors, outcomes),
+        match self.raft().read(|core| capacity_errors(core, &pending, now, memory)) {
+            Some(errors) => pending.reject(errors, outcomes),
             None => pending,
         }
     }
 }
 
 /// Returns the quota or memory error for each job, or `None` if all jobs fit.
-fn without_room(core: &Core, pending: &Pending, now: Timestamp, memory: MemoryUse) -> Option<Vec<Option<Error>>> {
+fn capacity_errors(core: &Core, pending: &Pending, now: Timestamp, memory: MemoryUse) -> Option<Vec<Option<Error>>> {
     let parts = pending.wanted.chunk_by(|a, b| a.tenant == b.tenant);
     let mut errors = Vec::new();
     let mut before = 0;
     for part in parts {
-        if let Some(found) = against(core, part, pending.all_or_nothing, now, memory) {
+        if let Some(found) = tenant_capacity_errors(core, part, pending.all_or_nothing, now, memory) {
             errors.resize(before, None);
             errors.extend(found);
         }
@@ -43,7 +43,7 @@ fn without_room(core: &Core, pending: &Pending, now: Timestamp, memory: MemoryUs
 }
 
 /// Like `capacity_errors`, but for the jobs of one tenant.
-fn against(
+fn tenant_capacity_errors(
     core: &Core,
     jobs: &[DuplicateQuery],
     all_or_nothing: bool,
@@ -79,36 +79,36 @@ fn against(
         // Check memory first, so that a job rejected for lack of memory does not consume quota.
         let with_this = admitted_memory + needed(wanted);
         let fits = budget.map_or(Ok(()), |budget| core.admit_memory(budget, tenant, with_this));
-        let judged = fits.and_then(|()| {
+        let admitted = fits.and_then(|()| {
             quota.admit(&mut used, earlier, bytes, now).map_err(|excess| {
                 let tenant = spec.tenant.clone();
                 Refusal::QuotaExceeded { tenant, excess }
             })
         });
-        if judged.is_ok() {
+        if admitted.is_ok() {
             admitted_memory = with_this;
         }
-        any |= judged.is_err();
-        errors.push(judged.err().map(Error::from));
+        any |= admitted.is_err();
+        errors.push(admitted.err().map(Error::from));
     }
     any.then_some(errors)
 }
 
 /// Counts jobs or calls that were rejected because of overload.
-pub fn refused_for_load(cause: &'static str, count: usize) {
+pub fn count_overload_rejections(cause: &'static str, count: usize) {
     metrics::counter!("muster_overload_refused_total", "cause" => cause).increment(count as u64);
 }
 
 /// Counts the jobs of a call that were rejected for lack of memory or for exceeding a quota, whether before the
 /// proposal or when it was applied.
-pub(crate) fn count_refused(outcomes: &[Option<Outcome>]) {
+pub(crate) fn count_rejected(outcomes: &[Option<Outcome>]) {
     for outcome in outcomes {
         match outcome {
             Some(Err(Error::Refused(Refusal::QuotaExceeded { excess, .. }))) => {
                 metrics::counter!("muster_quota_refused_total", "bound" => excess.bound.as_str()).increment(1);
             }
             Some(Err(Error::Refused(Refusal::MemoryFull(_)))) => {
-                refused_for_load("share", 1);
+                count_overload_rejections("share", 1);
             }
             _ => {}
         }

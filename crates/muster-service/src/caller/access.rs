@@ -8,8 +8,8 @@ use futures::{Stream, StreamExt};
 use muster_core::{AttemptReport, AuditedCall, Core, Grant, KeyId, Name, Note, RequestId, Right, Role, TenantId};
 use muster_proto::v1;
 
-use crate::caller::Answers;
-use crate::caller::audit_context::{Declared, described};
+use crate::caller::ResponseStream;
+use crate::caller::audit_context::{RpcDeclaration, describe_request};
 use crate::caller::guard::Guard;
 use crate::errors::{Error, StreamError};
 
@@ -29,7 +29,7 @@ pub struct Access {
 /// An authenticated caller.
 #[derive(Clone)]
 pub(crate) struct Principal {
-    pub(crate) proof: Proof,
+    pub(crate) credential: Credential,
     /// The display name.
     pub(crate) name: Name,
     /// The issuer and subject of a token.
@@ -42,7 +42,7 @@ pub(crate) struct Principal {
 #[derive(Clone)]
 pub(crate) struct Origin {
     /// The RPC, or `None` if it is not part of Muster's API.
-    pub(crate) call: Option<Arc<Declared>>,
+    pub(crate) call: Option<Arc<RpcDeclaration>>,
     /// The caller's address, or `None` for a local connection without an IP address.
     pub(crate) from: Option<IpAddr>,
     /// Whether the call arrived through the Unix socket in the data directory.
@@ -54,8 +54,8 @@ impl Origin {
     pub(crate) fn audited(&self, tenant: &Name, holder: Option<&Principal>) -> AuditedCall {
         let unknown = if self.local { "admin.sock" } else { "local" };
         let right = self.call.as_ref().and_then(|call| call.right);
-        let key = match holder.map(|holder| holder.proof) {
-            Some(Proof::Key(key)) => key,
+        let key = match holder.map(|holder| holder.credential) {
+            Some(Credential::Key(key)) => key,
             _ => 0,
         };
         AuditedCall {
@@ -78,7 +78,7 @@ impl Origin {
 
 /// The credential that a caller presented, which determines how long its access lasts.
 #[derive(Clone, Copy)]
-pub(crate) enum Proof {
+pub(crate) enum Credential {
     /// An API key, valid until it is revoked or expires.
     Key(KeyId),
     /// A token, valid until the given time.
@@ -99,7 +99,7 @@ impl Access {
     }
 
     /// Creates the access of an authenticated caller.
-    pub(crate) fn of_holder(core: &Core, tenant: Name, holder: Principal, origin: Origin) -> Self {
+    pub(crate) fn authenticated(core: &Core, tenant: Name, holder: Principal, origin: Origin) -> Self {
         Self {
             owner: core.tenant_id(&tenant),
             tenant,
@@ -135,7 +135,7 @@ impl Access {
         let mut call = self.audited();
         call.request = id.to_string().into();
         if let Some(kind) = &declared.request {
-            let (object, detail) = described(kind, &encode_request());
+            let (object, detail) = describe_request(kind, &encode_request());
             // Managing a tenant is a cluster-level call, so file the record under the tenant that the request names.
             if declared.right == Some(Right::ManageTenants) && !object.is_empty() {
                 call.tenant = object.as_str().into();
@@ -154,7 +154,7 @@ impl Access {
     }
 
     /// Returns whether the caller is authenticated.
-    pub fn is_known(&self) -> bool {
+    pub fn is_authenticated(&self) -> bool {
         self.holder.is_some()
     }
 
@@ -269,7 +269,7 @@ impl Access {
     }
 
     /// Returns whether the caller may issue these grants. A caller cannot grant a right that it does not have.
-    pub(crate) fn may_give(&self, grants: &[Grant]) -> bool {
+    pub(crate) fn may_grant(&self, grants: &[Grant]) -> bool {
         let Some(holder) = &self.holder else { return true };
         grants.iter().all(|grant| {
             let own = role_in(&holder.grants, grant.tenant);
@@ -287,33 +287,33 @@ impl Access {
 
     /// Waits until the caller's credential is revoked or expires, and returns the corresponding error. Never completes
     /// if the caller has neither a key nor a token.
-    pub(crate) async fn ended(self) -> Error {
-        match self.holder.map(|holder| (holder.proof, holder.guard)) {
-            Some((Proof::Key(key), guard)) => guard.until_gone(key).await,
-            Some((Proof::Token(until), _)) => {
+    pub(crate) async fn credential_invalidated(self) -> Error {
+        match self.holder.map(|holder| (holder.credential, holder.guard)) {
+            Some((Credential::Key(key), guard)) => guard.key_invalidated(key).await,
+            Some((Credential::Token(until), _)) => {
                 let left = until.duration_since(SystemTime::now()).unwrap_or_default();
                 tokio::time::sleep(left).await;
                 Error::TokenExpired
             }
-            Some((Proof::Certificate, _)) | None => std::future::pending().await,
+            Some((Credential::Certificate, _)) | None => std::future::pending().await,
         }
     }
 
     /// Forwards a response stream while the caller's credential is valid, and then ends it with an error.
-    pub(crate) fn hold<T: Send + 'static>(
+    pub(crate) fn while_authorized<T: Send + 'static>(
         &self,
-        answers: impl Stream<Item = Result<T, StreamError>> + Send + 'static,
-    ) -> Answers<T> {
+        responses: impl Stream<Item = Result<T, StreamError>> + Send + 'static,
+    ) -> ResponseStream<T> {
         if self.holder.is_none() {
-            return answers.boxed();
+            return responses.boxed();
         }
-        let open = (answers.boxed(), Box::pin(self.clone().ended()));
+        let open = (responses.boxed(), Box::pin(self.clone().credential_invalidated()));
         futures::stream::unfold(Some(open), |open| async move {
-            let (mut answers, mut ended) = open?;
+            let (mut responses, mut ended) = open?;
             tokio::select! {
                 biased;
                 error = &mut ended => Some((Err(error.into()), None)),
-                answer = answers.next() => Some((answer?, Some((answers, ended)))),
+                response = responses.next() => Some((response?, Some((responses, ended)))),
             }
         })
         .boxed()
@@ -367,7 +367,7 @@ mod tests {
 
     fn admitted_for(method: Option<&str>) -> Access {
         let call = method.map(|name| {
-            Arc::new(Declared {
+            Arc::new(RpcDeclaration {
                 name: name.into(),
                 right: Some(Right::Read),
                 request: None,

@@ -34,11 +34,11 @@ const OBJECTS: [&str; 14] = [
     "session_id",
 ];
 /// The prefix of API keys, and the length of the non-secret id that follows it.
-const KEY: &str = "mst_";
-const KEY_ID: usize = 12;
+const KEY_PREFIX: &str = "mst_";
+const KEY_ID_LENGTH: usize = 12;
 
 /// The declaration of an RPC in the public API.
-pub(crate) struct Declared {
+pub(crate) struct RpcDeclaration {
     /// The method name, such as `PauseQueue`.
     pub(crate) name: Name,
     /// The required right, or `None` if no role may call the method.
@@ -49,7 +49,7 @@ pub(crate) struct Declared {
 
 tokio::task_local! {
     /// The audit context of the current call. Every command that the call's task proposes is attributed to its caller.
-    static UNDER_WAY: AuditContext;
+    static CURRENT_CALL: AuditContext;
 }
 
 /// The audit details of a call. Empty if the call is not audited. Cheap to clone.
@@ -77,33 +77,33 @@ impl AuditContext {
     }
 
     /// Runs `work` with this context as the current one.
-    pub(crate) fn under<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
-        UNDER_WAY.scope(self, work)
+    pub(crate) fn scope<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
+        CURRENT_CALL.scope(self, work)
     }
 
     /// Files the current call under the tenant that owns its object, which may differ from the tenant of the call.
     ///
     /// A `tenant` of `None` means several tenants, so that only callers who can read the records of all tenants see the
     /// record. Pass `object` if the request does not name it.
-    pub(crate) fn concerns(tenant: Option<Name>, object: Option<String>) {
-        let Ok(Some(asked)) = UNDER_WAY.try_with(|asked| asked.0.clone()) else {
+    pub(crate) fn set_target(tenant: Option<Name>, object: Option<String>) {
+        let Ok(Some(context)) = CURRENT_CALL.try_with(|context| context.0.clone()) else {
             return;
         };
-        let mut call = asked.call.lock();
+        let mut call = context.call.lock();
         call.tenant = tenant.unwrap_or_else(|| "*".into());
         if let Some(object) = object {
-            call.object = cut(format!("{object} {}", call.object).trim_end().to_owned()).into();
+            call.object = truncate_text(format!("{object} {}", call.object).trim_end().to_owned()).into();
         }
     }
 
     /// Attaches the audit record to a command if the current call is audited.
     pub(crate) fn wrap(command: Command, raft: &Raft) -> Command {
-        let asked = UNDER_WAY.try_with(|asked| asked.0.clone()).ok().flatten();
-        match asked {
-            Some(asked) if raft.read(|core| core.has(Feature::AuditLog)) => {
-                asked.proposed.store(true, Ordering::Relaxed);
+        let context = CURRENT_CALL.try_with(|context| context.0.clone()).ok().flatten();
+        match context {
+            Some(context) if raft.read(|core| core.has(Feature::AuditLog)) => {
+                context.proposed.store(true, Ordering::Relaxed);
                 Command::Audited {
-                    call: Box::new(asked.call.lock().clone()),
+                    call: Box::new(context.call.lock().clone()),
                     command: Box::new(command),
                 }
             }
@@ -113,13 +113,13 @@ impl AuditContext {
 
     /// Returns the audit record and the caller's access, unless the record was proposed with a command.
     pub(crate) fn unproposed(&self) -> Option<(AuditedCall, &Access)> {
-        let asked = self.0.as_ref()?;
-        (!asked.proposed.load(Ordering::Relaxed)).then(|| (asked.call.lock().clone(), &asked.access))
+        let context = self.0.as_ref()?;
+        (!context.proposed.load(Ordering::Relaxed)).then(|| (context.call.lock().clone(), &context.access))
     }
 }
 
 /// Returns the objects that a request names and the request as JSON, both without payloads and secrets.
-pub fn described(kind: &MessageDescriptor, encoded: &[u8]) -> (String, String) {
+pub fn describe_request(kind: &MessageDescriptor, encoded: &[u8]) -> (String, String) {
     let Ok(mut message) = DynamicMessage::decode(kind.clone(), encoded) else {
         return Default::default();
     };
@@ -127,7 +127,10 @@ pub fn described(kind: &MessageDescriptor, encoded: &[u8]) -> (String, String) {
     let mut objects = Vec::new();
     name_objects(&message, true, &mut objects);
     let text = serde_json::to_string(&message).unwrap_or_default();
-    (cut(without_secrets(&objects.join(" "))), cut(without_secrets(&text)))
+    (
+        truncate_text(without_secrets(&objects.join(" "))),
+        truncate_text(without_secrets(&text)),
+    )
 }
 
 /// Removes payloads and other binary data from a message, and truncates long lists.
@@ -168,20 +171,20 @@ fn name_objects(message: &DynamicMessage, outermost: bool, found: &mut Vec<Strin
 /// Removes the secret from every API key in the text, because a caller may pass a whole key where only its id is
 /// expected.
 fn without_secrets(text: &str) -> String {
-    let mut parts = text.split(KEY);
+    let mut parts = text.split(KEY_PREFIX);
     let mut clean = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let is_key = |char: char| char.is_ascii_alphanumeric() || char == '_';
         let end = part.find(|char| !is_key(char)).unwrap_or(part.len());
         let (key, rest) = part.split_at(end);
-        clean += KEY;
-        clean += key.get(..KEY_ID).unwrap_or(key);
+        clean += KEY_PREFIX;
+        clean += key.get(..KEY_ID_LENGTH).unwrap_or(key);
         clean += rest;
     }
     clean
 }
 
-pub(crate) fn cut(mut text: String) -> String {
+pub(crate) fn truncate_text(mut text: String) -> String {
     if text.len() > TEXT_MAX {
         text.truncate(text.floor_char_boundary(TEXT_MAX - '…'.len_utf8()));
         text.push('…');
@@ -208,7 +211,7 @@ mod tests {
             queue: "mail".into(),
             note: "provider is down".into(),
         };
-        let (object, detail) = described(&kind("PauseQueueRequest"), &pause.encode_to_vec());
+        let (object, detail) = describe_request(&kind("PauseQueueRequest"), &pause.encode_to_vec());
         assert_eq!(object, "mail");
         assert_eq!(detail, r#"{"queue":"mail","note":"provider is down"}"#);
 
@@ -220,14 +223,14 @@ mod tests {
             }),
         };
         assert_eq!(
-            described(&kind("SetLimitRequest"), &limit.encode_to_vec()).0,
+            describe_request(&kind("SetLimitRequest"), &limit.encode_to_vec()).0,
             "stripe:*"
         );
 
         let revoke = v1::RevokeKeyRequest {
             id: "mst_0K3vXq81mZa_0123456789abcdefghijklmnopqr".into(),
         };
-        let (object, detail) = described(&kind("RevokeKeyRequest"), &revoke.encode_to_vec());
+        let (object, detail) = describe_request(&kind("RevokeKeyRequest"), &revoke.encode_to_vec());
         assert_eq!(object, "mst_0K3vXq81mZa_");
         assert_eq!(detail, r#"{"id":"mst_0K3vXq81mZa_"}"#);
 
@@ -236,7 +239,7 @@ mod tests {
             ids,
             ..v1::SetPriorityRequest::default()
         };
-        let (object, detail) = described(&kind("SetPriorityRequest"), &many.encode_to_vec());
+        let (object, detail) = describe_request(&kind("SetPriorityRequest"), &many.encode_to_vec());
         assert!(object.starts_with("job-0 job-1 ") && object.len() + detail.len() < 2 * TEXT_MAX);
     }
 
@@ -275,8 +278,8 @@ mod tests {
 
     #[test]
     fn long_text_is_truncated_at_char_boundary() {
-        let text = cut("ä".repeat(TEXT_MAX));
+        let text = truncate_text("ä".repeat(TEXT_MAX));
         assert!(text.len() <= TEXT_MAX && text.ends_with("ä…"));
-        assert_eq!(cut("short".into()), "short");
+        assert_eq!(truncate_text("short".into()), "short");
     }
 }

@@ -28,7 +28,7 @@ const WAIT_MAX: Duration = Duration::from_mins(1);
 /// The maximum interval between two records of denied calls.
 const WAIT_DENIED: Duration = Duration::from_hours(1);
 /// The maximum number of groups of similar calls. Further calls are aggregated in a catch-all group.
-const SORTS_MAX: usize = 1_000;
+const GROUPS_MAX: usize = 1_000;
 
 /// The maximum number of records per group and interval that list the objects read. Further calls are only counted, so
 /// that a reader cannot flood the log.
@@ -36,11 +36,11 @@ const RECORDS_MAX: usize = 40;
 /// The maximum number of notes in one command.
 const NOTES_MAX: usize = 200;
 /// The timeout for writing the pending notes at shutdown.
-const LAST_TIMEOUT: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Identifies a group of similar calls: the key id, the caller's name and address, the method, the tenant's name and
 /// id, the failure reason, and the account of a token's holder.
-type Sort = (
+type GroupKey = (
     KeyId,
     Name,
     Name,
@@ -52,7 +52,7 @@ type Sort = (
 );
 
 /// The aggregated calls of one group.
-struct Gathered {
+struct CallGroup {
     note: AuditNote,
     /// Earlier notes, whose lists of objects are full.
     full: Vec<AuditNote>,
@@ -63,7 +63,7 @@ struct Gathered {
 
 /// The calls that have not been written to the audit log yet. Cheap to clone.
 #[derive(Clone, Default)]
-pub(crate) struct Notes(Arc<Mutex<BTreeMap<Sort, Gathered>>>);
+pub(crate) struct Notes(Arc<Mutex<BTreeMap<GroupKey, CallGroup>>>);
 
 /// A handle to the task that writes a node's audit notes.
 pub struct Writer {
@@ -76,7 +76,7 @@ impl Writer {
     /// Waits for the write in progress, and then writes the notes added since. Call this after the node has stopped
     /// accepting calls.
     pub async fn finish(self) {
-        let _late = tokio::time::timeout(LAST_TIMEOUT, self.task).await;
+        let _late = tokio::time::timeout(SHUTDOWN_TIMEOUT, self.task).await;
         self.notes.flush(&self.raft).await;
     }
 }
@@ -86,12 +86,12 @@ impl Notes {
     ///
     /// The task writes all pending notes as soon as shutdown starts, because a cluster that stops as a whole has no
     /// leader a moment later.
-    pub(crate) fn keep(raft: Raft, stopping: CancellationToken) -> (Self, Writer) {
+    pub(crate) fn spawn_writer(raft: Raft, stopping: CancellationToken) -> (Self, Writer) {
         let notes = Self::default();
-        let (kept, leader) = (notes.clone(), raft.clone());
+        let (task_notes, task_raft) = (notes.clone(), raft.clone());
         let task = tokio::spawn(async move {
-            stopping.run_until_cancelled(kept.write(&leader)).await;
-            kept.flush(&leader).await;
+            stopping.run_until_cancelled(task_notes.write(&task_raft)).await;
+            task_notes.flush(&task_raft).await;
         });
         let writer = Writer {
             notes: notes.clone(),
@@ -113,8 +113,8 @@ impl Notes {
     }
 
     fn add_at(&self, call: AuditedCall, tenant: Option<TenantId>, failed: &str, now: Instant) {
-        let mut sorts = self.0.lock();
-        let sort = |call: &AuditedCall, tenant| {
+        let mut groups = self.0.lock();
+        let group_key = |call: &AuditedCall, tenant| {
             let (caller, action) = (call.caller.clone(), call.action.clone());
             // Groups of denied calls are retained for a long time, so ignore the address. Otherwise calls from many
             // addresses could fill the table.
@@ -134,7 +134,7 @@ impl Notes {
                 call.account.clone(),
             )
         };
-        let (call, tenant) = if sorts.len() < SORTS_MAX || sorts.contains_key(&sort(&call, tenant)) {
+        let (call, tenant) = if groups.len() < GROUPS_MAX || groups.contains_key(&group_key(&call, tenant)) {
             (call, tenant)
         } else {
             let others = AuditedCall {
@@ -150,7 +150,7 @@ impl Notes {
             };
             (others, None)
         };
-        let gathered = sorts.entry(sort(&call, tenant)).or_insert_with(|| Gathered {
+        let group = groups.entry(group_key(&call, tenant)).or_insert_with(|| CallGroup {
             note: AuditNote {
                 call: AuditedCall {
                     object: "".into(),
@@ -164,14 +164,14 @@ impl Notes {
             due: now,
             wait: WAIT,
         });
-        let note = &mut gathered.note;
+        let note = &mut group.note;
         let is_new = !call.object.is_empty() && !note.call.object.split(' ').any(|named| named == &*call.object);
         if note.count == 0 {
             note.call = call;
         } else if is_new && note.call.object.len() + call.object.len() < TEXT_MAX {
             note.call.object = format!("{} {}", note.call.object, call.object).trim_start().into();
-        } else if is_new && failed.is_empty() && gathered.full.len() + 1 < RECORDS_MAX {
-            gathered.full.push(note.clone());
+        } else if is_new && failed.is_empty() && group.full.len() + 1 < RECORDS_MAX {
+            group.full.push(note.clone());
             (note.call, note.count) = (call, 0);
         }
         note.count = note.count.saturating_add(1);
@@ -180,23 +180,23 @@ impl Notes {
     /// Removes and returns the notes that are due.
     fn take(&self, now: Instant) -> Vec<AuditNote> {
         let mut taken = Vec::new();
-        self.0.lock().retain(|_, gathered| {
-            if now < gathered.due {
+        self.0.lock().retain(|_, group| {
+            if now < group.due {
                 return true;
             }
-            if gathered.note.count == 0 {
+            if group.note.count == 0 {
                 return false;
             }
-            taken.append(&mut gathered.full);
-            taken.push(gathered.note.clone());
-            gathered.note.count = 0;
-            gathered.due = now + gathered.wait;
-            let longest = if gathered.note.failed.is_empty() {
+            taken.append(&mut group.full);
+            taken.push(group.note.clone());
+            group.note.count = 0;
+            group.due = now + group.wait;
+            let longest = if group.note.failed.is_empty() {
                 WAIT_MAX
             } else {
                 WAIT_DENIED
             };
-            gathered.wait = (2 * gathered.wait).min(longest);
+            group.wait = (2 * group.wait).min(longest);
             true
         });
         taken
@@ -212,7 +212,7 @@ impl Notes {
     /// Writes all pending notes, whether or not they are due.
     async fn flush(&self, raft: &Raft) {
         let all = record(raft, self.take(Instant::now() + WAIT_DENIED));
-        if tokio::time::timeout(LAST_TIMEOUT, all).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, all).await.is_err() {
             tracing::warn!(
                 "recent reads and denied calls may be missing from the audit log: no leader accepted them in time"
             );
@@ -221,8 +221,8 @@ impl Notes {
 
     /// Records an ordinary call that has completed. Skips a call that proposed a command, which is recorded with that
     /// command, and a call that was malformed or found nothing.
-    pub(crate) fn ended(&self, asked: AuditContext, error: Option<&Error>) {
-        let Some((call, access)) = asked.unproposed() else {
+    pub(crate) fn call_completed(&self, audit: AuditContext, error: Option<&Error>) {
+        let Some((call, access)) = audit.unproposed() else {
             return;
         };
         match error.map(Error::reason) {
@@ -235,7 +235,7 @@ impl Notes {
     }
 
     /// Records that a long-running call has started or was denied.
-    pub(crate) fn begun(&self, access: &Access, error: Option<&Error>) {
+    pub(crate) fn call_started(&self, access: &Access, error: Option<&Error>) {
         match error.map(|error| error.reason().code()) {
             None => self.add_of(access, access.audited(), ""),
             Some(Code::PermissionDenied) => self.add_of(access, access.audited(), Reason::NotPermitted.as_str()),
@@ -244,7 +244,7 @@ impl Notes {
     }
 
     /// Records that a job was returned with its data, if it has any.
-    pub(crate) fn shown(&self, access: &Access, job: &JobRow) {
+    pub(crate) fn record_job_read(&self, access: &Access, job: &JobRow) {
         let on_cancel = job.spec.extras.as_ref().and_then(|extras| extras.on_cancel.as_ref());
         if on_cancel.is_none_or(|next| next.payload.data.is_empty())
             && job.spec.payload.data.is_empty()
@@ -255,19 +255,19 @@ impl Notes {
         {
             return;
         }
-        self.payload_shown(access, &job.spec.id.to_string());
+        self.record_payload_read(access, &job.spec.id.to_string());
     }
 
     /// Returns whether the caller may see the payload of a schedule or a similar object, and records the read if so.
     pub(crate) fn may_show(&self, access: &Access, object: &str, job: &JobSpec) -> bool {
         let may = access.sees_payloads();
         if may && !job.payload.data.is_empty() {
-            self.payload_shown(access, object);
+            self.record_payload_read(access, object);
         }
         may
     }
 
-    fn payload_shown(&self, access: &Access, object: &str) {
+    fn record_payload_read(&self, access: &Access, object: &str) {
         let call = AuditedCall {
             object: object.into(),
             ..access.audited()
@@ -315,11 +315,11 @@ mod tests {
 
     #[test]
     fn first_call_is_written_immediately_and_later_calls_aggregated() {
-        let (notes, begun) = (Notes::default(), Instant::now());
-        let after = |seconds| begun + Duration::from_secs(seconds);
-        notes.add_at(call(1, "a"), None, "", begun);
-        notes.add_at(call(2, "a"), None, "", begun);
-        assert_eq!(notes.take(begun).len(), 2);
+        let (notes, start) = (Notes::default(), Instant::now());
+        let after = |seconds| start + Duration::from_secs(seconds);
+        notes.add_at(call(1, "a"), None, "", start);
+        notes.add_at(call(2, "a"), None, "", start);
+        assert_eq!(notes.take(start).len(), 2);
         for object in ["b", "c", "d"] {
             notes.add_at(call(1, object), None, "", after(1));
         }
@@ -335,28 +335,28 @@ mod tests {
 
     #[test]
     fn records_list_every_job_read_and_reader_address() {
-        let (notes, begun) = (Notes::default(), Instant::now());
+        let (notes, start) = (Notes::default(), Instant::now());
         let ids: Vec<String> = (0..500).map(|number| format!("{number:036}")).collect();
         for id in &ids {
-            notes.add_at(call(1, id), None, "", begun);
+            notes.add_at(call(1, id), None, "", start);
         }
-        let taken = notes.take(begun);
+        let taken = notes.take(start);
         let named: Vec<&str> = taken.iter().flat_map(|note| note.call.object.split(' ')).collect();
         assert_eq!(named, ids);
         let elsewhere = AuditedCall {
             from: "192.0.2.7".into(),
             ..call(1, "a")
         };
-        notes.add_at(elsewhere.clone(), None, "", begun);
-        assert_eq!(notes.take(begun)[0].call, elsewhere);
+        notes.add_at(elsewhere.clone(), None, "", start);
+        assert_eq!(notes.take(start)[0].call, elsewhere);
     }
 
     #[test]
     fn flood_of_calls_produces_few_records() {
-        let (notes, begun) = (Notes::default(), Instant::now());
+        let (notes, start) = (Notes::default(), Instant::now());
         let mut written = 0;
         for second in 0..24 * 3_600 {
-            let now = begun + Duration::from_secs(second);
+            let now = start + Duration::from_secs(second);
             for _ in 0..3 {
                 notes.add_at(call(1, "a"), None, "NOT_PERMITTED", now);
             }
@@ -365,10 +365,10 @@ mod tests {
         assert!(written < 40, "{written}");
         let notes = Notes::default();
         for key in 0..5_000 {
-            notes.add_at(call(key, "a"), None, "NOT_PERMITTED", begun);
+            notes.add_at(call(key, "a"), None, "NOT_PERMITTED", start);
         }
-        let taken = notes.take(begun);
-        assert_eq!(taken.len(), SORTS_MAX + 1);
+        let taken = notes.take(start);
+        assert_eq!(taken.len(), GROUPS_MAX + 1);
         assert_eq!(taken.iter().map(|note| note.count).sum::<u32>(), 5_000, "none is lost");
     }
 }

@@ -7,9 +7,9 @@ use tokio::time::Instant;
 
 /// The margin reserved for the response to reach the client before its deadline: a fraction of the timeout, clamped to
 /// these bounds. The upper bound is a round trip around the world.
-const ANSWER_PART: u32 = 50;
-const ANSWER_MIN: Duration = Duration::from_millis(20);
-const ANSWER_MAX: Duration = Duration::from_millis(500);
+const MARGIN_DIVISOR: u32 = 50;
+const MARGIN_MIN: Duration = Duration::from_millis(20);
+const MARGIN_MAX: Duration = Duration::from_millis(500);
 
 /// Returns the deadline for responding to a call.
 pub(crate) fn of_call(metadata: &HeaderMap, longest: Duration) -> Instant {
@@ -40,7 +40,7 @@ pub(crate) fn of_message(allowed: Option<prost_types::Duration>, longest: Durati
 fn shortened(allowed: Option<Duration>, longest: Duration) -> Duration {
     match allowed {
         Some(allowed) => {
-            let margin = (allowed / ANSWER_PART).clamp(ANSWER_MIN, ANSWER_MAX);
+            let margin = (allowed / MARGIN_DIVISOR).clamp(MARGIN_MIN, MARGIN_MAX);
             // The margin never exceeds a quarter of a very short timeout.
             longest.min(allowed.saturating_sub(margin.min(allowed / 4)))
         }

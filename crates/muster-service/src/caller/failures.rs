@@ -9,10 +9,10 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 /// The number of failures per address that are not delayed, and the window in which failures are counted.
-const FREE: u32 = 10;
-const FORGET: Duration = Duration::from_mins(1);
+const UNDELAYED_FAILURES: u32 = 10;
+const FAILURE_WINDOW: Duration = Duration::from_mins(1);
 /// The delay of the responses to further failures.
-const WAIT: Duration = Duration::from_secs(1);
+const RESPONSE_DELAY: Duration = Duration::from_secs(1);
 /// The maximum number of tracked addresses. While the table is full, an untracked address is delayed as if it had
 /// failed too often.
 const ADDRESSES_MAX: usize = 10_000;
@@ -46,7 +46,7 @@ impl Failures {
             return;
         }
         if let Ok(_waits) = self.waiting.try_acquire() {
-            tokio::time::sleep(WAIT).await;
+            tokio::time::sleep(RESPONSE_DELAY).await;
         }
     }
 
@@ -54,24 +54,24 @@ impl Failures {
         let mut tries = self.tries.lock();
         let from = network(from);
         if tries.len() >= ADDRESSES_MAX && !tries.contains_key(&from) {
-            tries.retain(|_, tries| now - tries.since < FORGET);
+            tries.retain(|_, tries| now - tries.since < FAILURE_WINDOW);
             if tries.len() >= ADDRESSES_MAX {
                 return true;
             }
         }
         let found = tries.entry(from).or_insert(Tries { since: now, count: 0 });
-        if now - found.since >= FORGET {
+        if now - found.since >= FAILURE_WINDOW {
             *found = Tries { since: now, count: 0 };
         }
         found.count = found.count.saturating_add(1);
-        if found.count == FREE + 1 {
+        if found.count == UNDELAYED_FAILURES + 1 {
             metrics::counter!("muster_callers_slowed_total").increment(1);
             tracing::warn!(
                 address = %from,
                 "too many failed authentication attempts from this address; delaying its responses"
             );
         }
-        found.count > FREE
+        found.count > UNDELAYED_FAILURES
     }
 }
 
@@ -94,12 +94,12 @@ mod tests {
     #[test]
     fn repeated_failures_are_delayed_until_window_expires() {
         let (failures, now) = (Failures::default(), Instant::now());
-        for _ in 0..FREE {
+        for _ in 0..UNDELAYED_FAILURES {
             assert!(!failures.is_too_many(number(1), now));
         }
         assert!(failures.is_too_many(number(1), now));
         assert!(!failures.is_too_many(number(2), now));
-        assert!(!failures.is_too_many(number(1), now + FORGET));
+        assert!(!failures.is_too_many(number(1), now + FAILURE_WINDOW));
     }
 
     #[test]
@@ -110,7 +110,7 @@ mod tests {
         }
         assert!(failures.is_too_many(number(u32::MAX), now));
         assert_eq!(failures.tries.lock().len(), ADDRESSES_MAX);
-        assert!(!failures.is_too_many(number(u32::MAX), now + FORGET));
+        assert!(!failures.is_too_many(number(u32::MAX), now + FAILURE_WINDOW));
         assert_eq!(failures.tries.lock().len(), 1);
     }
 

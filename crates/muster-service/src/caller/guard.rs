@@ -14,8 +14,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::caller::access::{Access, Origin, Principal, Proof, permit, right, role_in};
-use crate::caller::audit_context::Declared;
+use crate::caller::access::{Access, Credential, Origin, Principal, permit, right, role_in};
+use crate::caller::audit_context::RpcDeclaration;
 use crate::caller::audit_notes::Notes;
 use crate::caller::failures::Failures;
 use crate::caller::key::Key;
@@ -28,11 +28,11 @@ use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
 /// The header that carries the caller's credential.
-const KEY: &str = "authorization";
+const AUTHORIZATION_HEADER: &str = "authorization";
 /// The maximum time to catch up with the leader when a key is unknown and may be new.
-const CATCH_UP: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The minimum interval between checks for revoked keys.
-const LOOK: Duration = Duration::from_millis(200);
+const REVOCATION_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Authenticates and authorises the callers of this node.
 pub struct Guard {
@@ -40,11 +40,11 @@ pub struct Guard {
     required: bool,
     trusted_proxies: Vec<IpNet>,
     /// The declared RPCs, by path.
-    calls: HashMap<String, Arc<Declared>>,
+    calls: HashMap<String, Arc<RpcDeclaration>>,
     notes: Notes,
     failures: Failures,
     uses: Uses,
-    pub(crate) vouched: ExternalIdentities,
+    pub(crate) external: ExternalIdentities,
     /// Publishes changes of [`Core::keys_revision`].
     revision: watch::Sender<u64>,
 }
@@ -81,7 +81,7 @@ impl Guard {
         stopping: CancellationToken,
     ) -> Result<Arc<Self>, String> {
         let declared = muster_proto::rights().into_iter().map(|(path, declared)| {
-            let call = Declared {
+            let call = RpcDeclaration {
                 name: path.rsplit('/').next().unwrap_or_default().into(),
                 right: right(declared),
                 request: request_of(&path),
@@ -94,13 +94,19 @@ impl Guard {
             notes,
             failures: Failures::default(),
             uses: Uses::default(),
-            vouched: ExternalIdentities::new(&options)?,
+            external: ExternalIdentities::new(&options)?,
             trusted_proxies: options.trusted_proxies,
             revision: watch::Sender::new(0),
             raft,
         });
         let own = Arc::clone(&guard);
-        let keep = async move { tokio::join!(own.follow(), own.uses.keep(&own.raft), own.vouched.keep()) };
+        let keep = async move {
+            tokio::join!(
+                own.publish_key_revisions(),
+                own.uses.record_periodically(&own.raft),
+                own.external.refresh_periodically()
+            )
+        };
         tokio::spawn(async move { stopping.run_until_cancelled(keep).await });
         Ok(guard)
     }
@@ -125,23 +131,23 @@ impl Guard {
         let from = self.address_of(peer, headers);
         let origin = Origin { call, from, local };
         let right = right.ok_or_else(|| Error::Unsupported("no role is permitted to call this method".to_owned()))?;
-        let wanted = tenant::of_headers(headers)?;
+        let requested_tenant = tenant::of_headers(headers)?;
         let Some(text) = self.credential(headers) else {
-            let certified = peer.and_then(|peer| self.vouched.by_certificate(peer.certificate.as_deref()?));
+            let certified = peer.and_then(|peer| self.external.by_certificate(peer.certificate.as_deref()?));
             return match certified {
-                Some(standing) => self.admit_as(&standing, wanted, right, origin),
+                Some(roles) => self.admit_external(&roles, requested_tenant, right, origin),
                 None if self.required && !local => Err(Error::KeyRequired {
-                    login: self.vouched.login(),
+                    login: self.external.login(),
                 }
                 .into()),
                 None => {
-                    let tenant = wanted.unwrap_or_else(|| DEFAULT_TENANT.into());
+                    let tenant = requested_tenant.unwrap_or_else(|| DEFAULT_TENANT.into());
                     Ok(Access::open(tenant, origin))
                 }
             };
         };
-        if let Some(standing) = self.vouched.by_token(text) {
-            return self.admit_as(&standing?, wanted, right, origin);
+        if let Some(roles) = self.external.by_token(text) {
+            return self.admit_external(&roles?, requested_tenant, right, origin);
         }
         let key = Key::parse(text).ok_or(Error::KeyInvalid)?;
         let hash = key.hash();
@@ -159,47 +165,47 @@ impl Guard {
                 self.uses.note(row.id);
             }
             let holder = Principal {
-                proof: Proof::Key(row.id),
+                credential: Credential::Key(row.id),
                 name: row.name.clone(),
                 account: None,
                 grants: Arc::clone(&row.grants),
                 guard: Arc::clone(self),
             };
-            Self::let_in(core, holder, wanted, right, origin)
+            Self::authorize(core, holder, requested_tenant, right, origin)
         })
     }
 
     /// Admits a caller that was authenticated by an identity provider or a client certificate.
-    fn admit_as(
+    fn admit_external(
         self: &Arc<Self>,
-        standing: &GrantedRoles,
-        wanted: Option<Name>,
+        roles: &GrantedRoles,
+        requested_tenant: Option<Name>,
         right: Right,
         origin: Origin,
     ) -> Result<Access, Denied> {
-        let proof = standing.until.map_or(Proof::Certificate, Proof::Token);
+        let proof = roles.until.map_or(Credential::Certificate, Credential::Token);
         self.raft.read(|core| {
             let holder = Principal {
-                proof,
-                name: standing.caller.clone(),
+                credential: proof,
+                name: roles.caller.clone(),
                 // Release 0.2 cannot read audit records that have this field.
-                account: standing.account.clone().filter(|_| core.has(Feature::AuditAccounts)),
-                grants: standing.grants(core),
+                account: roles.account.clone().filter(|_| core.has(Feature::AuditAccounts)),
+                grants: roles.grants(core),
                 guard: Arc::clone(self),
             };
-            Self::let_in(core, holder, wanted, right, origin)
+            Self::authorize(core, holder, requested_tenant, right, origin)
         })
     }
 
     /// Admits an authenticated caller if it has the right that the call needs.
-    fn let_in(
+    fn authorize(
         core: &Core,
         holder: Principal,
-        wanted: Option<Name>,
+        requested_tenant: Option<Name>,
         right: Right,
         origin: Origin,
     ) -> Result<Access, Denied> {
-        let tenant = choose(core, &holder.grants, wanted, right).map_err(|error| {
+        let tenant = authorized_tenant(core, &holder.grants, requested_tenant, right).map_err(|error| {
             let record = match &error {
                 Error::NotPermitted { tenant, .. } => Some(Box::new((
                     origin.audited(tenant, Some(&holder)),
@@ -212,7 +218,7 @@ impl Guard {
                 record,
             }
         })?;
-        Ok(Access::of_holder(core, tenant, holder, origin))
+        Ok(Access::authenticated(core, tenant, holder, origin))
     }
 
     /// Counts a failed authentication, and delays the response if the address has had too many.
@@ -222,7 +228,7 @@ impl Guard {
 
     /// Returns the identity provider and Muster's registration with it, if one is configured.
     pub fn provider(&self) -> Option<(&Provider, OAuthClient)> {
-        self.vouched.provider()
+        self.external.provider()
     }
 
     /// Records a denied call in the audit log.
@@ -241,10 +247,10 @@ impl Guard {
     /// `Basic`, and a token if no provider is configured. A malformed key is not ignored, so that the caller receives
     /// an error.
     fn credential<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
-        let value = headers.get(KEY)?.to_str().unwrap_or_default().trim();
+        let value = headers.get(AUTHORIZATION_HEADER)?.to_str().unwrap_or_default().trim();
         match value.split_once(' ') {
             Some((scheme, text)) if scheme.eq_ignore_ascii_case("bearer") => {
-                Some(text.trim()).filter(|text| !self.vouched.is_foreign(text))
+                Some(text.trim()).filter(|text| !self.external.is_foreign(text))
             }
             Some((_, text)) if Key::parse(text.trim()).is_none() => None,
             _ => Some(""),
@@ -257,16 +263,16 @@ impl Guard {
     pub async fn catch_up(&self, headers: &HeaderMap) -> Result<(), Error> {
         let text = self.credential(headers).unwrap_or_default();
         if Key::parse(text).is_none() {
-            return self.vouched.look_again(text).await;
+            return self.external.refresh_if_key_unknown(text).await;
         }
-        let current = self.raft.linearize(Instant::now() + CATCH_UP).await;
+        let current = self.raft.linearize(Instant::now() + CATCH_UP_TIMEOUT).await;
         current.map_err(|_| {
             Error::NotDone("this node does not know the key, and cannot reach a leader to verify it".to_owned())
         })
     }
 
     /// Waits until the key is revoked or expires, and returns the corresponding error.
-    pub(crate) async fn until_gone(&self, key: KeyId) -> Error {
+    pub(crate) async fn key_invalidated(&self, key: KeyId) -> Error {
         let mut revision = self.revision.subscribe();
         loop {
             let expires_at = self.raft.read(|core| core.key(key).map(|row| row.expires_at));
@@ -284,13 +290,13 @@ impl Guard {
         }
     }
 
-    async fn follow(&self) {
+    async fn publish_key_revisions(&self) {
         let mut applied = self.raft.applied();
         loop {
             let now = self.raft.read(Core::keys_revision);
             self.revision
                 .send_if_modified(|known| std::mem::replace(known, now) != now);
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(REVOCATION_CHECK_INTERVAL).await;
             if applied.changed().await.is_err() {
                 return;
             }
@@ -303,7 +309,12 @@ fn has_expired(row: &KeyRow, now: u64) -> bool {
 }
 
 /// Returns the tenant of a call, after checking that the grants give the required right in it.
-fn choose(core: &Core, grants: &[Grant], wanted: Option<Name>, right: Right) -> Result<Name, Error> {
+fn authorized_tenant(
+    core: &Core,
+    grants: &[Grant],
+    requested_tenant: Option<Name>,
+    right: Right,
+) -> Result<Name, Error> {
     if right.is_of_cluster() {
         let role = role_in(grants, None);
         if role.is_none_or(|role| !role.has(right)) {
@@ -312,12 +323,12 @@ fn choose(core: &Core, grants: &[Grant], wanted: Option<Name>, right: Right) -> 
         }
     }
     if right.is_of_cluster() || right == Right::Find {
-        let own = || only_tenant(core, grants).unwrap_or_else(|_| DEFAULT_TENANT.into());
-        return Ok(wanted.unwrap_or_else(own));
+        let own = || implicit_tenant(core, grants).unwrap_or_else(|_| DEFAULT_TENANT.into());
+        return Ok(requested_tenant.unwrap_or_else(own));
     }
-    let tenant = match wanted {
+    let tenant = match requested_tenant {
         Some(name) => name,
-        None => only_tenant(core, grants)?,
+        None => implicit_tenant(core, grants)?,
     };
     let role = role_in(grants, core.tenant_id(&tenant)).ok_or_else(|| Error::TenantNotFound(tenant.clone()))?;
     permit(role, right, &tenant)?;
@@ -325,7 +336,7 @@ fn choose(core: &Core, grants: &[Grant], wanted: Option<Name>, right: Right) -> 
 }
 
 /// Returns the tenant for a call that does not specify one.
-fn only_tenant(core: &Core, grants: &[Grant]) -> Result<Name, Error> {
+fn implicit_tenant(core: &Core, grants: &[Grant]) -> Result<Name, Error> {
     let names: Vec<&Name> = grants
         .iter()
         .filter_map(|grant| core.tenant_name(grant.tenant?))

@@ -10,9 +10,9 @@ const PREFIX: &str = "mst_";
 /// The base-62 digits, in order of value.
 const DIGITS: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 /// The base-62 lengths of the id (a `u64`), the secret (131 random bits) and the checksum (a `u32`).
-const ID: usize = 11;
-const SECRET: usize = 22;
-const CHECK: usize = 6;
+const ID_LENGTH: usize = 11;
+const SECRET_LENGTH: usize = 22;
+const CHECKSUM_LENGTH: usize = 6;
 
 /// An API key, including its secret. The trailing checksum detects typos, and distinguishes a leaked key from other
 /// text.
@@ -27,22 +27,26 @@ impl Key {
     pub(crate) fn mint() -> Self {
         let mut random = rand::rng();
         let id = random.random();
-        let secret: String = random.sample_iter(Alphanumeric).take(SECRET).map(char::from).collect();
-        let mut text = format!("{PREFIX}{}_{secret}", digits(id, ID));
-        text += &digits(crc32fast::hash(text.as_bytes()).into(), CHECK);
+        let secret: String = random
+            .sample_iter(Alphanumeric)
+            .take(SECRET_LENGTH)
+            .map(char::from)
+            .collect();
+        let mut text = format!("{PREFIX}{}_{secret}", digits(id, ID_LENGTH));
+        text += &digits(crc32fast::hash(text.as_bytes()).into(), CHECKSUM_LENGTH);
         Self { id, text }
     }
 
     /// Parses a key. Returns `None` if the text is truncated, mistyped or not a key.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let rest = text.strip_prefix(PREFIX)?;
-        if rest.len() != ID + 1 + SECRET + CHECK || !text.is_ascii() {
+        if rest.len() != ID_LENGTH + 1 + SECRET_LENGTH + CHECKSUM_LENGTH || !text.is_ascii() {
             return None;
         }
-        let (body, check) = text.split_at(text.len() - CHECK);
+        let (body, check) = text.split_at(text.len() - CHECKSUM_LENGTH);
         let (id, secret) = rest.split_once('_')?;
-        let whole = id.len() == ID && secret.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        (whole && digits(crc32fast::hash(body.as_bytes()).into(), CHECK) == check).then_some(())?;
+        let whole = id.len() == ID_LENGTH && secret.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        (whole && digits(crc32fast::hash(body.as_bytes()).into(), CHECKSUM_LENGTH) == check).then_some(())?;
         Some(Self {
             id: number(id)?,
             text: text.to_owned(),
@@ -69,14 +73,14 @@ impl fmt::Debug for Key {
 
 /// Formats a key id as it appears in a key.
 pub(crate) fn id_text(id: KeyId) -> String {
-    digits(id, ID)
+    digits(id, ID_LENGTH)
 }
 
 /// Parses a key id, given either alone or as part of a key.
 pub(crate) fn id(text: &str) -> Option<KeyId> {
     let text = text.strip_prefix(PREFIX).unwrap_or(text);
     let id = text.split('_').next()?;
-    (id.len() == ID).then(|| number(id))?
+    (id.len() == ID_LENGTH).then(|| number(id))?
 }
 
 fn digits(mut value: u64, length: usize) -> String {
@@ -123,7 +127,7 @@ mod tests {
     #[test]
     fn base62_round_trips_and_rejects_overflow() {
         for value in [0, 61, 62, u64::MAX] {
-            assert_eq!(number(&digits(value, ID)), Some(value));
+            assert_eq!(number(&digits(value, ID_LENGTH)), Some(value));
         }
         assert_eq!(number("zzzzzzzzzzz"), None);
         assert_eq!(id("short"), None);

@@ -28,7 +28,7 @@ impl Uses {
     }
 
     /// Records key uses periodically. Never completes.
-    pub(crate) async fn keep(&self, raft: &Raft) {
+    pub(crate) async fn record_periodically(&self, raft: &Raft) {
         loop {
             muster_raft::next_tick(PERIOD).await;
             let ids: Vec<KeyId> = std::mem::take(&mut *self.0.lock()).into_iter().collect();

@@ -25,10 +25,10 @@ use crate::caller::access::Access;
 use crate::errors::StreamError;
 
 /// A stream of responses.
-pub type Answers<T> = std::pin::Pin<Box<dyn Stream<Item = Result<T, StreamError>> + Send>>;
+pub type ResponseStream<T> = std::pin::Pin<Box<dyn Stream<Item = Result<T, StreamError>> + Send>>;
 
 /// A stream of requests.
-pub type Frames<T> = Answers<T>;
+pub type Frames<T> = ResponseStream<T>;
 
 /// The information that a front end passes with each request.
 pub struct CallContext {

@@ -110,8 +110,9 @@ fn role<'de, D: Deserializer<'de>>(from: D) -> Result<Role, D::Error> {
 impl IdentityOptions {
     /// Validates the options without contacting any provider.
     pub fn validate(&self) -> Result<(), String> {
-        for (position, line) in self.certificates.iter().enumerate() {
-            line.validate(false)
+        for (position, mapping) in self.certificates.iter().enumerate() {
+            mapping
+                .validate(false)
                 .map_err(|error| format!("certificates[{position}] {error}"))?;
         }
         let mut issuers = std::collections::BTreeSet::new();
@@ -146,7 +147,7 @@ impl IdentityOptions {
 
     /// Resolves relative paths against `dir`.
     #[must_use]
-    pub fn beside(mut self, dir: &Path) -> Self {
+    pub fn relative_to(mut self, dir: &Path) -> Self {
         let providers = self.provider.iter_mut().chain(&mut self.providers);
         for ca in providers.filter_map(|provider| provider.ca.as_mut()) {
             *ca = dir.join(&*ca);
@@ -171,8 +172,8 @@ impl ProviderOptions {
         {
             return Err("scopes must include \"openid\"".to_owned());
         }
-        for (position, line) in self.roles.iter().enumerate() {
-            let checked = line.validate(self.tenant_claim.is_some());
+        for (position, mapping) in self.roles.iter().enumerate() {
+            let checked = mapping.validate(self.tenant_claim.is_some());
             checked.map_err(|error| format!("roles[{position}] {error}"))?;
         }
         Ok(())
@@ -190,10 +191,10 @@ impl ProviderOptions {
 
 impl RoleOf {
     /// Validates the mapping. It may omit `tenants` only if `has_tenant_claim` is set.
-    fn validate(&self, is_told: bool) -> Result<(), String> {
+    fn validate(&self, has_tenant_claim: bool) -> Result<(), String> {
         let value = &self.value;
         match self.tenants.as_deref() {
-            None if is_told => {}
+            None if has_tenant_claim => {}
             None => {
                 return Err(format!(
                     "({value:?}) does not specify tenants; list them, or use \"*\" for all tenants"

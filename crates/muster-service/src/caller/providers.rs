@@ -38,7 +38,7 @@ pub(crate) struct GrantedRoles {
 }
 
 impl ExternalIdentities {
-    /// Creates the providers. Their signing keys are fetched while [`Self::refresh_keys`] runs.
+    /// Creates the providers. Their signing keys are fetched while [`Self::refresh_periodically`] runs.
     pub(crate) fn new(options: &IdentityOptions) -> Result<Self, String> {
         let providers = options.all_providers().map(|(_, options)| {
             let issuer = Issuer {
@@ -53,8 +53,13 @@ impl ExternalIdentities {
         })
     }
 
-    pub(crate) async fn keep(&self) {
-        futures::future::join_all(self.providers.iter().map(|(provider, _)| provider.clone().keep())).await;
+    pub(crate) async fn refresh_periodically(&self) {
+        futures::future::join_all(
+            self.providers
+                .iter()
+                .map(|(provider, _)| provider.clone().refresh_periodically()),
+        )
+        .await;
     }
 
     /// Returns the parameters for `muster login --oidc`, as error metadata. Empty if there is no provider.
@@ -84,7 +89,7 @@ impl ExternalIdentities {
     /// Authenticates a token. `None` if the text is not a token.
     pub(crate) fn by_token(&self, text: &str) -> Option<Result<GrantedRoles, Error>> {
         let ((_, options), checked) = self.check(text)?;
-        Some(checked.map_err(refused).and_then(|token| of_token(&token, options)))
+        Some(checked.map_err(token_error).and_then(|token| of_token(&token, options)))
     }
 
     /// Checks a token with the provider that issued it, or with the last provider if none did.
@@ -100,12 +105,12 @@ impl ExternalIdentities {
     }
 
     /// Fetches the provider's keys again if the token is signed with an unknown key. Fails if they cannot be fetched now.
-    pub(crate) async fn look_again(&self, text: &str) -> Result<(), Error> {
+    pub(crate) async fn refresh_if_key_unknown(&self, text: &str) -> Result<(), Error> {
         match self.check(text) {
             Some(((provider, _), Err(Refusal::KeyUnknown | Refusal::KeysUnavailable)))
-                if !provider.look_again().await =>
+                if !provider.refresh_keys().await =>
             {
-                Err(refused(Refusal::KeysUnavailable))
+                Err(token_error(Refusal::KeysUnavailable))
             }
             _ => Ok(()),
         }
@@ -113,14 +118,14 @@ impl ExternalIdentities {
 
     /// Authenticates a client certificate. `None` if no role is configured for any of its names.
     pub(crate) fn by_certificate(&self, certificate: &Certificate) -> Option<GrantedRoles> {
-        let lines = || {
+        let mappings = || {
             self.certificates
                 .iter()
-                .filter(|line| certificate.identifies(&line.value))
+                .filter(|mapping| certificate.identifies(&mapping.value))
         };
         Some(GrantedRoles {
-            caller: lines().next()?.value.as_str().into(),
-            roles: lines().flat_map(|line| roles(line, &[])).collect(),
+            caller: mappings().next()?.value.as_str().into(),
+            roles: mappings().flat_map(|mapping| roles(mapping, &[])).collect(),
             until: None,
             account: None,
         })
@@ -135,12 +140,12 @@ fn is_token(text: &str) -> bool {
 }
 
 /// Converts a token rejection to an API error. A caller whose token may be forged receives no details.
-fn refused(refusal: Refusal) -> Error {
+fn token_error(refusal: Refusal) -> Error {
     match refusal {
-        Refusal::Stranger | Refusal::KeyUnknown => Error::KeyInvalid,
+        Refusal::Invalid | Refusal::KeyUnknown => Error::KeyInvalid,
         Refusal::KeysUnavailable => Error::NotDone(refusal.to_string()),
         Refusal::Expired => Error::TokenExpired,
-        told => Error::TokenRefused(told.to_string()),
+        other => Error::TokenRefused(other.to_string()),
     }
 }
 
@@ -151,12 +156,12 @@ fn of_token(token: &Token, options: &ProviderOptions) -> Result<GrantedRoles, Er
         .as_ref()
         .map(|claim| token.texts(claim))
         .unwrap_or_default();
-    let fits = |line: &&RoleOf| values.contains(&&*line.value);
+    let fits = |mapping: &&RoleOf| values.contains(&&*mapping.value);
     let roles: Vec<_> = options
         .roles
         .iter()
         .filter(fits)
-        .flat_map(|line| roles(line, &named))
+        .flat_map(|mapping| roles(mapping, &named))
         .collect();
     if roles.is_empty() {
         let claim = &options.role_claim;
@@ -182,10 +187,10 @@ fn shortened(text: &str, bytes_max: usize) -> Name {
 }
 
 /// Returns the roles that a mapping grants. `named` lists the tenants in the caller's token.
-fn roles(line: &RoleOf, named: &[&str]) -> Vec<(Option<Name>, Role)> {
-    let role = |tenant| (tenant, line.role);
-    match &line.tenants {
-        _ if line.is_for_all() => vec![role(None)],
+fn roles(mapping: &RoleOf, named: &[&str]) -> Vec<(Option<Name>, Role)> {
+    let role = |tenant| (tenant, mapping.role);
+    match &mapping.tenants {
+        _ if mapping.is_for_all() => vec![role(None)],
         Some(tenants) => tenants.iter().map(|name| role(Some(Name::clone(name)))).collect(),
         None => named.iter().map(|name| role(Some((*name).into()))).collect(),
     }

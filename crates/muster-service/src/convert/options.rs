@@ -10,8 +10,8 @@ use crate::convert::{self, TimeOfDay, millis, pairs, priority, timestamp};
 pub(crate) fn spec(spec: &JobSpec, with_payload: bool) -> v1::JobSpec {
     let options = &spec.options;
     // Omit the options that are left to defaults. If the job were submitted again, they would count as explicitly set.
-    let open = spec.open_options();
-    let said = |option: OptionSet, value: u32| if open.has(option) { 0 } else { value };
+    let open = spec.unspecified_options();
+    let if_explicit = |option: OptionSet, value: u32| if open.has(option) { 0 } else { value };
     v1::JobSpec {
         queue: spec.queue.to_string(),
         kind: spec.kind.to_string(),
@@ -26,8 +26,8 @@ pub(crate) fn spec(spec: &JobSpec, with_payload: bool) -> v1::JobSpec {
             Start::After(delay) => Some(millis(delay)),
             Start::Available | Start::At(_) => None,
         },
-        max_attempts: said(OptionSet::MAX_ATTEMPTS, options.max_attempts),
-        max_crashes: said(OptionSet::MAX_CRASHES, options.max_crashes),
+        max_attempts: if_explicit(OptionSet::MAX_ATTEMPTS, options.max_attempts),
+        max_crashes: if_explicit(OptionSet::MAX_CRASHES, options.max_crashes),
         backoff: (!open.has(OptionSet::BACKOFF)).then(|| backoff(&options.backoff)),
         attempt_timeout: (!open.has(OptionSet::ATTEMPT_TIMEOUT)).then(|| millis(options.attempt_timeout)),
         expires_in: (options.expires_in != 0).then(|| millis(options.expires_in)),
@@ -38,16 +38,16 @@ pub(crate) fn spec(spec: &JobSpec, with_payload: bool) -> v1::JobSpec {
         cost: options.limits.cost,
         ordering_key: convert::ordering_key(spec),
         ordering_policy: convert::ordering_policy(spec),
-        slots: said(OptionSet::SLOTS, options.slots),
+        slots: if_explicit(OptionSet::SLOTS, options.slots),
         unique: spec.unique().map(|given| {
-            let mut told = unique(given);
+            let mut converted = unique(given);
             if open.has(OptionSet::UNIQUE_UNTIL) {
-                told.until = 0;
+                converted.until = 0;
             }
             if open.has(OptionSet::ON_CONFLICT) {
-                told.on_conflict = 0;
+                converted.on_conflict = 0;
             }
-            told
+            converted
         }),
         heartbeat_timeout: convert::some_millis(spec.heartbeat_timeout()),
         deadline: convert::some_millis(spec.deadline()),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use muster_core::{Millis, Timestamp};
 
-use crate::bounds::FAR_MAX;
+use crate::bounds::DURATION_MAX;
 
 /// The last millisecond of the year 9999. Protobuf has no later timestamps, and one would fail a whole JSON response.
 const TIMESTAMP_MAX: Timestamp = 253_402_300_799_999;
@@ -16,7 +16,7 @@ pub(crate) fn duration(duration: Duration) -> prost_types::Duration {
 
 /// Converts a duration in milliseconds, capped at the 10,000 years that protobuf allows.
 pub(crate) fn millis(millis: Millis) -> prost_types::Duration {
-    let millis = millis.min(FAR_MAX);
+    let millis = millis.min(DURATION_MAX);
     prost_types::Duration {
         seconds: i64::try_from(millis / 1_000).unwrap_or(i64::MAX),
         nanos: ((millis % 1_000) * 1_000_000) as i32,

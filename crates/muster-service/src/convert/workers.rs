@@ -178,7 +178,7 @@ mod tests {
         };
         for job in [full, least] {
             let mut context = validate::Context::new(0, 0);
-            context.serve(&name(9).into(), 1 << 20);
+            context.use_tenant(&name(9).into(), 1 << 20);
             let assignment = Assignment {
                 session: SessionId(1),
                 node: 1,

@@ -151,7 +151,7 @@ impl From<ProposeError> for Error {
                 limit,
                 own,
                 retry_after,
-            } => Self::TooMuchWaits {
+            } => Self::ProposalQueueFull {
                 what,
                 value,
                 limit,

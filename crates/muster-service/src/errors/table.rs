@@ -282,7 +282,7 @@ errors! {
             "tenant {tenant} has {value} {what} in flight on this node, and its current limit is {limit}; the remaining capacity is \
              reserved for other tenants"
         ) facts(tenant = tenant, what = what, value = value, limit = limit) retry(*retry_after);
-        TooMuchWaits { what: Waits, value: u64, limit: u64, own: bool, retry_after: Duration } =>
+        ProposalQueueFull { what: Waits, value: u64, limit: u64, own: bool, retry_after: Duration } =>
             ("not done: {value} {} are already queued, and the limit is {limit}", queued(*what, *own))
             facts(what = queued(*what, *own), value = value, limit = limit) retry(*retry_after);
         LeaderLate { waited: Duration, lag_max: Duration, retry_after: Duration } =>

@@ -117,7 +117,7 @@ impl Api {
             let read = move |store: &muster_store::StateStore| {
                 store.history_list(quota.tenant, &JobFilter::default(), cursor, PAGE, HISTORY_BUDGET)
             };
-            let (jobs, next) = self.ended(Instant::now() + TIMEOUT, read).await?;
+            let (jobs, next) = self.read_history(Instant::now() + TIMEOUT, read).await?;
             for job in jobs {
                 if full_at.is_some_and(|index| job.changed_index < index) || excess.jobs.len() == DELETE_MAX {
                     excess.up_to = Some(job.changed_index);

@@ -9,17 +9,17 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::api::Api;
-use crate::caller::{Answers, CallContext, Caller};
+use crate::caller::{CallContext, Caller, ResponseStream};
 use crate::convert;
 use crate::errors::{Error, StreamError};
 
 /// The minimum interval between progress reports.
-const REPORT: Duration = Duration::from_millis(200);
+const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A backup in progress.
 struct RunningBackup {
     progress: watch::Receiver<Option<Progress>>,
-    made: JoinHandle<muster_object_storage::Result<Created>>,
+    task: JoinHandle<muster_object_storage::Result<Created>>,
     /// Cancels the backup when the caller disconnects.
     _stop: DropGuard,
 }
@@ -29,7 +29,7 @@ impl Api {
         &self,
         context: CallContext,
         _: v1::CreateBackupRequest,
-    ) -> Result<Answers<v1::CreateBackupResponse>, Error> {
+    ) -> Result<ResponseStream<v1::CreateBackupResponse>, Error> {
         let caller = self.caller(context)?;
         let permit = self.waits().enter(&caller.tenant)?;
         let backups = self
@@ -38,13 +38,13 @@ impl Api {
             .ok_or(muster_object_storage::Error::NotConfigured);
         let backups = backups.map_err(Error::from)?;
         self.linearize(caller.deadline).await?;
-        let making = Some(make(backups));
-        let answers = futures::stream::unfold(making, move |making| {
+        let running = Some(spawn_backup(backups));
+        let answers = futures::stream::unfold(running, move |running| {
             // Hold the permit until the stream is dropped.
             let _ = &permit;
-            next(making)
+            next(running)
         });
-        Ok(caller.access.hold(answers))
+        Ok(caller.access.while_authorized(answers))
     }
 
     pub(crate) async fn get_backup_status(
@@ -63,41 +63,41 @@ impl Api {
     }
 }
 
-fn make(backups: Backups) -> RunningBackup {
+fn spawn_backup(backups: Backups) -> RunningBackup {
     let (sender, progress) = watch::channel(None);
     let sink: ProgressSink = std::sync::Arc::new(move |progress| {
         sender.send_replace(Some(progress));
     });
     let stop = CancellationToken::new();
     let stopped = stop.clone();
-    let made = tokio::spawn(async move { backups.create(&sink, &stopped).await });
+    let task = tokio::spawn(async move { backups.create(&sink, &stopped).await });
     RunningBackup {
         progress,
-        made,
+        task,
         _stop: stop.drop_guard(),
     }
 }
 
 type Answer = Result<v1::CreateBackupResponse, StreamError>;
 
-async fn next(making: Option<RunningBackup>) -> Option<(Answer, Option<RunningBackup>)> {
+async fn next(running: Option<RunningBackup>) -> Option<(Answer, Option<RunningBackup>)> {
     use v1::create_backup_response::Answer;
-    let mut making = making?;
+    let mut running = running?;
     let ended = tokio::select! {
         biased;
-        ended = &mut making.made => Some(ended),
-        () = changed(&mut making.progress) => None,
+        ended = &mut running.task => Some(ended),
+        () = changed(&mut running.progress) => None,
     };
     let answer = match ended {
         None => {
-            let progress = *making.progress.borrow();
+            let progress = *running.progress.borrow();
             let progress = progress.map(|progress| v1::BackupProgress {
                 step: progress.step.name().to_owned(),
                 done: progress.done,
                 total: progress.total,
             });
             let answer = Some(Answer::Progress(progress.unwrap_or_default()));
-            return Some((Ok(v1::CreateBackupResponse { answer }), Some(making)));
+            return Some((Ok(v1::CreateBackupResponse { answer }), Some(running)));
         }
         Some(Ok(Ok(created))) => Ok(v1::CreateBackupResponse {
             answer: Some(Answer::Backup(backup(&created))),
@@ -114,7 +114,7 @@ async fn changed(progress: &mut watch::Receiver<Option<Progress>>) {
         // The sender has been dropped, so the task is about to finish.
         std::future::pending::<()>().await;
     }
-    tokio::time::sleep(REPORT).await;
+    tokio::time::sleep(REPORT_INTERVAL).await;
 }
 
 fn backup(created: &Created) -> v1::Backup {

@@ -34,7 +34,7 @@ impl Api {
             callbacks: Vec::new(),
         };
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
-        let mut context = self.context_of(&owner, &caller.access);
+        let mut context = self.validation_context(&owner, &caller.access);
         let given = [
             (Occasion::Failure, request.on_failure),
             (Occasion::Complete, request.on_complete),
@@ -53,7 +53,7 @@ impl Api {
                 .push(validate::template(*job, &mut context).map_err(within)?);
             batch.occasions.push(on);
         }
-        self.check_room(&owner, &batch.callbacks)?;
+        self.check_memory_budget(&owner, &batch.callbacks)?;
         self.propose(BatchCommand::Open(batch).into(), caller.deadline).await?;
         Ok(v1::OpenBatchResponse { id: id.to_string() })
     }
@@ -111,7 +111,7 @@ impl Api {
             spec.put_in_batch(batch, Entrance::Attempt(lease));
         };
         let outcomes = self
-            .accept_as(&caller.access, caller.deadline, request.jobs, true, adopt)
+            .accept_with(&caller.access, caller.deadline, request.jobs, true, adopt)
             .await?;
         let mut jobs = Vec::with_capacity(outcomes.len());
         for (at, outcome) in outcomes.into_iter().enumerate() {
@@ -136,7 +136,7 @@ impl Api {
         // reads.
         let batch = self
             .raft()
-            .read(|core| shown(core, core.batch(row.tenant, row.id).unwrap_or(&row), now));
+            .read(|core| batch_to_proto(core, core.batch(row.tenant, row.id).unwrap_or(&row), now));
         Ok(v1::GetBatchResponse { batch: Some(batch) })
     }
 
@@ -165,7 +165,11 @@ impl Api {
         Ok(self.raft().read(|core| {
             let mut rows = core.batches(tenant, parent, after);
             v1::ListBatchesResponse {
-                batches: rows.by_ref().take(size).map(|row| shown(core, row, now)).collect(),
+                batches: rows
+                    .by_ref()
+                    .take(size)
+                    .map(|row| batch_to_proto(core, row, now))
+                    .collect(),
                 more: rows.next().is_some(),
             }
         }))
@@ -221,16 +225,16 @@ impl Api {
     }
 }
 
-fn shown(core: &Core, row: &BatchRow, now: Timestamp) -> v1::Batch {
+fn batch_to_proto(core: &Core, row: &BatchRow, now: Timestamp) -> v1::Batch {
     let (time, counts) = (TimeOfDay(core.clock_offset()), row.counts);
     let is_retried = || core.retries(row.tenant, |batch| batch == row.id).next().is_some();
     // A batch that is being retried counts as running, so that a caller waiting for it does not see the previous
     // outcome.
-    let goes_on = row.ended_at == 0 || (counts.failed() > 0 && is_retried());
+    let is_running = row.ended_at == 0 || (counts.failed() > 0 && is_retried());
     let state = match () {
         () if !row.sealed => v1::BatchState::Open,
-        () if goes_on && row.cancelled => v1::BatchState::Cancelling,
-        () if goes_on => v1::BatchState::Running,
+        () if is_running && row.cancelled => v1::BatchState::Cancelling,
+        () if is_running => v1::BatchState::Running,
         () if row.has_succeeded() => v1::BatchState::Succeeded,
         () if counts.failed() > 0 && !row.cancelled => v1::BatchState::Failed,
         () => v1::BatchState::Cancelled,
@@ -248,7 +252,7 @@ fn shown(core: &Core, row: &BatchRow, now: Timestamp) -> v1::Batch {
         state: state.into(),
         parent: convert::id(row.parent()),
         created_at: time.of(row.created_at),
-        ended_at: time.of(row.ended_at).filter(|_| !goes_on),
+        ended_at: time.of(row.ended_at).filter(|_| !is_running),
         expected_end: row.expected_end(now).and_then(|at| time.estimate(at)),
         jobs: counts.jobs(),
         pending: counts.pending,

@@ -21,7 +21,7 @@ const TTL_MIN: Millis = 60_000;
 const TTL_MAX: Millis = 3_650 * 24 * 3_600_000;
 const GRANTS_MAX: usize = 64;
 /// The maximum number of keys examined per acquisition of the state lock.
-const LOOK: usize = 2_000;
+const KEYS_PER_LOCK: usize = 2_000;
 
 impl Api {
     pub(crate) async fn create_key(
@@ -50,7 +50,7 @@ impl Api {
             grants: Arc::clone(&row.grants),
             expires_at: row.expires_at,
         };
-        AuditContext::concerns(self.owner_of(&row.grants), Some(id_text(row.id)));
+        AuditContext::set_target(self.owner_of(&row.grants), Some(id_text(row.id)));
         // Do not deduplicate by request id. A retry needs a new key, because the secret of the first key is not stored.
         match self
             .propose(Command::Identity(Box::new(command)), caller.deadline)
@@ -58,7 +58,7 @@ impl Api {
         {
             Reply::Done => Ok(v1::CreateKeyResponse {
                 secret: key.reveal(),
-                key: Some(self.shown(&row)),
+                key: Some(self.key_to_proto(&row)),
             }),
             other => Err(unexpected(&other)),
         }
@@ -82,7 +82,7 @@ impl Api {
         let mut rows: Vec<KeyRow> = Vec::new();
         while rows.len() <= size {
             let last = self.raft().read(|core| {
-                let part = || core.keys_after(after).take(LOOK);
+                let part = || core.keys_after(after).take(KEYS_PER_LOCK);
                 rows.extend(part().filter(is_shown).cloned());
                 part().last().map(|row| row.id)
             });
@@ -94,7 +94,7 @@ impl Api {
         let more = rows.len() > size;
         rows.truncate(size);
         Ok(v1::ListKeysResponse {
-            keys: rows.iter().map(|row| self.shown(row)).collect(),
+            keys: rows.iter().map(|row| self.key_to_proto(row)).collect(),
             more,
         })
     }
@@ -108,17 +108,18 @@ impl Api {
         self.linearize(caller.deadline).await?;
         let is_own = |row: &KeyRow| caller.access.covers(Right::ManageKeys, &row.grants);
         // A retry finds no key to revoke, but must succeed like the original request.
-        let found = self
-            .raft()
-            .read(|core| core.key(id).map_or_else(|| core.has_done(caller.request), is_own));
+        let found = self.raft().read(|core| {
+            core.key(id)
+                .map_or_else(|| core.has_applied_request(caller.request), is_own)
+        });
         if !found {
             return Err(Error::KeyNotFound(id_text(id)));
         }
         if let Some(grants) = self.raft().read(|core| Some(Arc::clone(&core.key(id)?.grants))) {
-            AuditContext::concerns(self.owner_of(&grants), None);
+            AuditContext::set_target(self.owner_of(&grants), None);
         }
         let command = IdentityCommand::RevokeKey { id };
-        self.done(Command::Identity(Box::new(command)), caller).await?;
+        self.propose_admin(Command::Identity(Box::new(command)), caller).await?;
         Ok(v1::RevokeKeyResponse {})
     }
 
@@ -166,7 +167,7 @@ impl Api {
             let tenant = self.granted_tenant(caller, position, grant, caller.deadline).await?;
             grants.push(Grant { tenant, role });
         }
-        match grants.iter().find(|grant| !caller.access.may_give(&[**grant])) {
+        match grants.iter().find(|grant| !caller.access.may_grant(&[**grant])) {
             None => Ok(grants.into()),
             Some(grant) => Err(Error::RoleNotGiven(grant.role)),
         }
@@ -191,7 +192,7 @@ impl Api {
         Ok(Some(self.tenant_id(&name, deadline).await?))
     }
 
-    fn shown(&self, row: &KeyRow) -> v1::Key {
+    fn key_to_proto(&self, row: &KeyRow) -> v1::Key {
         let time = self.time_of_day();
         let grants = self.raft().read(|core| {
             let name = |grant: &Grant| {

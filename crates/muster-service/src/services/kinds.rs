@@ -15,7 +15,7 @@ use crate::errors::Error;
 use crate::{convert, validate};
 
 /// The maximum number of lanes examined per acquisition of the state lock.
-const LOOK_BUDGET: usize = 2_000;
+const LANES_PER_LOCK: usize = 2_000;
 
 /// How long after its last report a fetching worker is still expected to fetch again.
 const BETWEEN_FETCHES: Millis = 10_000;
@@ -64,7 +64,7 @@ impl Api {
             paused,
             note: validate::text("note", note, NOTE_BYTES_MAX)?,
         };
-        self.done(command, caller).await
+        self.propose_admin(command, caller).await
     }
 
     pub(crate) async fn list_unroutable(
@@ -102,7 +102,9 @@ impl Api {
         let mut all = true;
         let mut from = Some(0);
         while let Some(number) = from {
-            let (part, next) = self.raft().read(|core| core.unroutable_of(tenant, number, LOOK_BUDGET));
+            let (part, next) = self
+                .raft()
+                .read(|core| core.unroutable_of(tenant, number, LANES_PER_LOCK));
             for group in part {
                 let oldest = group.oldest_available_at;
                 if let Some(known) = groups.get_mut(&group.what) {

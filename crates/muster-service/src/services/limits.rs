@@ -14,10 +14,10 @@ use crate::errors::Error;
 use crate::validate;
 
 /// The maximum number of limiters or leases examined per acquisition of the state lock.
-const LOOK_BUDGET: usize = 2_000;
+const ITEMS_PER_LOCK: usize = 2_000;
 /// The maximum number of lock acquisitions for finding the jobs that hold a limiter. If that is not enough, the list is
 /// incomplete.
-const HOLDER_LOOKS: usize = 50;
+const HOLDER_SCANS_MAX: usize = 50;
 
 /// Returns the tenant of a rule that applies to exactly one tenant.
 fn owner(selector: &LimitSelector) -> Option<Name> {
@@ -32,12 +32,12 @@ impl Api {
         request: v1::SetLimitRequest,
     ) -> Result<v1::SetLimitResponse, Error> {
         let rule = validate::limit(request.limit, &caller.tenant)?;
-        check(&caller, &rule.selector)?;
-        AuditContext::concerns(owner(&rule.selector), None);
+        check_may_change(&caller, &rule.selector)?;
+        AuditContext::set_target(owner(&rule.selector), None);
         let answer = v1::SetLimitResponse {
             limit: Some(convert::limit(&rule, None)),
         };
-        self.done(Command::SetLimit(Box::new(rule)), caller).await?;
+        self.propose_admin(Command::SetLimit(Box::new(rule)), caller).await?;
         Ok(answer)
     }
 
@@ -47,17 +47,17 @@ impl Api {
         request: v1::DeleteLimitRequest,
     ) -> Result<v1::DeleteLimitResponse, Error> {
         let selector = validate::selector(request.level, &request.tenants, &request.names, &caller.tenant)?;
-        check(&caller, &selector)?;
-        AuditContext::concerns(owner(&selector), None);
+        check_may_change(&caller, &selector)?;
+        AuditContext::set_target(owner(&selector), None);
         self.linearize(caller.deadline).await?;
         // A retry finds no rule to delete, but must succeed like the original request.
         if self
             .raft()
-            .read(|core| core.limit(&selector).is_none() && !core.has_done(caller.request))
+            .read(|core| core.limit(&selector).is_none() && !core.has_applied_request(caller.request))
         {
             return Err(Error::LimitNotFound(selector));
         }
-        self.done(Command::DeleteLimit(selector), caller).await?;
+        self.propose_admin(Command::DeleteLimit(selector), caller).await?;
         Ok(v1::DeleteLimitResponse {})
     }
 
@@ -97,7 +97,7 @@ impl Api {
         let mut sums: BTreeMap<LimitSelector, LimitUse> = BTreeMap::new();
         let mut from = 0;
         loop {
-            let part = self.raft().read(|core| core.limit_uses(tenant, from, LOOK_BUDGET));
+            let part = self.raft().read(|core| core.limit_uses(tenant, from, ITEMS_PER_LOCK));
             for (selector, part) in part.uses {
                 let sum = sums.entry(selector).or_default();
                 sum.names += part.names;
@@ -143,11 +143,11 @@ impl Api {
     pub(crate) fn holders(&self, level: LimitLevel, tenant: TenantId, name: &Name, most: usize) -> Vec<String> {
         let mut holders = Vec::new();
         let mut after = None;
-        for _ in 0..HOLDER_LOOKS {
+        for _ in 0..HOLDER_SCANS_MAX {
             let left = most - holders.len();
             let (found, next) = self
                 .raft()
-                .read(|core| core.holders(level, tenant, name, after, left, LOOK_BUDGET));
+                .read(|core| core.holders(level, tenant, name, after, left, ITEMS_PER_LOCK));
             holders.extend(found.into_iter().map(|job| job.to_string()));
             after = next;
             if after.is_none() || holders.len() >= most {
@@ -164,12 +164,12 @@ impl Api {
     ) -> Result<v1::OpenLimitKeyResponse, Error> {
         let key = validate::limit_key("key", &request.key)?;
         let tenant = caller.tenant.clone();
-        self.done(Command::OpenKey { tenant, key }, caller).await?;
+        self.propose_admin(Command::OpenKey { tenant, key }, caller).await?;
         Ok(v1::OpenLimitKeyResponse {})
     }
 
     /// Proposes an administrative command whose reply carries no data.
-    pub(crate) async fn done(&self, command: Command, caller: Caller) -> Result<(), Error> {
+    pub(crate) async fn propose_admin(&self, command: Command, caller: Caller) -> Result<(), Error> {
         match self.propose_once(caller.request, command, caller.deadline).await? {
             Reply::Done => Ok(()),
             other => Err(unexpected(&other)),
@@ -179,7 +179,7 @@ impl Api {
 
 /// Checks that the caller may change a limit. A queue, kind or key limit in one tenant needs the `Limit` right in that
 /// tenant. A limit on a whole tenant, on several tenants or on the cluster needs that right in all tenants.
-fn check(caller: &Caller, selector: &LimitSelector) -> Result<(), Error> {
+fn check_may_change(caller: &Caller, selector: &LimitSelector) -> Result<(), Error> {
     let is_within = !matches!(selector.level, LimitLevel::Cluster | LimitLevel::Tenant);
     if is_within && !selector.tenants.contains('*') {
         return caller.access.check(Right::Limit, &selector.tenants);

@@ -97,12 +97,12 @@ impl Api {
         let (mut owner, deadline) = (ALL_TENANTS, caller.deadline);
         if target.all_tenants {
             caller.access.check_all(Right::Operate)?;
-            AuditContext::concerns(None, None);
+            AuditContext::set_target(None, None);
         } else {
             owner = self.tenant_id(&caller.tenant, deadline).await?;
         }
         let tenant = (!target.all_tenants).then(|| caller.tenant.clone());
-        self.done(
+        self.propose_admin(
             RolloutCommand {
                 tenant,
                 level,
@@ -119,7 +119,7 @@ impl Api {
         }
         Ok(self.raft().read(|core| {
             let row = core.rollouts(owner).find(|row| row.level == level && row.name == name);
-            row.map(|row| described(core, row, true))
+            row.map(|row| rollout_to_proto(core, row, true))
         }))
     }
 
@@ -134,7 +134,7 @@ impl Api {
         let rollouts = self.raft().read(|core| {
             let rows = core.rollouts(tenant).chain(core.rollouts(ALL_TENANTS));
             let shown = rows.map(|row| {
-                let mut rollout = described(core, row, false);
+                let mut rollout = rollout_to_proto(core, row, false);
                 if row.tenant == ALL_TENANTS && !sees_all {
                     rollout.builds.clear();
                     rollout.problems.clear();
@@ -172,7 +172,7 @@ fn tenant_names(list: &v1::TenantList) -> Result<Vec<Name>, Violation> {
 
 /// Converts a rollout to protobuf. With `with_backlog`, also searches the available jobs for problems, which examines
 /// every lane.
-fn described(core: &Core, row: &RolloutRow, with_backlog: bool) -> v1::Rollout {
+fn rollout_to_proto(core: &Core, row: &RolloutRow, with_backlog: bool) -> v1::Rollout {
     let (key, time) = (
         (row.tenant, row.level, row.name.clone()),
         TimeOfDay(core.clock_offset()),

@@ -33,13 +33,13 @@ impl Api {
         let chart = self.raft().read(|core| core.chart_of(tenant, now, since));
         Ok(v1::GetStatsResponse {
             step: Some(convert::millis(chart.step)),
-            points: chart.points.iter().map(|point| shown(point, time)).collect(),
+            points: chart.points.iter().map(|point| point_to_proto(point, time)).collect(),
             freshness: read.freshness(),
         })
     }
 }
 
-fn shown(point: &ChartPoint, time: TimeOfDay) -> v1::StatsPoint {
+fn point_to_proto(point: &ChartPoint, time: TimeOfDay) -> v1::StatsPoint {
     let counts = &point.counts;
     let mean = counts.waited.checked_div(counts.started);
     v1::StatsPoint {

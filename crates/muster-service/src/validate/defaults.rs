@@ -4,7 +4,7 @@ use muster_core::{JobDefaults, OptionSet};
 use muster_proto::v1;
 
 use super::{field, job, unique};
-use crate::bounds::{FAR_MAX, SPAN_MAX};
+use crate::bounds::{DURATION_MAX, SPAN_MAX};
 use crate::errors::Reason;
 use crate::errors::Violation;
 
@@ -21,9 +21,9 @@ pub(crate) fn defaults(given: v1::JobDefaults) -> Result<JobDefaults, Violation>
         max_crashes: number(given.max_crashes),
         backoff: has_backoff.then(|| job::backoff(given.backoff)).transpose()?,
         attempt_timeout: span("attempt_timeout", given.attempt_timeout, SPAN_MAX)?,
-        expires_in: span("expires_in", given.expires_in, FAR_MAX)?,
+        expires_in: span("expires_in", given.expires_in, DURATION_MAX)?,
         heartbeat_timeout: span("heartbeat_timeout", given.heartbeat_timeout, SPAN_MAX)?,
-        deadline: span("deadline", given.deadline, FAR_MAX)?,
+        deadline: span("deadline", given.deadline, DURATION_MAX)?,
         priority: (given.priority != 0)
             .then(|| job::priority(given.priority))
             .transpose()?,
@@ -59,7 +59,7 @@ pub(crate) fn option_names(path: &str, names: &[String]) -> Result<OptionSet, Vi
 }
 
 /// Returns the options that a job sets explicitly.
-pub(super) fn named(job: &v1::JobSpec) -> OptionSet {
+pub(super) fn explicit_options(job: &v1::JobSpec) -> OptionSet {
     let unique = job.unique.as_ref();
     let until = unique.is_some_and(|unique| unique.until != 0 || unique.hold_for.is_some());
     let backoff = job.backoff.as_ref().is_some_and(|backoff| backoff.policy.is_some());
@@ -141,9 +141,9 @@ mod tests {
             };
             change(&mut job);
             let mut context = Context::new(0, 0);
-            context.serve(&"acme".into(), 1);
+            context.use_tenant(&"acme".into(), 1);
             let spec = job_spec(job, &mut context).expect("valid");
-            (spec.open_options(), spec.extras.is_some())
+            (spec.unspecified_options(), spec.extras.is_some())
         };
         let (silent, has_extras) = open(|_| {});
         assert!(silent.has(OptionSet::MAX_ATTEMPTS) && silent.has(OptionSet::PRIORITY) && !has_extras);

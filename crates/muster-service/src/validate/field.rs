@@ -116,7 +116,7 @@ pub(crate) fn count(field: &str, items: usize, items_max: usize) -> Result<(), V
 }
 
 /// Returns `value`, or `default` if `value` is 0.
-pub(crate) fn given(value: u32, default: u32) -> u32 {
+pub(crate) fn or_default_if_zero(value: u32, default: u32) -> u32 {
     if value == 0 { default } else { value }
 }
 
@@ -212,7 +212,7 @@ pub(crate) fn labels(field: &str, map: HashMap<String, String>) -> Result<Vec<(N
 }
 
 /// Truncates `text` to at most `bytes_max` bytes, at a character boundary.
-pub(crate) fn cut(text: &str, bytes_max: usize) -> &str {
+pub(crate) fn truncate_utf8(text: &str, bytes_max: usize) -> &str {
     if text.len() <= bytes_max {
         return text;
     }
@@ -317,8 +317,8 @@ mod tests {
 
     #[test]
     fn text_is_truncated_at_char_boundary() {
-        assert_eq!(cut("abc", 3), "abc");
-        assert_eq!(cut("abcd", 3), "abc");
-        assert_eq!(cut("aé", 2), "a");
+        assert_eq!(truncate_utf8("abc", 3), "abc");
+        assert_eq!(truncate_utf8("abcd", 3), "abc");
+        assert_eq!(truncate_utf8("aé", 2), "a");
     }
 }

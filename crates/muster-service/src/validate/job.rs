@@ -10,13 +10,13 @@ use muster_proto::v1;
 
 use super::{defaults, field, limit, unique, value};
 use crate::bounds::{
-    CONTENT_TYPE_BYTES_MAX, EVENT_KEY_BYTES_MAX, FAR_MAX, IDEMPOTENCY_KEY_BYTES_MAX, METADATA_BYTES_MAX,
+    CONTENT_TYPE_BYTES_MAX, DURATION_MAX, EVENT_KEY_BYTES_MAX, IDEMPOTENCY_KEY_BYTES_MAX, METADATA_BYTES_MAX,
     METADATA_PAIRS_MAX, ORDERING_KEY_BYTES_MAX, SPAN_MAX,
 };
 use crate::errors::Reason;
 use crate::errors::Violation;
 use crate::ids::IdGenerator;
-use crate::validate::large_payload::Large;
+use crate::validate::large_payload::LargePayloadPolicy;
 
 /// The state shared by the jobs of one call during validation. It caches the last queue and kind, because the jobs of a
 /// call usually share them, so that each name is allocated once.
@@ -24,7 +24,7 @@ pub(crate) struct Context {
     tenant: Name,
     payload_bytes_max: u32,
     /// How payloads above `payload_bytes_max` are handled.
-    pub(crate) large: Large,
+    pub(crate) large: LargePayloadPolicy,
     /// The timestamp for generated ids.
     pub(crate) now: Timestamp,
     /// The applied index from before any search of the history.
@@ -34,7 +34,7 @@ pub(crate) struct Context {
     queue: Name,
     kind: Name,
     content_type: Name,
-    mint: IdGenerator,
+    ids: IdGenerator,
 }
 
 impl Context {
@@ -44,19 +44,19 @@ impl Context {
         Self {
             tenant: empty.clone(),
             payload_bytes_max: 0,
-            large: Large::default(),
+            large: LargePayloadPolicy::default(),
             now,
             applied,
             enqueued_by: None,
             queue: empty.clone(),
             kind: empty.clone(),
             content_type: empty,
-            mint: IdGenerator::new(),
+            ids: IdGenerator::new(),
         }
     }
 
     /// Sets the tenant and the payload size limit for the following jobs.
-    pub(crate) fn serve(&mut self, tenant: &Name, payload_bytes_max: u32) {
+    pub(crate) fn use_tenant(&mut self, tenant: &Name, payload_bytes_max: u32) {
         self.tenant.clone_from(tenant);
         self.payload_bytes_max = payload_bytes_max;
     }
@@ -115,12 +115,12 @@ fn on_cancel_spec(job: v1::JobSpec, parent: &JobSpec, context: &mut Context) -> 
 }
 
 fn plain_spec(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violation> {
-    let named = defaults::named(&job);
+    let named = defaults::explicit_options(&job);
     let id = match job.id.as_str() {
-        "" => context.mint.job_id(context.now),
+        "" => context.ids.job_id(context.now),
         given => field::job_id("id", given)?,
     };
-    let queue = remembered(
+    let queue = cached_name(
         "queue",
         if job.queue.is_empty() { "default" } else { &job.queue },
         &mut context.queue,
@@ -128,27 +128,27 @@ fn plain_spec(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violat
     if job.kind.is_empty() {
         return Err(field::required("kind", "the name of the job's handler"));
     }
-    let kind = remembered("kind", &job.kind, &mut context.kind)?;
+    let kind = cached_name("kind", &job.kind, &mut context.kind)?;
     let options = JobOptions {
-        max_attempts: field::given(job.max_attempts, 20),
-        max_crashes: field::given(job.max_crashes, 3),
+        max_attempts: field::or_default_if_zero(job.max_attempts, 20),
+        max_crashes: field::or_default_if_zero(job.max_crashes, 3),
         backoff: backoff(job.backoff)?,
         attempt_timeout: field::span("attempt_timeout", job.attempt_timeout.as_ref(), 1, SPAN_MAX, 600_000)?,
-        expires_in: field::span("expires_in", job.expires_in.as_ref(), 1, FAR_MAX, 0)?,
+        expires_in: field::span("expires_in", job.expires_in.as_ref(), 1, DURATION_MAX, 0)?,
         required_labels: field::labels("required_labels", job.required_labels)?,
         limits: JobLimits {
-            cost: field::given(job.cost, 1),
+            cost: field::or_default_if_zero(job.cost, 1),
             keys: limit_keys(&job.limit_keys)?,
         },
         preferred_labels: field::labels("preferred_labels", job.preferred_labels)?,
-        slots: field::given(job.slots, 1),
+        slots: field::or_default_if_zero(job.slots, 1),
         enqueued_by: context.enqueued_by.clone(),
     };
     options.check()?;
     let unique = unique::unique(job.unique)?;
     // A large payload is stored under its own job's id, so it cannot replace the payload of another job.
     let large = match &unique {
-        Some(unique) if unique.on_conflict.changes_holder() => Large::Refused,
+        Some(unique) if unique.on_conflict.changes_holder() => LargePayloadPolicy::Refused,
         _ => context.large,
     };
     let start = start(job.run_at.as_ref(), job.delay.as_ref())?;
@@ -181,7 +181,7 @@ fn plain_spec(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violat
         ordering: ordering(&job.ordering_key, job.ordering_policy)?,
         metadata: metadata(job.metadata, &job.tags)?,
         seed: match job.nonce {
-            0 => context.mint.seed(),
+            0 => context.ids.seed(),
             given => given,
         },
         origin: Origin::Api,
@@ -189,7 +189,7 @@ fn plain_spec(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violat
         start,
         extras: (extras != JobExtras::default()).then(|| Box::new(extras)),
     };
-    spec.name_options(named);
+    spec.mark_explicit_options(named);
     if let Some(batch) = field::optional_id("batch", &job.batch)? {
         spec.put_in_batch(batch, Entrance::Outside);
     }
@@ -206,7 +206,7 @@ fn event_wait(wait: v1::EventWait) -> Result<EventWait, Violation> {
     Ok(EventWait {
         name: field::name("wait_for.name", &wait.name)?,
         key: field::text("wait_for.key", &wait.key, EVENT_KEY_BYTES_MAX)?,
-        timeout: field::span("wait_for.timeout", wait.timeout.as_ref(), 1, FAR_MAX, 0)?,
+        timeout: field::span("wait_for.timeout", wait.timeout.as_ref(), 1, DURATION_MAX, 0)?,
         run_on_timeout: wait.run_on_timeout,
         only_new: wait.only_new,
         ..EventWait::default()
@@ -240,14 +240,18 @@ fn state(number: i32) -> Result<JobState, Violation> {
     }
 }
 
-fn remembered(path: &str, value: &str, last: &mut Name) -> Result<Name, Violation> {
+fn cached_name(path: &str, value: &str, last: &mut Name) -> Result<Name, Violation> {
     if **last != *value {
         *last = field::name(path, value)?;
     }
     Ok(last.clone())
 }
 
-fn payload(payload: Option<v1::Payload>, large: Large, context: &mut Context) -> Result<Payload, Violation> {
+fn payload(
+    payload: Option<v1::Payload>,
+    large: LargePayloadPolicy,
+    context: &mut Context,
+) -> Result<Payload, Violation> {
     let mut payload = payload.unwrap_or_default();
     if let Some(json) = payload.json.take() {
         if !payload.data.is_empty() {
@@ -266,7 +270,7 @@ fn payload(payload: Option<v1::Payload>, large: Large, context: &mut Context) ->
     }
     let most = context.payload_bytes_max;
     let is_large = payload.data.len() > most as usize;
-    if is_large && !matches!(large, Large::Stored(most) if payload.data.len() <= most) {
+    if is_large && !matches!(large, LargePayloadPolicy::Stored(most) if payload.data.len() <= most) {
         return Err(Violation::new(
             Reason::PayloadTooLarge,
             "payload.data",
@@ -338,7 +342,7 @@ fn start(run_at: Option<&prost_types::Timestamp>, delay: Option<&prost_types::Du
             "only one of the two",
         )),
         (Some(run_at), None) => Ok(Start::At(field::instant("run_at", run_at)?)),
-        (None, Some(_)) => Ok(Start::After(field::span("delay", delay, 0, FAR_MAX, 0)?)),
+        (None, Some(_)) => Ok(Start::After(field::span("delay", delay, 0, DURATION_MAX, 0)?)),
         (None, None) => Ok(Start::Available),
     }
 }
@@ -377,7 +381,7 @@ fn limit_keys(given: &[v1::LimitKey]) -> Result<Vec<LimitKey>, Violation> {
     for key in given {
         keys.push(LimitKey {
             key: limit::limit_key("limit_keys.key", &key.key)?,
-            cost: field::given(key.cost, 1),
+            cost: field::or_default_if_zero(key.cost, 1),
         });
     }
     keys.sort_unstable();

@@ -4,7 +4,7 @@ use super::*;
 
 fn context() -> Context {
     let mut context = Context::new(1_000_000, 5);
-    context.serve(&"acme".into(), 1 << 20);
+    context.use_tenant(&"acme".into(), 1 << 20);
     context
 }
 
@@ -17,7 +17,7 @@ fn check(change: impl FnOnce(&mut v1::JobSpec)) -> Result<JobSpec, (String, Reas
     job_spec(job, &mut context()).map_err(|violation| (violation.field, violation.reason))
 }
 
-fn refused(change: impl FnOnce(&mut v1::JobSpec), field: &str, reason: Reason) {
+fn assert_rejected(change: impl FnOnce(&mut v1::JobSpec), field: &str, reason: Reason) {
     assert_eq!(check(change).expect_err("out of bounds"), (field.to_owned(), reason));
 }
 
@@ -51,7 +51,7 @@ fn only_the_kind_is_required() {
         (1, Priority::Normal, Start::Available)
     );
     assert_eq!((job.options, job.history_searched), (JobOptions::default().into(), 5));
-    refused(|job| job.kind.clear(), "kind", Reason::FieldRequired);
+    assert_rejected(|job| job.kind.clear(), "kind", Reason::FieldRequired);
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn payload_may_be_given_as_json() {
         r#"{"a":[12,0.5,1.7976931348623157e+308,null],"b":"\""}"#.as_bytes()
     );
     assert_eq!(&*job.payload.content_type, "application/json");
-    refused(
+    assert_rejected(
         |job| job.payload = Some(payload("1")),
         "payload.json",
         Reason::FieldsExclusive,
@@ -101,11 +101,16 @@ fn large_payload_is_accepted_only_with_object_store() {
         let (found, text) = check(large, change).expect_err("too large");
         assert!(found == field && text.contains(part), "{text}");
     };
-    let stored = Large::Stored(2 << 20);
+    let stored = LargePayloadPolicy::Stored(2 << 20);
     assert!(check(stored, |_| ()).is_ok());
-    refused(Large::NoPlace, |_| (), "payload.data", "[payloads]");
-    refused(Large::Later, |_| (), "payload.data", "muster cluster upgrade");
-    refused(Large::Stored(1 << 20), |_| (), "payload.data", "1048576");
+    refused(LargePayloadPolicy::NoObjectStore, |_| (), "payload.data", "[payloads]");
+    refused(
+        LargePayloadPolicy::NeedsUpgrade,
+        |_| (),
+        "payload.data",
+        "muster cluster upgrade",
+    );
+    refused(LargePayloadPolicy::Stored(1 << 20), |_| (), "payload.data", "1048576");
     // A replacing job and an `on_cancel` job cannot have a large payload, which would outlive the job that it is stored
     // for.
     let replaces: fn(&mut v1::JobSpec) = |job| {
@@ -126,15 +131,15 @@ fn large_payload_is_accepted_only_with_object_store() {
 #[test]
 fn values_beyond_each_limit_are_rejected() {
     const DAYS_31: i64 = 31 * 86_400;
-    refused(|job| job.id = "7".into(), "id", Reason::IdInvalid);
-    refused(|job| job.queue = "a b".into(), "queue", Reason::NameInvalid);
-    refused(|job| job.kind = "k".repeat(129), "kind", Reason::NameInvalid);
-    refused(
+    assert_rejected(|job| job.id = "7".into(), "id", Reason::IdInvalid);
+    assert_rejected(|job| job.queue = "a b".into(), "queue", Reason::NameInvalid);
+    assert_rejected(|job| job.kind = "k".repeat(129), "kind", Reason::NameInvalid);
+    assert_rejected(
         |job| job.payload = data((1 << 20) + 1),
         "payload.data",
         Reason::PayloadTooLarge,
     );
-    refused(
+    assert_rejected(
         |job| {
             job.payload = Some(v1::Payload {
                 content_type: "x".repeat(129),
@@ -144,7 +149,7 @@ fn values_beyond_each_limit_are_rejected() {
         "payload.content_type",
         Reason::TooLong,
     );
-    refused(
+    assert_rejected(
         |job| {
             job.payload = Some(v1::Payload {
                 encoding: 9,
@@ -154,45 +159,45 @@ fn values_beyond_each_limit_are_rejected() {
         "payload.encoding",
         Reason::EnumInvalid,
     );
-    refused(|job| job.priority = 6, "priority", Reason::EnumInvalid);
-    refused(|job| job.delay = span(-1), "delay", Reason::OutOfRange);
-    refused(
+    assert_rejected(|job| job.priority = 6, "priority", Reason::EnumInvalid);
+    assert_rejected(|job| job.delay = span(-1), "delay", Reason::OutOfRange);
+    assert_rejected(
         |job| job.idempotency_key = "k".repeat(257),
         "idempotency_key",
         Reason::TooLong,
     );
-    refused(|job| job.max_attempts = 1_001, "max_attempts", Reason::OutOfRange);
-    refused(|job| job.max_crashes = 101, "max_crashes", Reason::OutOfRange);
-    refused(
+    assert_rejected(|job| job.max_attempts = 1_001, "max_attempts", Reason::OutOfRange);
+    assert_rejected(|job| job.max_crashes = 101, "max_crashes", Reason::OutOfRange);
+    assert_rejected(
         |job| job.attempt_timeout = span(0),
         "attempt_timeout",
         Reason::OutOfRange,
     );
-    refused(
+    assert_rejected(
         |job| job.attempt_timeout = span(DAYS_31 + 1),
         "attempt_timeout",
         Reason::OutOfRange,
     );
-    refused(|job| job.expires_in = span(0), "expires_in", Reason::OutOfRange);
-    refused(
+    assert_rejected(|job| job.expires_in = span(0), "expires_in", Reason::OutOfRange);
+    assert_rejected(
         |job| job.required_labels = pairs(17, 3),
         "required_labels",
         Reason::TooMany,
     );
-    refused(
+    assert_rejected(
         |job| job.preferred_labels = pairs(17, 3),
         "preferred_labels",
         Reason::TooMany,
     );
-    refused(|job| job.slots = 257, "slots", Reason::OutOfRange);
-    refused(
+    assert_rejected(|job| job.slots = 257, "slots", Reason::OutOfRange);
+    assert_rejected(
         |job| job.required_labels = pairs(1, 131),
         "required_labels",
         Reason::TooLong,
     );
-    refused(|job| job.metadata = pairs(17, 3), "metadata", Reason::TooMany);
-    refused(|job| job.metadata = pairs(2, 513), "metadata", Reason::TooLong);
-    refused(
+    assert_rejected(|job| job.metadata = pairs(17, 3), "metadata", Reason::TooMany);
+    assert_rejected(|job| job.metadata = pairs(2, 513), "metadata", Reason::TooLong);
+    assert_rejected(
         |job| {
             job.backoff = policy(v1::backoff::Policy::Fixed(v1::FixedBackoff {
                 delay: span(DAYS_31 + 1),
@@ -201,7 +206,7 @@ fn values_beyond_each_limit_are_rejected() {
         "backoff.fixed.delay",
         Reason::OutOfRange,
     );
-    refused(
+    assert_rejected(
         |job| {
             let jitter = v1::ExponentialBackoff {
                 jitter_percent: Some(101),
@@ -241,7 +246,7 @@ fn run_at_and_delay_are_mutually_exclusive() {
         job.run_at = run_at;
         job.delay = span(5);
     };
-    refused(both, "delay", Reason::FieldsExclusive);
+    assert_rejected(both, "delay", Reason::FieldsExclusive);
 }
 
 #[test]
@@ -307,14 +312,14 @@ fn deadline_must_exceed_delay() {
     let job = check(|job| (job.heartbeat_timeout, job.deadline) = (span(30), span(60))).expect("valid");
     assert_eq!((job.heartbeat_timeout(), job.deadline()), (30_000, 60_000));
     assert_eq!(check(|_| {}).expect("valid").extras, None);
-    refused(
+    assert_rejected(
         |job| job.heartbeat_timeout = span(0),
         "heartbeat_timeout",
         Reason::OutOfRange,
     );
-    refused(|job| job.deadline = span(0), "deadline", Reason::OutOfRange);
+    assert_rejected(|job| job.deadline = span(0), "deadline", Reason::OutOfRange);
     assert!(check(|job| (job.deadline, job.delay) = (span(61), span(60))).is_ok());
-    refused(
+    assert_rejected(
         |job| (job.deadline, job.delay) = (span(60), span(60)),
         "deadline",
         Reason::OutOfRange,
@@ -345,7 +350,7 @@ fn lagging_node_clock_does_not_reject_max_wait_with_run_at() {
         ..Default::default()
     });
     assert!(check(|job| (job.unique, job.run_at) = (unique.clone(), run_at)).is_ok());
-    refused(
+    assert_rejected(
         |job| (job.unique, job.delay) = (unique, span(300)),
         "unique.max_wait",
         Reason::OutOfRange,

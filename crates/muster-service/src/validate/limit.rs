@@ -143,7 +143,7 @@ pub(crate) fn rate_limit(path: &str, limit: &v1::RateLimit) -> Result<RateLimit,
         let rate = RateLimit {
             count: limit.count,
             period,
-            burst: field::given(limit.burst, limit.count),
+            burst: field::or_default_if_zero(limit.burst, limit.count),
         };
         rate.check()?;
         Ok(rate)
@@ -166,7 +166,7 @@ mod tests {
         limit(Some(given), &"acme".into()).map_err(|violation| (violation.field, violation.reason))
     }
 
-    fn refused(change: impl FnOnce(&mut v1::Limit), field: &str, reason: Reason) {
+    fn assert_rejected(change: impl FnOnce(&mut v1::Limit), field: &str, reason: Reason) {
         assert_eq!(rule_of(change).expect_err("wrong"), (field.to_owned(), reason));
     }
 
@@ -201,18 +201,18 @@ mod tests {
 
     #[test]
     fn invalid_rules_are_rejected() {
-        refused(|limit| limit.level = 0, "limit.level", Reason::EnumInvalid);
-        refused(|limit| limit.level = 6, "limit.level", Reason::EnumInvalid);
-        refused(|limit| limit.names.clear(), "limit.names", Reason::FieldRequired);
-        refused(|limit| limit.names = "a*b".into(), "limit.names", Reason::NameInvalid);
-        refused(|limit| limit.names = "a b".into(), "limit.names", Reason::NameInvalid);
-        refused(
+        assert_rejected(|limit| limit.level = 0, "limit.level", Reason::EnumInvalid);
+        assert_rejected(|limit| limit.level = 6, "limit.level", Reason::EnumInvalid);
+        assert_rejected(|limit| limit.names.clear(), "limit.names", Reason::FieldRequired);
+        assert_rejected(|limit| limit.names = "a*b".into(), "limit.names", Reason::NameInvalid);
+        assert_rejected(|limit| limit.names = "a b".into(), "limit.names", Reason::NameInvalid);
+        assert_rejected(
             |limit| limit.names = "x".repeat(129),
             "limit.names",
             Reason::NameInvalid,
         );
         // A queue name cannot contain a colon, so the rule would never apply.
-        refused(
+        assert_rejected(
             |limit| {
                 limit.level = v1::LimitLevel::Queue.into();
                 limit.names = "mail:*".into();
@@ -220,12 +220,12 @@ mod tests {
             "limit.names",
             Reason::NameInvalid,
         );
-        refused(
+        assert_rejected(
             |limit| limit.level = v1::LimitLevel::Tenant.into(),
             "limit.names",
             Reason::OutOfRange,
         );
-        refused(
+        assert_rejected(
             |limit| {
                 limit.level = v1::LimitLevel::Cluster.into();
                 limit.names.clear();
@@ -234,30 +234,30 @@ mod tests {
             "limit.tenants",
             Reason::OutOfRange,
         );
-        refused(
+        assert_rejected(
             |limit| limit.tenants = "*x".into(),
             "limit.tenants",
             Reason::NameInvalid,
         );
-        refused(|limit| limit.concurrency = 0, "limit.rate", Reason::FieldRequired);
-        refused(
+        assert_rejected(|limit| limit.concurrency = 0, "limit.rate", Reason::FieldRequired);
+        assert_rejected(
             |limit| limit.concurrency = u32::MAX,
             "limit.concurrency",
             Reason::OutOfRange,
         );
-        refused(
+        assert_rejected(
             |limit| limit.concurrency = 1_000_001,
             "limit.concurrency",
             Reason::OutOfRange,
         );
         let most = rule_of(|limit| limit.concurrency = 1_000_000);
         assert_eq!(most.expect("valid").concurrency, 1_000_000);
-        refused(
+        assert_rejected(
             |limit| limit.unlimited = true,
             "limit.unlimited",
             Reason::FieldsExclusive,
         );
-        refused(|limit| limit.note = "x".repeat(1_025), "limit.note", Reason::TooLong);
+        assert_rejected(|limit| limit.note = "x".repeat(1_025), "limit.note", Reason::TooLong);
         let rate = |count, seconds, burst| {
             Some(v1::RateLimit {
                 count,
@@ -265,32 +265,32 @@ mod tests {
                 burst,
             })
         };
-        refused(
+        assert_rejected(
             |limit| limit.rate = rate(0, 1, 1),
             "limit.rate.count",
             Reason::OutOfRange,
         );
-        refused(
+        assert_rejected(
             |limit| limit.rate = rate(1_000_000_001, 1, 1),
             "limit.rate.count",
             Reason::OutOfRange,
         );
-        refused(
+        assert_rejected(
             |limit| limit.rate = rate(1, 0, 1),
             "limit.rate.period",
             Reason::OutOfRange,
         );
-        refused(
+        assert_rejected(
             |limit| limit.rate = rate(1, -5, 1),
             "limit.rate.period",
             Reason::OutOfRange,
         );
-        refused(
+        assert_rejected(
             |limit| limit.rate = rate(1, 32 * 86_400, 1),
             "limit.rate.period",
             Reason::OutOfRange,
         );
-        refused(
+        assert_rejected(
             |limit| limit.rate = rate(1, 1, 1_000_000_001),
             "limit.rate.burst",
             Reason::OutOfRange,

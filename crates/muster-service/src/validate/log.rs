@@ -39,7 +39,7 @@ fn new_line(line: &v1::LogLine, now: Timestamp) -> Result<LogLine, Violation> {
     let at = line.at.as_ref().map(|at| field::instant("note.log.lines.at", at));
     Ok(LogLine {
         at: at.transpose()?.unwrap_or(now),
-        text: Name::from(field::cut(&line.text, LOG_LINE_BYTES_MAX)),
+        text: Name::from(field::truncate_utf8(&line.text, LOG_LINE_BYTES_MAX)),
     })
 }
 

@@ -1,7 +1,7 @@
 //! Validates retention rules.
 
 use muster_core::Keep;
-use muster_core::ranges::{KEEP_RULES_MAX, KEPT};
+use muster_core::ranges::{RETENTION, RETENTION_RULES_MAX};
 use muster_proto::v1;
 
 use crate::errors::Violation;
@@ -9,16 +9,20 @@ use crate::validate;
 
 /// Converts retention rules, which the caller must still check as a whole. `path` is the field prefix of the enclosing
 /// message.
-pub(crate) fn keeps(path: &str, retention: &v1::Retention) -> Result<Vec<Keep>, Violation> {
-    validate::count(&format!("{path}retention.rules"), retention.rules.len(), KEEP_RULES_MAX)?;
+pub(crate) fn retention_rules(path: &str, retention: &v1::Retention) -> Result<Vec<Keep>, Violation> {
+    validate::count(
+        &format!("{path}retention.rules"),
+        retention.rules.len(),
+        RETENTION_RULES_MAX,
+    )?;
     let rules = retention.rules.iter().enumerate();
-    let keeps = rules.map(|(position, rule)| {
-        keep(rule).map_err(|violation| violation.within(&format!("{path}retention.rules[{position}]")))
+    let converted = rules.map(|(position, rule)| {
+        retention_rule(rule).map_err(|violation| violation.within(&format!("{path}retention.rules[{position}]")))
     });
-    keeps.collect()
+    converted.collect()
 }
 
-fn keep(rule: &v1::RetentionRule) -> Result<Keep, Violation> {
+fn retention_rule(rule: &v1::RetentionRule) -> Result<Keep, Violation> {
     let state = match rule.state {
         0 => None,
         state => validate::states(&[state])
@@ -36,6 +40,6 @@ fn keep(rule: &v1::RetentionRule) -> Result<Keep, Violation> {
         queue: name("queue", &rule.queue)?,
         kind: name("kind", &rule.kind)?,
         state,
-        time: validate::span("time", rule.time.as_ref(), *KEPT.start(), *KEPT.end(), 0)?,
+        time: validate::span("time", rule.time.as_ref(), *RETENTION.start(), *RETENTION.end(), 0)?,
     })
 }

@@ -8,17 +8,17 @@ use super::limit::rate_limit;
 use crate::bounds::SPAN_MAX;
 use crate::errors::Reason;
 use crate::errors::Violation;
-use crate::validate::retention::keeps;
+use crate::validate::retention::retention_rules;
 
 /// Validates a new tenant.
 pub(crate) fn create_tenant(tenant: Option<v1::Tenant>) -> Result<(Name, TenantSettings), Violation> {
     let Some(tenant) = tenant else {
         return Err(field::required("tenant", "a tenant with a name"));
     };
-    let name = own_name("tenant.name", &tenant.name)?;
+    let name = tenant_name("tenant.name", &tenant.name)?;
     let defaults = TenantSettings::default();
     let settings = TenantSettings {
-        weight: field::given(tenant.weight, defaults.weight),
+        weight: field::or_default_if_zero(tenant.weight, defaults.weight),
         aging: aging("tenant.", tenant.priority_order, tenant.aging.as_ref())?,
         payload_bytes_max: payload_bytes(tenant.payload_bytes_max),
         quota: match &tenant.quota {
@@ -31,7 +31,7 @@ pub(crate) fn create_tenant(tenant: Option<v1::Tenant>) -> Result<(Name, TenantS
             None => Quota::default(),
         },
         guaranteed_slots: tenant.guaranteed_slots,
-        retention: keeps("tenant.", &tenant.retention.unwrap_or_default())?,
+        retention: retention_rules("tenant.", &tenant.retention.unwrap_or_default())?,
     };
     settings
         .check()
@@ -51,7 +51,11 @@ pub(crate) fn update_tenant(request: &v1::UpdateTenantRequest) -> Result<TenantC
         bytes_max: request.bytes_max,
         enqueue_rate: request.enqueue_rate.as_ref().map(rate_or_none).transpose()?,
         guaranteed_slots: request.guaranteed_slots,
-        retention: request.retention.as_ref().map(|rules| keeps("", rules)).transpose()?,
+        retention: request
+            .retention
+            .as_ref()
+            .map(|rules| retention_rules("", rules))
+            .transpose()?,
         schedules_max: request.schedules_max,
     };
     // Check the changes against the default settings, because the unchanged settings are already in range.
@@ -77,7 +81,7 @@ fn enqueue_rate(path: &str, rate: Option<&v1::RateLimit>) -> Result<Option<RateL
 }
 
 /// Validates the name of a new tenant, which must not be reserved.
-fn own_name(path: &str, value: &str) -> Result<Name, Violation> {
+fn tenant_name(path: &str, value: &str) -> Result<Name, Violation> {
     let name = field::name(path, value)?;
     if name.starts_with('_') {
         let allowed = "a name that does not start with _, which is reserved for system tenants";
@@ -117,7 +121,7 @@ fn aging(path: &str, order: i32, aging: Option<&prost_types::Duration>) -> Resul
 }
 
 fn payload_bytes(given: u32) -> u32 {
-    field::given(given, TenantSettings::default().payload_bytes_max)
+    field::or_default_if_zero(given, TenantSettings::default().payload_bytes_max)
 }
 
 #[cfg(test)]
@@ -138,7 +142,7 @@ mod tests {
         create_tenant(Some(tenant)).map_err(|violation| (violation.field, violation.reason))
     }
 
-    fn refused(change: impl FnOnce(&mut v1::Tenant), field: &str, reason: Reason) {
+    fn assert_rejected(change: impl FnOnce(&mut v1::Tenant), field: &str, reason: Reason) {
         assert_eq!(tenant(change).expect_err("out of bounds"), (field.to_owned(), reason));
     }
 
@@ -149,20 +153,20 @@ mod tests {
 
     #[test]
     fn out_of_range_settings_are_rejected() {
-        refused(|tenant| tenant.name.clear(), "tenant.name", Reason::NameInvalid);
-        refused(
+        assert_rejected(|tenant| tenant.name.clear(), "tenant.name", Reason::NameInvalid);
+        assert_rejected(
             |tenant| tenant.name = "_own".into(),
             "tenant.name",
             Reason::NameReserved,
         );
-        refused(|tenant| tenant.weight = 10_001, "tenant.weight", Reason::OutOfRange);
-        refused(
+        assert_rejected(|tenant| tenant.weight = 10_001, "tenant.weight", Reason::OutOfRange);
+        assert_rejected(
             |tenant| tenant.payload_bytes_max = (8 << 20) + 1,
             "tenant.payload_bytes_max",
             Reason::OutOfRange,
         );
         assert!(tenant(|tenant| tenant.payload_bytes_max = 8 << 20).is_ok());
-        refused(
+        assert_rejected(
             |tenant| tenant.guaranteed_slots = 1_000_001,
             "tenant.guaranteed_slots",
             Reason::OutOfRange,
@@ -182,13 +186,13 @@ mod tests {
                 });
             }
         };
-        refused(rate(0, 0), "tenant.quota.enqueue_rate.count", Reason::OutOfRange);
-        refused(
+        assert_rejected(rate(0, 0), "tenant.quota.enqueue_rate.count", Reason::OutOfRange);
+        assert_rejected(
             rate(1_000_000_001, 0),
             "tenant.quota.enqueue_rate.count",
             Reason::OutOfRange,
         );
-        refused(
+        assert_rejected(
             rate(1, 1_000_000_001),
             "tenant.quota.enqueue_rate.burst",
             Reason::OutOfRange,

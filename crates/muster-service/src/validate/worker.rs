@@ -167,9 +167,9 @@ fn kinds(given: &[v1::WorkerKind]) -> Result<Vec<KindVersions>, Violation> {
 pub(crate) fn frame(frame: v1::WorkerFrame) -> SessionInput {
     let mut notes = Vec::with_capacity(frame.notes.len());
     let mut reports: Vec<AttemptReport> = frame.reports.into_iter().map(report).collect();
-    for said in frame.notes {
-        let (job, lease) = (said.job_id.clone(), said.fence);
-        match note(said) {
+    for given in frame.notes {
+        let (job, lease) = (given.job_id.clone(), given.fence);
+        match note(given) {
             Ok(note) => notes.push(note),
             Err(violation) => reports.push(AttemptReport {
                 job: field::job_id("job_id", &job).unwrap_or(JobId(0)),
@@ -202,7 +202,7 @@ fn report(report: v1::AttemptReport) -> AttemptReport {
 }
 
 /// Validates the report of a unary call. Unlike a report on a stream, it can be rejected.
-pub(crate) fn ended_attempt(report: Option<v1::AttemptReport>) -> Result<AttemptReport, Violation> {
+pub(crate) fn unary_report(report: Option<v1::AttemptReport>) -> Result<AttemptReport, Violation> {
     let report = report.unwrap_or_default();
     if report.fence == 0 {
         return Err(field::required(
@@ -247,8 +247,8 @@ pub(crate) fn note(note: v1::JobNote) -> Result<Note, Violation> {
         progress: note.progress.map(|progress| Progress {
             done: progress.done,
             total: progress.total,
-            unit: Name::from(field::cut(&progress.unit, PROGRESS_UNIT_BYTES_MAX)),
-            message: Name::from(field::cut(&progress.message, PROGRESS_MESSAGE_BYTES_MAX)),
+            unit: Name::from(field::truncate_utf8(&progress.unit, PROGRESS_UNIT_BYTES_MAX)),
+            message: Name::from(field::truncate_utf8(&progress.message, PROGRESS_MESSAGE_BYTES_MAX)),
         }),
         lines: note.log.map(new_lines).transpose()?.flatten(),
     })
@@ -311,9 +311,9 @@ fn failed_outcome(failed: v1::Failed) -> AttemptOutcome {
 fn job_error(error: Option<v1::JobError>) -> JobError {
     let error = error.unwrap_or_default();
     JobError {
-        class: Name::from(field::cut(&error.class, ERROR_CLASS_BYTES_MAX)),
-        message: Name::from(field::cut(&error.message, ERROR_MESSAGE_BYTES_MAX)),
-        details: Name::from(field::cut(&error.details, ERROR_DETAILS_BYTES_MAX)),
+        class: Name::from(field::truncate_utf8(&error.class, ERROR_CLASS_BYTES_MAX)),
+        message: Name::from(field::truncate_utf8(&error.message, ERROR_MESSAGE_BYTES_MAX)),
+        details: Name::from(field::truncate_utf8(&error.details, ERROR_DETAILS_BYTES_MAX)),
     }
 }
 

@@ -19,7 +19,7 @@ fn check(change: impl FnOnce(&mut v1::WorkerHello)) -> Result<SessionHello, (Str
     hello(frame, &Name::from("acme")).map_err(|violation| (violation.field, violation.reason))
 }
 
-fn refused(change: impl FnOnce(&mut v1::WorkerHello), field: &str, reason: Reason) {
+fn assert_rejected(change: impl FnOnce(&mut v1::WorkerHello), field: &str, reason: Reason) {
     assert_eq!(check(change).expect_err("out of bounds"), (field.to_owned(), reason));
 }
 
@@ -64,48 +64,48 @@ fn invalid_hello_is_rejected() {
         min_version,
         max_version,
     };
-    refused(|hello| hello.name = "x".repeat(129), "hello.name", Reason::TooLong);
-    refused(
+    assert_rejected(|hello| hello.name = "x".repeat(129), "hello.name", Reason::TooLong);
+    assert_rejected(
         |hello| hello.kinds = vec![kind("a", 0, 0); 1_001],
         "hello.kinds",
         Reason::TooMany,
     );
-    refused(
+    assert_rejected(
         |hello| hello.kinds[0] = kind("a b", 0, 0),
         "hello.kinds.kind",
         Reason::NameInvalid,
     );
-    refused(
+    assert_rejected(
         |hello| hello.kinds[0] = kind("a", 3, 2),
         "hello.kinds.min_version",
         Reason::OutOfRange,
     );
-    refused(
+    assert_rejected(
         |hello| hello.kinds.push(kind("mail", 2, 2)),
         "hello.kinds.kind",
         Reason::Duplicate,
     );
-    refused(
+    assert_rejected(
         |hello| hello.queues = vec!["a*b".into()],
         "hello.queues",
         Reason::NameInvalid,
     );
-    refused(
+    assert_rejected(
         |hello| hello.tenants = vec!["a/b".into()],
         "hello.tenants",
         Reason::NameInvalid,
     );
-    refused(
+    assert_rejected(
         |hello| hello.session_ttl = seconds(0),
         "hello.session_ttl",
         Reason::OutOfRange,
     );
-    refused(
+    assert_rejected(
         |hello| hello.session_ttl = seconds(601),
         "hello.session_ttl",
         Reason::OutOfRange,
     );
-    refused(
+    assert_rejected(
         |hello| hello.labels = (0..17).map(|label| (label.to_string(), String::new())).collect(),
         "hello.labels",
         Reason::TooMany,
@@ -155,9 +155,9 @@ fn invalid_report_fails_its_attempt() {
     let check = |outcome, expected: Option<(&str, bool)>| {
         let found = reported(outcome);
         match (&found, expected) {
-            (AttemptOutcome::Failed { error, retryable, .. }, Some((said, again))) => {
+            (AttemptOutcome::Failed { error, retryable, .. }, Some((expected_text, again))) => {
                 assert_eq!((&*error.class, *retryable), ("ReportInvalid", again));
-                assert!(error.message.contains(said), "{error:?}");
+                assert!(error.message.contains(expected_text), "{error:?}");
             }
             (AttemptOutcome::Failed { .. }, None) | (_, Some(_)) => panic!("{found:?}"),
             (_, None) => {}
@@ -277,11 +277,11 @@ fn polling_worker_errors_use_its_own_field_names() {
             fence,
             outcome,
         };
-        ended_attempt(Some(report)).map_err(|violation| violation.field)
+        unary_report(Some(report)).map_err(|violation| violation.field)
     };
     let preempted = || Some(v1::attempt_report::Outcome::Preempted(v1::Preempted {}));
     assert!(report(5, preempted()).is_ok_and(|report| report.job == JobId(7)));
     assert_eq!(report(0, preempted()), Err("report.fence".to_owned()));
     assert_eq!(report(5, None), Err("report.outcome".to_owned()));
-    assert!(ended_attempt(None).is_err());
+    assert!(unary_report(None).is_err());
 }

@@ -28,8 +28,8 @@ impl Clock {
     /// Returns whether, at `entry`, replicated time had been at or past `instant` for longer than the slack. The slack
     /// is needed because timers fire through an entry of their own, and there are no entries without a leader. The
     /// duration is measured with the recording clock, because replicated time jumps with the leaders' clocks.
-    pub(super) fn long_past(&self, instant: u64, entry: &Entry) -> bool {
-        self.known_for(instant, entry.at)
+    pub(super) fn is_overdue(&self, instant: u64, entry: &Entry) -> bool {
+        self.is_overdue_at(instant, entry.at)
     }
 
     /// Returns the replicated time of the first entry that is more than the slack past `instant`. A timer for `instant`
@@ -45,12 +45,12 @@ impl Clock {
     }
 
     /// Returns whether, at the last entry, replicated time had been at or past `instant` for longer than the slack.
-    pub(super) fn over_at_last(&self, instant: u64) -> bool {
+    pub(super) fn is_overdue_at_end(&self, instant: u64) -> bool {
         let last = self.times.iter().map(|(_, at)| *at).max();
-        last.is_some_and(|last| self.known_for(instant, last))
+        last.is_some_and(|last| self.is_overdue_at(instant, last))
     }
 
-    fn known_for(&self, instant: u64, at: u64) -> bool {
+    fn is_overdue_at(&self, instant: u64, at: u64) -> bool {
         let first = self.times.partition_point(|(time, _)| *time < instant);
         let mut waited = 0;
         let pauses = self.times[first..].windows(2).take_while(|pair| pair[0].1 < at);
@@ -78,7 +78,7 @@ mod tests {
                 times,
                 slack: 25_000_000,
             }
-            .known_for(0, 30_000_000)
+            .is_overdue_at(0, 30_000_000)
         };
         assert_eq!((late(1), late(30)), (true, false));
     }

@@ -22,7 +22,7 @@ pub(super) struct Departure<'f> {
     pub(super) must: u64,
     ended: u64,
     /// Whether the job is dead and blocks the other jobs with its ordering key.
-    awaited: bool,
+    blocks_order: bool,
 }
 
 /// The jobs that may be missing by the end of the log.
@@ -40,7 +40,7 @@ impl<'f> Departures<'f> {
         let mut live: HashMap<Id, &AcceptedJob, Fast> = HashMap::default();
         let mut ended: HashMap<Id, Departure<'f>, Fast> = HashMap::default();
         // The finished jobs that a purge may still find, by tenant.
-        let mut kept: HashMap<&Name, Vec<Id>, Fast> = HashMap::default();
+        let mut retained: HashMap<&Name, Vec<Id>, Fast> = HashMap::default();
         let mut debugged: HashSet<Id, Fast> = HashSet::default();
         for (&index, entry) in &facts.entries {
             for effect in &entry.effects {
@@ -56,16 +56,16 @@ impl<'f> Departures<'f> {
                     }
                     &Effect::Ended { job: id, state, .. } => {
                         let Some(job) = live.remove(&id) else { continue };
-                        let awaited = state == JobState::Dead && job.claims.strict;
+                        let blocks_order = state == JobState::Dead && job.claims.strict;
                         let mut own = Departure {
                             job,
                             state,
                             may: NEVER,
                             must: NEVER,
                             ended: index,
-                            awaited,
+                            blocks_order,
                         };
-                        if let Some(time) = own.time(&rules).filter(|_| !awaited) {
+                        if let Some(time) = own.time(&rules).filter(|_| !blocks_order) {
                             let time = if debugged.contains(&id) {
                                 time.max(DEBUG_RETENTION)
                             } else {
@@ -80,18 +80,18 @@ impl<'f> Departures<'f> {
                             own.must = NEVER;
                         }
                         ended.insert(id, own);
-                        kept.entry(&job.tenant).or_default().push(id);
+                        retained.entry(&job.tenant).or_default().push(id);
                     }
                     Effect::Released { job } => {
                         let Some(own) = ended.get_mut(job) else { continue };
-                        own.awaited = false;
+                        own.blocks_order = false;
                         // There is no `must` index, because a node updates the row's removal time only at its next
                         // checkpoint.
                         own.may = own.time(&rules).map_or(NEVER, |time| index_at(entry.now + time));
                     }
                     Effect::Purged(purge) => {
-                        let stays = |job: &Id| ended.get_mut(job).is_some_and(|own| own.outlives(purge, index));
-                        kept.entry(&purge.tenant).or_default().retain(stays);
+                        let stays = |job: &Id| ended.get_mut(job).is_some_and(|own| own.survives_purge(purge, index));
+                        retained.entry(&purge.tenant).or_default().retain(stays);
                     }
                     _ => {}
                 }
@@ -102,7 +102,7 @@ impl<'f> Departures<'f> {
     }
 
     /// Returns whether the job may be missing by the end of the log.
-    pub(super) fn allow(&self, job: Id) -> bool {
+    pub(super) fn may_be_missing(&self, job: Id) -> bool {
         self.0.contains_key(&job)
     }
 }
@@ -120,11 +120,11 @@ impl Departure<'_> {
     }
 
     /// Applies a purge of the job's tenant. Returns true if the job may still be in the history afterwards.
-    fn outlives(&mut self, purge: &Purge, index: u64) -> bool {
-        let fits = purge.queue.as_ref().is_none_or(|queue| *queue == self.job.queue)
+    fn survives_purge(&mut self, purge: &Purge, index: u64) -> bool {
+        let matches_filter = purge.queue.as_ref().is_none_or(|queue| *queue == self.job.queue)
             && (purge.states.is_empty() || purge.states.contains(&self.state))
             && purge.jobs.as_ref().is_none_or(|jobs| jobs.contains(&self.job.job));
-        if fits && !self.awaited && self.ended < index {
+        if matches_filter && !self.blocks_order && self.ended < index {
             (self.may, self.must) = (self.may.min(index), self.must.min(index));
         }
         self.must > index

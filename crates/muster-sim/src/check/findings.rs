@@ -6,7 +6,7 @@ use crate::check::Checker;
 use crate::facts::{Facts, Line};
 
 /// The maximum number of violations that are stored with their text. Further violations are only counted.
-const KEPT: usize = 20;
+const STORED_VIOLATIONS_MAX: usize = 20;
 
 /// A violation of an invariant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -29,14 +29,14 @@ pub struct Findings {
 
 impl Findings {
     /// Adds to the number of items that the checker has examined.
-    pub fn judge(&mut self, things: u64) {
-        self.judged += things;
+    pub fn count_checked(&mut self, items: u64) {
+        self.judged += items;
     }
 
     /// Records a violation of the invariant.
-    pub fn refuse<const N: usize>(&mut self, lines: [Line; N], text: impl FnOnce() -> String) {
+    pub fn add_violation<const N: usize>(&mut self, lines: [Line; N], text: impl FnOnce() -> String) {
         self.total += 1;
-        if self.violations.len() < KEPT {
+        if self.violations.len() < STORED_VIOLATIONS_MAX {
             self.violations.push(Violation {
                 text: text(),
                 lines: lines.to_vec(),
@@ -56,11 +56,11 @@ impl Findings {
 
     /// Returns true if nodes recorded the effects of entries. Otherwise marks the check as skipped.
     pub fn needs_server(&mut self, facts: &Facts) -> bool {
-        let there = facts.entries.values().any(|entry| !entry.effects.is_empty());
-        if !there {
+        let has_effects = facts.entries.values().any(|entry| !entry.effects.is_empty());
+        if !has_effects {
             self.skip("no server records");
         }
-        there
+        has_effects
     }
 
     /// Returns true if the final scan is complete. Otherwise marks the check as skipped.

@@ -7,44 +7,44 @@ use crate::facts::{End, Facts, Line};
 use crate::history::Effect;
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    let left = Departures::of(facts);
-    from_inside(facts, &left, findings);
-    from_outside(facts, &left, findings);
+    let departures = Departures::of(facts);
+    check_against_log(facts, &departures, findings);
+    check_externally(facts, &departures, findings);
 }
 
-fn from_outside(facts: &Facts, left: &Departures<'_>, findings: &mut Findings) {
+fn check_externally(facts: &Facts, departures: &Departures<'_>, findings: &mut Findings) {
     if !findings.needs_scan(facts) {
         return;
     }
-    let mut there: Vec<(Line, u32)> = vec![(0, 0); facts.jobs()];
+    let mut scanned: Vec<(Line, u32)> = vec![(0, 0); facts.jobs()];
     for row in &facts.last.jobs {
-        let place = &mut there[row.job as usize];
-        if place.0 != 0 {
-            findings.refuse([place.0, row.line], || {
+        let slot = &mut scanned[row.job as usize];
+        if slot.0 != 0 {
+            findings.add_violation([slot.0, row.line], || {
                 format!("job {} stands twice in the last scan", facts.id(row.job))
             });
         }
-        *place = (row.line, row.tenant);
+        *slot = (row.line, row.tenant);
     }
-    for ask in facts.asks.iter().filter(|ask| ask.end == End::Ok) {
-        let Some((job, ..)) = ask.answer else { continue };
-        findings.judge(1);
-        let call = facts.call(ask.call);
-        let told = call.completed.map_or(call.invoked.line, |stamp| stamp.line);
-        let (line, tenant) = there[job as usize];
-        if line == 0 && left.allow(facts.id(job)) {
+    for request in facts.job_requests.iter().filter(|request| request.end == End::Ok) {
+        let Some((job, ..)) = request.answer else { continue };
+        findings.count_checked(1);
+        let call = facts.call(request.call);
+        let response_line = call.completed.map_or(call.invoked.line, |stamp| stamp.line);
+        let (line, tenant) = scanned[job as usize];
+        if line == 0 && departures.may_be_missing(facts.id(job)) {
             continue;
         }
         if line == 0 {
-            findings.refuse([told], || {
+            findings.add_violation([response_line], || {
                 format!("job {} was acknowledged and is not in the last scan", facts.id(job))
             });
-        } else if tenant != ask.tenant {
-            findings.refuse([told, line], || {
+        } else if tenant != request.tenant {
+            findings.add_violation([response_line, line], || {
                 format!(
                     "job {} of {:?} belongs to {:?}",
                     facts.id(job),
-                    facts.name(ask.tenant),
+                    facts.name(request.tenant),
                     facts.name(tenant)
                 )
             });
@@ -52,7 +52,7 @@ fn from_outside(facts: &Facts, left: &Departures<'_>, findings: &mut Findings) {
     }
 }
 
-fn from_inside(facts: &Facts, left: &Departures<'_>, findings: &mut Findings) {
+fn check_against_log(facts: &Facts, departures: &Departures<'_>, findings: &mut Findings) {
     if facts.entries.is_empty() {
         return;
     }
@@ -66,17 +66,17 @@ fn from_inside(facts: &Facts, left: &Departures<'_>, findings: &mut Findings) {
             }
         }
     }
-    for ask in facts.asks.iter().filter(|ask| ask.end == End::Ok) {
-        let Some((job, ..)) = ask.answer else { continue };
-        let call = facts.call(ask.call);
-        let told = call.completed.map_or(call.invoked.line, |stamp| stamp.line);
-        findings.judge(1);
+    for request in facts.job_requests.iter().filter(|request| request.end == End::Ok) {
+        let Some((job, ..)) = request.answer else { continue };
+        let call = facts.call(request.call);
+        let response_line = call.completed.map_or(call.invoked.line, |stamp| stamp.line);
+        findings.count_checked(1);
         match accepted[job as usize] {
-            None => findings.refuse([told], || {
+            None => findings.add_violation([response_line], || {
                 format!("job {} was acknowledged and is not in the log", facts.id(job))
             }),
             Some((index, line)) if call.index.is_some_and(|known| known < index) => {
-                findings.refuse([told, line], || {
+                findings.add_violation([response_line, line], || {
                     format!(
                         "job {} was acknowledged as of an index before {index}, where it was accepted",
                         facts.id(job)
@@ -94,9 +94,9 @@ fn from_inside(facts: &Facts, left: &Departures<'_>, findings: &mut Findings) {
     }
     for (job, lost) in accepted.iter().enumerate() {
         if let Some((index, line)) = lost
-            && !left.allow(facts.id(job as u32))
+            && !departures.may_be_missing(facts.id(job as u32))
         {
-            findings.refuse([*line], || {
+            findings.add_violation([*line], || {
                 let id = facts.id(job as u32);
                 format!("job {id} was accepted at index {index} and is not in the last scan")
             });
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| remove_job(history, A),

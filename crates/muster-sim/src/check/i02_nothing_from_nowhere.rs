@@ -4,17 +4,17 @@
 use std::collections::HashSet;
 
 use crate::check::Findings;
-use crate::facts::{Ask, End, Facts, Fast, JobNo, Line};
+use crate::facts::{End, Facts, Fast, JobNo, JobRequest, Line};
 use crate::history::{BatchEffect, Effect, Id, Micros, OperationKind};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    from_nowhere(facts, findings);
-    in_part(facts, findings);
+    check_jobs_were_requested(facts, findings);
+    check_atomic_calls(facts, findings);
 }
 
 /// Checks that no atomic call was partly accepted, according to both the responses and the log. The log check excludes
 /// jobs with an idempotency key, because such a job may resolve to an existing one.
-fn in_part(facts: &Facts, findings: &mut Findings) {
+fn check_atomic_calls(facts: &Facts, findings: &mut Findings) {
     let mut accepted = vec![false; facts.jobs()];
     for entry in facts.entries.values() {
         for effect in &entry.effects {
@@ -25,20 +25,20 @@ fn in_part(facts: &Facts, findings: &mut Findings) {
             }
         }
     }
-    let asks: Vec<&Ask> = facts.asks.iter().filter(|ask| ask.whole).collect();
-    for call in asks.chunk_by(|one, other| one.call == other.call) {
-        findings.judge(1);
+    let requests: Vec<&JobRequest> = facts.job_requests.iter().filter(|request| request.whole).collect();
+    for call in requests.chunk_by(|one, other| one.call == other.call) {
+        findings.count_checked(1);
         let line = facts.call(call[0].call).invoked.line;
-        let answered = call.iter().filter(|ask| ask.answer.is_some()).count();
-        let own = || call.iter().filter(|ask| ask.key.is_none());
-        let known = own().filter(|ask| accepted[ask.job as usize]).count();
+        let acknowledged = call.iter().filter(|request| request.answer.is_some()).count();
+        let unkeyed = || call.iter().filter(|request| request.key.is_none());
+        let known = unkeyed().filter(|request| accepted[request.job as usize]).count();
         let counts = [
-            (answered, call.len(), "answered as accepted"),
-            (known, own().count(), "accepted by the log"),
+            (acknowledged, call.len(), "answered as accepted"),
+            (known, unkeyed().count(), "accepted by the log"),
         ];
         for (count, all, how) in counts {
             if count != 0 && count != all {
-                findings.refuse([line], || {
+                findings.add_violation([line], || {
                     format!("{count} jobs of {all} that belong together were {how}")
                 });
             }
@@ -48,8 +48,8 @@ fn in_part(facts: &Facts, findings: &mut Findings) {
 
 /// Returns the jobs that a tick, a batch, an event, a parent, a cancellation, an alert, a replay or a bulk retry
 /// created. Other checkers verify that these jobs should have been created.
-fn made(facts: &Facts) -> HashSet<Id, Fast> {
-    let mut made = HashSet::default();
+fn internally_created(facts: &Facts) -> HashSet<Id, Fast> {
+    let mut created = HashSet::default();
     let kinds = [
         OperationKind::RedriveGroup,
         OperationKind::RetryBatch,
@@ -63,49 +63,49 @@ fn made(facts: &Facts) -> HashSet<Id, Fast> {
     for effect in facts.entries.values().flat_map(|entry| &entry.effects) {
         match effect {
             Effect::Ticked { job, .. } | Effect::Notified { job, .. } => {
-                made.insert(*job);
+                created.insert(*job);
             }
             Effect::Batch(_, what) => {
                 if let BatchEffect::CalledBack(_, job) = **what {
-                    made.insert(job);
+                    created.insert(job);
                 }
             }
-            Effect::Published(event) => made.extend(event.jobs.iter().flatten().map(|(_, job)| *job)),
+            Effect::Published(event) => created.extend(event.jobs.iter().flatten().map(|(_, job)| *job)),
             Effect::Accepted(job) => {
-                made.extend(job.extras.on_cancel);
-                made.extend((replayed && job.extras.replays.is_some()).then_some(job.job));
-                made.extend((retried && job.extras.retry != 0).then_some(job.job));
+                created.extend(job.extras.on_cancel);
+                created.extend((replayed && job.extras.replays.is_some()).then_some(job.job));
+                created.extend((retried && job.extras.retry != 0).then_some(job.job));
             }
-            Effect::Children { children, .. } => made.extend(children),
+            Effect::Children { children, .. } => created.extend(children),
             _ => {}
         }
     }
-    made
+    created
 }
 
-fn from_nowhere(facts: &Facts, findings: &mut Findings) {
-    let mut asked: Vec<Option<Micros>> = vec![None; facts.jobs()];
-    for ask in facts.asks.iter().filter(|ask| ask.end != End::Fail) {
-        let at = facts.call(ask.call).invoked.at;
-        let first = &mut asked[ask.job as usize];
+fn check_jobs_were_requested(facts: &Facts, findings: &mut Findings) {
+    let mut requested_at: Vec<Option<Micros>> = vec![None; facts.jobs()];
+    for request in facts.job_requests.iter().filter(|request| request.end != End::Fail) {
+        let at = facts.call(request.call).invoked.at;
+        let first = &mut requested_at[request.job as usize];
         *first = Some(first.map_or(at, |first| first.min(at)));
     }
-    let made = made(facts);
+    let created = internally_created(facts);
     let redriven = facts.jobs_with(|effect| match effect {
         Effect::Accepted(job) if job.extras.retry != 0 => Some(job.job),
         _ => None,
     });
-    let mut nowhere = Vec::new();
+    let mut unrequested = Vec::new();
     let mut seen = |job: JobNo, at: Micros, line: Line, how: &str| {
-        findings.judge(1);
-        match asked[job as usize] {
-            None if made.contains(&facts.id(job)) => {}
+        findings.count_checked(1);
+        match requested_at[job as usize] {
+            None if created.contains(&facts.id(job)) => {}
             // A bulk redrive can create the job that a client requests later.
             Some(_) if redriven.contains(&facts.id(job)) => {}
-            None => findings.refuse([line], || {
+            None => findings.add_violation([line], || {
                 format!("job {} was {how}, but no call that could have made it", facts.id(job))
             }),
-            Some(first) if first > at => findings.refuse([line], || {
+            Some(first) if first > at => findings.add_violation([line], || {
                 format!(
                     "job {} was {how} at {at} µs and asked for only at {first} µs",
                     facts.id(job)
@@ -119,8 +119,8 @@ fn from_nowhere(facts: &Facts, findings: &mut Findings) {
             let Effect::Accepted(accepted) = effect else { continue };
             match facts.job(accepted.job) {
                 Some(job) => seen(job, Micros::MAX, entry.line, "accepted by the log"),
-                None if made.contains(&accepted.job) => {}
-                None => nowhere.push((accepted.job, *index, entry.line)),
+                None if created.contains(&accepted.job) => {}
+                None => unrequested.push((accepted.job, *index, entry.line)),
             }
         }
     }
@@ -137,8 +137,8 @@ fn from_nowhere(facts: &Facts, findings: &mut Findings) {
             seen(read.job, completed.at, completed.line, "read");
         }
     }
-    for (job, index, line) in nowhere {
-        findings.refuse([line], || {
+    for (job, index, line) in unrequested {
+        findings.add_violation([line], || {
             format!("job {job} was accepted at index {index} and nobody asked for it")
         });
     }
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| history.push(last_job(id(99), succeeded_after(1))),
@@ -159,9 +159,9 @@ mod tests {
                 &|history| history.insert(0, started(0, A, 1 << 24, 1)),
                 &|history| history.push(last_job(REFUSED, succeeded_after(1))),
                 &|history| history.push(applied(20, vec![accepted(REFUSED, 0)])),
-                &|history| history.extend(enqueue_whole(9, 1, [id(60), id(61)], [true, false])),
+                &|history| history.extend(enqueue_atomic(9, 1, [id(60), id(61)], [true, false])),
                 &|history| {
-                    history.extend(enqueue_whole(9, 1, [id(60), id(61)], [true, true]));
+                    history.extend(enqueue_atomic(9, 1, [id(60), id(61)], [true, true]));
                     history.push(applied(13, vec![accepted(id(60), 0)]));
                 },
                 &|history| history.push(applied(20, vec![accepted(id(96), 0)])),

@@ -13,31 +13,31 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let roots = roots(facts);
     let root = |job: JobNo| roots[job as usize];
     // For each id: the job in the first response, and the response that reported the job as new.
-    let mut answered: Vec<Option<(JobNo, Line)>> = vec![None; facts.jobs()];
+    let mut first_responses: Vec<Option<(JobNo, Line)>> = vec![None; facts.jobs()];
     let mut new: Vec<Option<Line>> = vec![None; facts.jobs()];
     let mut keys: HashMap<(NameNo, NameNo), (JobNo, Stamp), Fast> = HashMap::default();
-    for ask in facts.asks.iter().filter(|ask| ask.end == End::Ok) {
-        let (Some((job, existed, _)), Some(told)) = (ask.answer, facts.call(ask.call).completed) else {
+    for request in facts.job_requests.iter().filter(|request| request.end == End::Ok) {
+        let (Some((job, existed, _)), Some(response)) = (request.answer, facts.call(request.call).completed) else {
             continue;
         };
-        findings.judge(1);
-        let (first, line) = *answered[ask.job as usize].get_or_insert((job, told.line));
+        findings.count_checked(1);
+        let (first, line) = *first_responses[request.job as usize].get_or_insert((job, response.line));
         if root(first) != root(job) {
-            findings.refuse([line, told.line], || {
-                let [id, first, job] = [ask.job, first, job].map(|job| facts.id(job));
+            findings.add_violation([line, response.line], || {
+                let [id, first, job] = [request.job, first, job].map(|job| facts.id(job));
                 format!("calls for job {id} were answered with {first} and with {job}")
             });
         }
-        if !existed && let Some(line) = new[job as usize].replace(told.line) {
-            findings.refuse([line, told.line], || format!("job {} was new twice", facts.id(job)));
+        if !existed && let Some(line) = new[job as usize].replace(response.line) {
+            findings.add_violation([line, response.line], || format!("job {} was new twice", facts.id(job)));
         }
-        if let Some(key) = ask.key {
-            let held = keys.entry((ask.tenant, key)).or_insert((job, told));
-            if told.at.saturating_sub(held.1.at) > KEY_WINDOW {
-                *held = (job, told);
+        if let Some(key) = request.key {
+            let held = keys.entry((request.tenant, key)).or_insert((job, response));
+            if response.at.saturating_sub(held.1.at) > KEY_WINDOW {
+                *held = (job, response);
             } else if root(held.0) != root(job) {
                 let (first, before) = *held;
-                findings.refuse([before.line, told.line], || {
+                findings.add_violation([before.line, response.line], || {
                     let [first, job] = [first, job].map(|job| facts.id(job));
                     format!("key {:?} was answered with {first} and with {job}", facts.name(key))
                 });
@@ -47,10 +47,10 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let mut last: HashMap<(NameNo, NameNo), (JobNo, Line), Fast> = HashMap::default();
     for row in &facts.last.jobs {
         let Some(key) = row.key else { continue };
-        findings.judge(1);
+        findings.count_checked(1);
         let (job, line) = *last.entry((row.tenant, key)).or_insert((row.job, row.line));
         if root(job) != root(row.job) {
-            findings.refuse([line, row.line], || {
+            findings.add_violation([line, row.line], || {
                 let [first, job] = [job, row.job].map(|job| facts.id(job));
                 format!("key {:?} made {first} and {job}", facts.name(key))
             });
@@ -62,9 +62,9 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 /// take over the dead job's key.
 fn roots(facts: &Facts) -> Vec<JobNo> {
     let mut roots: Vec<JobNo> = (0..facts.jobs() as JobNo).collect();
-    for ask in &facts.asks {
-        if let Some(from) = ask.redrives {
-            roots[ask.job as usize] = roots[from as usize];
+    for request in &facts.job_requests {
+        if let Some(from) = request.redrives {
+            roots[request.job as usize] = roots[from as usize];
         }
     }
     for row in &facts.last.jobs {
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 // The same id returns a different job.

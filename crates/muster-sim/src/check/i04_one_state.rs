@@ -23,22 +23,22 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     continue;
                 }
                 Effect::Accepted(job) => {
-                    findings.judge(1);
+                    findings.count_checked(1);
                     let known = states.insert(job.job, (job.state, entry.line));
                     if let Some((state, line)) = known {
-                        findings.refuse([line, entry.line], || {
+                        findings.add_violation([line, entry.line], || {
                             format!("job {} was {state:?} and is accepted again at index {index}", job.job)
                         });
                     }
                     if !lifecycle::first(job.state) {
-                        findings.refuse([entry.line], || format!("job {} began as {:?}", job.job, job.state));
+                        findings.add_violation([entry.line], || format!("job {} began as {:?}", job.job, job.state));
                     }
                     continue;
                 }
                 Effect::Entered { job, state } | Effect::Ended { job, state, .. } => (*job, *state),
                 _ => continue,
             };
-            findings.judge(1);
+            findings.count_checked(1);
             let is_legal = |from: JobState| match (from, state) {
                 // Debouncing postpones an available job.
                 (JobState::Available, JobState::Scheduled) => replaced == Some(job),
@@ -46,10 +46,10 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 _ => lifecycle::legal(from, state),
             };
             match states.insert(job, (state, entry.line)) {
-                None => findings.refuse([entry.line], || {
+                None => findings.add_violation([entry.line], || {
                     format!("job {job} became {state:?} at index {index} and was never accepted")
                 }),
-                Some((from, line)) if !is_legal(from) => findings.refuse([line, entry.line], || {
+                Some((from, line)) if !is_legal(from) => findings.add_violation([line, entry.line], || {
                     format!("job {job} went from {from:?} to {state:?} at index {index}")
                 }),
                 Some(_) => {}
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| history.push(applied(20, vec![entered(A, JobState::Available)])),

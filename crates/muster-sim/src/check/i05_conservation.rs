@@ -5,34 +5,34 @@ use std::collections::BTreeMap;
 
 use crate::check::Findings;
 use crate::check::departures::Departures;
-use crate::check::recount::{Recount, place};
+use crate::check::recount::{Recount, counter_for};
 use crate::facts::{Facts, Line};
 use crate::history::{Counts, Effect, JobState, Name, Totals};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    from_outside(facts, findings);
-    from_inside(facts, findings);
+    check_externally(facts, findings);
+    check_against_log(facts, findings);
 }
 
-fn from_outside(facts: &Facts, findings: &mut Findings) {
+fn check_externally(facts: &Facts, findings: &mut Findings) {
     if !findings.needs_scan(facts) {
         return;
     }
     let mut tenants: BTreeMap<&str, (Counts, Totals)> = BTreeMap::new();
     let mut queues: BTreeMap<(&str, &str), Counts> = BTreeMap::new();
-    let mut left = Departures::of(facts).0;
+    let mut departed = Departures::of(facts).0;
     for row in &facts.last.jobs {
-        left.remove(&facts.id(row.job));
+        departed.remove(&facts.id(row.job));
     }
-    let left = left
+    let departed = departed
         .values()
-        .map(|left| (&*left.job.tenant, &*left.job.queue, left.state));
-    let there = facts
+        .map(|departed| (&*departed.job.tenant, &*departed.job.queue, departed.state));
+    let scanned = facts
         .last
         .jobs
         .iter()
         .map(|row| (facts.name(row.tenant), facts.name(row.queue), row.state));
-    for (tenant, queue, state) in there.chain(left) {
+    for (tenant, queue, state) in scanned.chain(departed) {
         let (live, totals) = tenants.entry(tenant).or_default();
         totals.enqueued += 1;
         match state {
@@ -42,7 +42,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
             JobState::Expired => totals.expired += 1,
             live_state => {
                 for counts in [live, queues.entry((tenant, queue)).or_default()] {
-                    if let Some(count) = place(counts, live_state) {
+                    if let Some(count) = counter_for(counts, live_state) {
                         *count += 1;
                     }
                 }
@@ -50,10 +50,10 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
         }
     }
     for (line, tenant) in &facts.last.tenants {
-        findings.judge(1);
+        findings.count_checked(1);
         let (live, totals) = tenants.get(&*tenant.tenant).copied().unwrap_or_default();
         if tenant.live != live {
-            findings.refuse([*line], || {
+            findings.add_violation([*line], || {
                 format!(
                     "tenant {:?} shows {:?}, its jobs are {live:?}",
                     tenant.tenant, tenant.live
@@ -61,7 +61,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
             });
         }
         if tenant.totals.is_some_and(|shown| shown != totals) {
-            findings.refuse([*line], || {
+            findings.add_violation([*line], || {
                 format!(
                     "tenant {:?} shows {:?}, its jobs are {totals:?}",
                     tenant.tenant, tenant.totals
@@ -70,26 +70,26 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
         }
     }
     for (line, queue) in &facts.last.queues {
-        findings.judge(1);
+        findings.count_checked(1);
         let live = queues
             .get(&(&*queue.tenant, &*queue.queue))
             .copied()
             .unwrap_or_default();
         if queue.live != live {
-            findings.refuse([*line], || {
+            findings.add_violation([*line], || {
                 format!("queue {:?} shows {:?}, its jobs are {live:?}", queue.queue, queue.live)
             });
         }
     }
 }
 
-fn from_inside(facts: &Facts, findings: &mut Findings) {
+fn check_against_log(facts: &Facts, findings: &mut Findings) {
     let mut recount = Recount::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
             recount.see(effect);
             if let Effect::Counted { tenant, live } = effect {
-                findings.judge(1);
+                findings.count_checked(1);
                 let counted = recount.of_tenant(tenant);
                 if counted != *live {
                     count_differs(findings, entry.line, *index, tenant, *live, counted);
@@ -99,9 +99,9 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn count_differs(findings: &mut Findings, line: Line, index: u64, tenant: &Name, kept: Counts, counted: Counts) {
-    findings.refuse([line], || {
-        format!("at index {index} tenant {tenant:?} kept {kept:?}, its jobs were {counted:?}")
+fn count_differs(findings: &mut Findings, line: Line, index: u64, tenant: &Name, reported: Counts, counted: Counts) {
+    findings.add_violation([line], || {
+        format!("at index {index} tenant {tenant:?} kept {reported:?}, its jobs were {counted:?}")
     });
 }
 
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| remove_job(history, A),

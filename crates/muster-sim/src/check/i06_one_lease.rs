@@ -8,21 +8,21 @@ use crate::facts::{Attempt, Facts, Fast, Line};
 use crate::history::{Effect, Id, ReportVerdict};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    from_outside(facts, findings);
-    from_inside(facts, findings);
+    check_externally(facts, findings);
+    check_against_log(facts, findings);
 }
 
-fn from_outside(facts: &Facts, findings: &mut Findings) {
+fn check_externally(facts: &Facts, findings: &mut Findings) {
     let mut attempts: Vec<&Attempt> = facts
         .attempts
         .iter()
         .filter(|attempt| attempt.started.is_some())
         .collect();
     attempts.sort_unstable_by_key(|attempt| attempt.fence);
-    findings.judge(attempts.len() as u64);
+    findings.count_checked(attempts.len() as u64);
     for attempt in &attempts {
         if let (Some(first), Some(again)) = (attempt.started, attempt.started_again) {
-            findings.refuse([first.line, again.line], || {
+            findings.add_violation([first.line, again.line], || {
                 format!(
                     "job {} was begun twice under fence {}",
                     facts.id(attempt.job),
@@ -35,7 +35,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
         if pair[0].fence == pair[1].fence
             && let (Some(one), Some(other)) = (pair[0].started, pair[1].started)
         {
-            findings.refuse([one.line, other.line], || {
+            findings.add_violation([one.line, other.line], || {
                 let [one, other] = [pair[0], pair[1]].map(|attempt| facts.id(attempt.job));
                 format!("jobs {one} and {other} share fence {}", pair[0].fence)
             });
@@ -43,8 +43,8 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn from_inside(facts: &Facts, findings: &mut Findings) {
-    granted_all(facts, findings);
+fn check_against_log(facts: &Facts, findings: &mut Findings) {
+    check_attempts_were_granted(facts, findings);
     // For each job: the latest fencing token, whether that lease is active, and the line of the grant.
     let mut leases: HashMap<Id, (u64, bool, Line), Fast> = HashMap::default();
     let mut highest = 0;
@@ -52,15 +52,15 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
         for effect in &entry.effects {
             match effect {
                 Effect::Granted { job, fence, .. } => {
-                    findings.judge(1);
+                    findings.count_checked(1);
                     let before = leases.insert(*job, (*fence, true, entry.line));
                     if let Some((other, true, line)) = before {
-                        findings.refuse([line, entry.line], || {
+                        findings.add_violation([line, entry.line], || {
                             format!("job {job} got fence {fence} at index {index} while {other} was in force")
                         });
                     }
                     if *fence <= highest {
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!("fence {fence} was given to job {job} after {highest} had been given")
                         });
                     }
@@ -73,10 +73,10 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     ..
                 }
                 | Effect::Revoked { job, fence, .. } => {
-                    if let Some((current, force, _)) = leases.get_mut(job)
+                    if let Some((current, active, _)) = leases.get_mut(job)
                         && current == fence
                     {
-                        *force = false;
+                        *active = false;
                     }
                 }
                 _ => {}
@@ -86,7 +86,7 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
 }
 
 /// Checks that the log granted every attempt that a worker started, with the same fencing token and attempt number.
-fn granted_all(facts: &Facts, findings: &mut Findings) {
+fn check_attempts_were_granted(facts: &Facts, findings: &mut Findings) {
     if facts.entries.is_empty() {
         return;
     }
@@ -102,12 +102,12 @@ fn granted_all(facts: &Facts, findings: &mut Findings) {
         }
     }
     for attempt in &facts.attempts {
-        let Some(begun) = attempt.started else { continue };
-        findings.judge(1);
+        let Some(started) = attempt.started else { continue };
+        findings.count_checked(1);
         let (job, fence) = (facts.id(attempt.job), attempt.fence);
         let number = granted.get(&(job, fence)).copied();
         if number != Some(attempt.number) {
-            findings.refuse([begun.line], || {
+            findings.add_violation([started.line], || {
                 format!(
                     "a worker began job {job} under fence {fence} as attempt {}, granted was {number:?}",
                     attempt.number
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| history.push(started(90, A, 2 << 24, 1)),

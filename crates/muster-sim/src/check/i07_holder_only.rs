@@ -11,22 +11,22 @@ use crate::history::{Effect, How, Id, ReportVerdict};
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let attempts = order::by_job(facts);
     for job in order::jobs(&attempts) {
-        from_outside(facts, job, findings);
+        check_externally(facts, job, findings);
     }
-    from_inside(facts, findings);
+    check_against_log(facts, findings);
 }
 
-fn from_outside(facts: &Facts, attempts: &[&Attempt], findings: &mut Findings) {
+fn check_externally(facts: &Facts, attempts: &[&Attempt], findings: &mut Findings) {
     let mut later: Option<&Attempt> = None;
     let mut success: Option<&Attempt> = None;
     for attempt in attempts.iter().rev() {
-        findings.judge(1);
+        findings.count_checked(1);
         if let (Some(taken), Some((sent, _))) = (attempt.accepted, attempt.ended) {
             if let Some(newer) = later
-                && let Some(begun) = newer.started
-                && begun.at < sent.at
+                && let Some(started) = newer.started
+                && started.at < sent.at
             {
-                findings.refuse([begun.line, sent.line, taken.line], || {
+                findings.add_violation([started.line, sent.line, taken.line], || {
                     format!(
                         "job {}: the report under fence {} was sent after the attempt under {} had begun, and taken",
                         facts.id(attempt.job),
@@ -39,7 +39,7 @@ fn from_outside(facts: &Facts, attempts: &[&Attempt], findings: &mut Findings) {
                 && let Some(other) = success.replace(attempt)
             {
                 let line = other.accepted.map_or(0, |stamp| stamp.line);
-                findings.refuse([taken.line, line], || {
+                findings.add_violation([taken.line, line], || {
                     let job = facts.id(attempt.job);
                     format!(
                         "job {job} succeeded under fence {} and under {}",
@@ -48,10 +48,10 @@ fn from_outside(facts: &Facts, attempts: &[&Attempt], findings: &mut Findings) {
                 });
             }
         }
-        if let Some(begun) = attempt.started
+        if let Some(started) = attempt.started
             && later
                 .and_then(|later| later.started)
-                .is_none_or(|first| begun.at < first.at)
+                .is_none_or(|first| started.at < first.at)
         {
             later = Some(attempt);
         }
@@ -59,7 +59,7 @@ fn from_outside(facts: &Facts, attempts: &[&Attempt], findings: &mut Findings) {
 }
 
 /// The time in milliseconds within which a retried report must be recognised. The documented guarantee is one minute.
-const RECOGNISED: u64 = 30_000;
+const REPORT_RETRY_WINDOW: u64 = 30_000;
 
 /// The lease state of one job.
 #[derive(Default)]
@@ -71,8 +71,8 @@ struct Lease {
     taken: Option<(u64, How, u64)>,
 }
 
-fn from_inside(facts: &Facts, findings: &mut Findings) {
-    told_truly(facts, findings);
+fn check_against_log(facts: &Facts, findings: &mut Findings) {
+    check_responses(facts, findings);
     let mut leases: HashMap<Id, Lease, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
@@ -85,10 +85,10 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     how,
                     verdict,
                 } => {
-                    findings.judge(1);
+                    findings.count_checked(1);
                     let Lease { held, taken } = leases.entry(*job).or_default();
                     // A report with a different outcome is not a retry, even if it has the same lease.
-                    let repeated = taken.filter(|(taken, said, _)| (taken, said) == (fence, how));
+                    let repeated = taken.filter(|(taken, reported_how, _)| (taken, reported_how) == (fence, how));
                     let right = match verdict {
                         ReportVerdict::Accepted => *held == Some(*fence),
                         ReportVerdict::Repeated => repeated.is_some(),
@@ -101,14 +101,14 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     };
                     if !right {
                         let held = *held;
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!(
                                 "job {job} at index {index}: lease in force {held:?}, report under {fence}: {verdict:?}"
                             )
                         });
                     }
                     if *verdict == ReportVerdict::Accepted {
-                        *taken = Some((*fence, *how, entry.now + RECOGNISED));
+                        *taken = Some((*fence, *how, entry.now + REPORT_RETRY_WINDOW));
                         *held = None;
                     }
                 }
@@ -121,7 +121,7 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
 /// Checks the responses to reports against the log. An "accepted" response requires an entry that accepted the report,
 /// and a "lease lost" response requires that there is none. The second rule covers only a job's last accepted report,
 /// because the job does not remember earlier ones.
-fn told_truly(facts: &Facts, findings: &mut Findings) {
+fn check_responses(facts: &Facts, findings: &mut Findings) {
     if facts.entries.is_empty() {
         return;
     }
@@ -145,21 +145,21 @@ fn told_truly(facts: &Facts, findings: &mut Findings) {
     let clocks_moved = facts.clocks_moved();
     for attempt in &facts.attempts {
         let (job, fence) = (facts.id(attempt.job), attempt.fence);
-        if let (Some(told), Some((sent, _))) = (attempt.lost, attempt.ended)
+        if let (Some(response), Some((sent, _))) = (attempt.lost, attempt.ended)
             && !clocks_moved
-            && told.at < sent.at + RECOGNISED * 1_000
+            && response.at < sent.at + REPORT_RETRY_WINDOW * 1_000
         {
-            findings.judge(1);
+            findings.count_checked(1);
             if last.get(&job) == Some(&fence) {
-                findings.refuse([told.line], || {
+                findings.add_violation([response.line], || {
                     format!("the report of job {job} under fence {fence} was answered as late, and an entry took it")
                 });
             }
         }
-        let Some(told) = attempt.accepted else { continue };
-        findings.judge(1);
+        let Some(response) = attempt.accepted else { continue };
+        findings.count_checked(1);
         if !taken.contains(&(job, fence)) {
-            findings.refuse([told.line], || {
+            findings.add_violation([response.line], || {
                 format!("the report of job {job} under fence {fence} was answered as taken, and no entry took it")
             });
         }
@@ -172,24 +172,24 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 // A late report of B's first attempt is accepted after the second attempt has started.
-                &|history| redo(history, [30_000, 90_000, 95_000], B, 3 << 24, How::Succeeded),
+                &|history| replace_attempt(history, [30_000, 90_000, 95_000], B, 3 << 24, How::Succeeded),
                 // The job succeeds twice.
-                &|history| redo(history, [90_000, 91_000, 92_000], A, 30 << 24, How::Succeeded),
+                &|history| replace_attempt(history, [90_000, 91_000, 92_000], A, 30 << 24, How::Succeeded),
                 &|history| history.push(applied(20, vec![reported(A, 2 << 24, ReportVerdict::Accepted)])),
                 &|history| history.push(applied(20, vec![reported(B, 3 << 24, ReportVerdict::Repeated)])),
                 &|history| history.push(applied(20, vec![reported(A, 2 << 24, ReportVerdict::LeaseLost)])),
-                &|history| redo(history, [70_000, 71_000, 72_000], C, 7 << 24, How::Snoozed),
-                &answered_as_late,
+                &|history| replace_attempt(history, [70_000, 71_000, 72_000], C, 7 << 24, How::Snoozed),
+                &add_lease_lost_response,
             ],
         );
     }
 
     /// Adds a "lease lost" response to A's report, which the log accepted.
-    fn answered_as_late(history: &mut Vec<Record>) {
+    fn add_lease_lost_response(history: &mut Vec<Record>) {
         history.push(Record::Answered(Answered {
             at: 60_000,
             worker: "w".into(),
@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn clock_jump_may_expire_remembered_reports() {
         accept(super::check, &|history| {
-            answered_as_late(history);
+            add_lease_lost_response(history);
             history.push(Record::Fault(Fault {
                 kind: FaultKind::ClockJump,
                 target: "1".into(),

@@ -4,23 +4,23 @@
 use std::collections::HashMap;
 
 use crate::check::{Findings, order};
-use crate::facts::{Facts, Fast, LastJob, Line};
+use crate::facts::{Facts, Fast, Line, ScannedJob};
 use crate::history::{AcceptedJob, Effect, How, Id, JobState, ReportVerdict};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    from_outside(facts, findings);
-    from_inside(facts, findings);
+    check_externally(facts, findings);
+    check_against_log(facts, findings);
 }
 
 /// What workers observed of a job: the number of accepted failure reports, and whether a handler failed permanently.
 #[derive(Clone, Copy, Default)]
-struct Told {
+struct Observed {
     failures: u32,
-    for_good: bool,
+    failed_permanently: bool,
 }
 
-fn from_outside(facts: &Facts, findings: &mut Findings) {
-    let mut told = vec![Told::default(); facts.jobs()];
+fn check_externally(facts: &Facts, findings: &mut Findings) {
+    let mut observed = vec![Observed::default(); facts.jobs()];
     let attempts = order::by_job(facts);
     let replaced = facts.replaced();
     for job in order::jobs(&attempts).filter(|job| !replaced.contains(&facts.id(job[0].job))) {
@@ -28,7 +28,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
         for (one, next) in begun().zip(begun().skip(1)) {
             if next.number < one.number {
                 let lines = [one, next].map(|attempt| attempt.started.map_or(0, |stamp| stamp.line));
-                findings.refuse(lines, || {
+                findings.add_violation(lines, || {
                     format!(
                         "job {}: attempt {} came after {}",
                         facts.id(one.job),
@@ -39,10 +39,10 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
             }
         }
         for attempt in job {
-            let told = &mut told[attempt.job as usize];
-            told.for_good |= attempt.ended.is_some_and(|(_, how)| how == How::FailedForGood);
+            let observed = &mut observed[attempt.job as usize];
+            observed.failed_permanently |= attempt.ended.is_some_and(|(_, how)| how == How::FailedForGood);
             let failed = |how| matches!(how, How::Failed { .. } | How::FailedForGood);
-            told.failures += u32::from(attempt.accepted_as(failed));
+            observed.failures += u32::from(attempt.accepted_as(failed));
         }
     }
     if findings.needs_scan(facts) {
@@ -53,15 +53,19 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
             .iter()
             .filter(|row| !replaced.contains(&facts.id(row.job)))
         {
-            findings.judge(1);
-            if let Err(why) = row_adds_up(row, told[row.job as usize], with_deadline.contains(&facts.id(row.job))) {
-                findings.refuse([row.line], || format!("job {}: {why}", facts.id(row.job)));
+            findings.count_checked(1);
+            if let Err(why) = check_row(
+                row,
+                observed[row.job as usize],
+                with_deadline.contains(&facts.id(row.job)),
+            ) {
+                findings.add_violation([row.line], || format!("job {}: {why}", facts.id(row.job)));
             }
         }
     }
 }
 
-fn row_adds_up(row: &LastJob, told: Told, has_deadline: bool) -> Result<(), String> {
+fn check_row(row: &ScannedJob, observed: Observed, has_deadline: bool) -> Result<(), String> {
     // A deadline stops a running attempt in the same way as a cancellation.
     let stopped = row.state == JobState::Cancelled || (row.state == JobState::Expired && has_deadline);
     let ([attempts, failures, crashes], [max_attempts, max_crashes]) = (row.counts, row.budgets);
@@ -85,7 +89,7 @@ fn row_adds_up(row: &LastJob, told: Told, has_deadline: bool) -> Result<(), Stri
             "{failures} failures of {max_attempts}, {crashes} crashes of {max_crashes}"
         ));
     }
-    if row.state == JobState::Dead && !spent && !told.for_good {
+    if row.state == JobState::Dead && !spent && !observed.failed_permanently {
         return Err(format!(
             "dead after {failures} failures of {max_attempts}, {crashes} crashes of {max_crashes}"
         ));
@@ -93,39 +97,42 @@ fn row_adds_up(row: &LastJob, told: Told, has_deadline: bool) -> Result<(), Stri
     if row.state != JobState::Dead && !stopped && spent {
         return Err(format!("{:?} with its budget used up", row.state));
     }
-    if failures < told.failures {
-        return Err(format!("{} failures were taken, {failures} are counted", told.failures));
+    if failures < observed.failures {
+        return Err(format!(
+            "{} failures were taken, {failures} are counted",
+            observed.failures
+        ));
     }
     Ok(())
 }
 
 /// A job's counters, recomputed from the log.
-struct Replay {
+struct Counters {
     limits: Box<AcceptedJob>,
     failures: u32,
     crashes: u32,
-    for_good: bool,
+    failed_permanently: bool,
     /// Whether the handler reported the attempt as cancelled. This counts as a failure unless cancellation was
     /// requested, in which case the job finishes.
     stopped: bool,
     line: Line,
 }
 
-fn from_inside(facts: &Facts, findings: &mut Findings) {
-    let mut jobs: HashMap<Id, Replay, Fast> = HashMap::default();
+fn check_against_log(facts: &Facts, findings: &mut Findings) {
+    let mut jobs: HashMap<Id, Counters, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
             match effect {
                 Effect::Accepted(limits) => {
-                    let replay = Replay {
+                    let counters = Counters {
                         limits: limits.clone(),
                         failures: 0,
                         crashes: 0,
-                        for_good: false,
+                        failed_permanently: false,
                         stopped: false,
                         line: entry.line,
                     };
-                    jobs.insert(limits.job, replay);
+                    jobs.insert(limits.job, counters);
                 }
                 Effect::Reported {
                     job,
@@ -134,30 +141,30 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     ..
                 }
                 | Effect::Revoked { job, why: how, .. } => {
-                    let Some(replay) = jobs.get_mut(job) else { continue };
+                    let Some(counters) = jobs.get_mut(job) else { continue };
                     match how {
-                        How::Failed { .. } | How::TimedOut => replay.failures += 1,
-                        How::Cancelled => replay.stopped = true,
+                        How::Failed { .. } | How::TimedOut => counters.failures += 1,
+                        How::Cancelled => counters.stopped = true,
                         How::FailedForGood => {
-                            replay.failures += 1;
-                            replay.for_good = true;
+                            counters.failures += 1;
+                            counters.failed_permanently = true;
                         }
-                        How::Crashed => replay.crashes += 1,
+                        How::Crashed => counters.crashes += 1,
                         How::Succeeded | How::Preempted | How::Snoozed | How::Throttled => {}
                     }
                 }
                 Effect::Replaced { job, attempts: 0, .. } => {
-                    if let Some(replay) = jobs.get_mut(job) {
-                        (replay.failures, replay.crashes, replay.stopped) = (0, 0, false);
+                    if let Some(counters) = jobs.get_mut(job) {
+                        (counters.failures, counters.crashes, counters.stopped) = (0, 0, false);
                     }
                 }
                 Effect::Granted { job, attempt, .. } => {
-                    let Some(replay) = jobs.get_mut(job) else { continue };
-                    replay.failures += u32::from(std::mem::take(&mut replay.stopped));
-                    findings.judge(1);
-                    let counted = replay.failures + replay.crashes + 1;
+                    let Some(counters) = jobs.get_mut(job) else { continue };
+                    counters.failures += u32::from(std::mem::take(&mut counters.stopped));
+                    findings.count_checked(1);
+                    let counted = counters.failures + counters.crashes + 1;
                     if *attempt != counted {
-                        findings.refuse([replay.line, entry.line], || {
+                        findings.add_violation([counters.line, entry.line], || {
                             format!("job {job} at index {index}: attempt {attempt}, counted {counted}")
                         });
                     }
@@ -169,19 +176,19 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     crashes,
                     ..
                 } => {
-                    let Some(mut replay) = jobs.remove(job) else { continue };
-                    findings.judge(1);
+                    let Some(mut counters) = jobs.remove(job) else { continue };
+                    findings.count_checked(1);
                     // Nodes older than the second release count the stopped attempt as a failure even if the job is
                     // cancelled or expires.
                     let counts =
-                        !matches!(state, JobState::Cancelled | JobState::Expired) || *failures > replay.failures;
-                    replay.failures += u32::from(replay.stopped && counts);
-                    let spent = replay.for_good
-                        || replay.failures >= replay.limits.max_attempts
-                        || replay.crashes >= replay.limits.max_crashes;
-                    let counted = (replay.failures, replay.crashes);
+                        !matches!(state, JobState::Cancelled | JobState::Expired) || *failures > counters.failures;
+                    counters.failures += u32::from(counters.stopped && counts);
+                    let spent = counters.failed_permanently
+                        || counters.failures >= counters.limits.max_attempts
+                        || counters.crashes >= counters.limits.max_crashes;
+                    let counted = (counters.failures, counters.crashes);
                     if (*failures, *crashes) != counted || (*state == JobState::Dead && !spent) {
-                        findings.refuse([replay.line, entry.line], || {
+                        findings.add_violation([counters.line, entry.line], || {
                             format!("job {job} {state:?} at index {index} with {failures} failures and {crashes} crashes; counted {counted:?}")
                         });
                     }
@@ -198,7 +205,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| change_job(history, A, |job| job.attempts = 2),

@@ -8,11 +8,11 @@ use crate::facts::{End, Facts, Fast, JobNo, Line};
 use crate::history::{Effect, How, Id, JobState};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    from_outside(facts, findings);
-    from_inside(facts, findings);
+    check_externally(facts, findings);
+    check_against_log(facts, findings);
 }
 
-fn from_outside(facts: &Facts, findings: &mut Findings) {
+fn check_externally(facts: &Facts, findings: &mut Findings) {
     if !findings.needs_scan(facts) {
         return;
     }
@@ -21,11 +21,11 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
         last[row.job as usize] = Some((row.state, row.line));
     }
     let mut was = |job: JobNo, state: JobState, line: Line, how: &str| {
-        findings.judge(1);
+        findings.count_checked(1);
         if let Some((now, found)) = last[job as usize]
             && now != state
         {
-            findings.refuse([line, found], || {
+            findings.add_violation([line, found], || {
                 format!(
                     "job {} was {how} {state:?} and is {now:?} in the last scan",
                     facts.id(job)
@@ -39,23 +39,23 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
         }
     }
     for cancel in &facts.cancels {
-        if let (Some(state), Some(told)) = (cancel.state, facts.call(cancel.call).completed)
+        if let (Some(state), Some(response)) = (cancel.state, facts.call(cancel.call).completed)
             && state.is_terminal()
         {
-            was(cancel.job, state, told.line, "after a cancel");
+            was(cancel.job, state, response.line, "after a cancel");
         }
     }
     for read in &facts.reads {
         let call = facts.call(read.call);
-        if let (Some((state, ..)), Some(told), End::Ok) = (read.seen, call.completed, call.end)
+        if let (Some((state, ..)), Some(response), End::Ok) = (read.seen, call.completed, call.end)
             && state.is_terminal()
         {
-            was(read.job, state, told.line, "read as");
+            was(read.job, state, response.line, "read as");
         }
     }
 }
 
-fn from_inside(facts: &Facts, findings: &mut Findings) {
+fn check_against_log(facts: &Facts, findings: &mut Findings) {
     let mut ends: HashMap<Id, (JobState, Line), Fast> = HashMap::default();
     let mut attempts_of: HashMap<Id, u32, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
@@ -66,9 +66,9 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                 Effect::Ended { job, .. } => (job, "ends"),
                 _ => continue,
             };
-            findings.judge(1);
+            findings.count_checked(1);
             if let Some((state, line)) = ends.get(job) {
-                findings.refuse([*line, entry.line], || {
+                findings.add_violation([*line, entry.line], || {
                     format!("job {job} had ended {state:?} and {what} at index {index}")
                 });
             }
@@ -86,9 +86,9 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
         let (Some((state, line)), Some(attempts)) = (ends.get(&id), attempts_of.get(&id)) else {
             continue;
         };
-        findings.judge(1);
+        findings.count_checked(1);
         if (*state, *attempts) != (row.state, row.counts[0]) {
-            findings.refuse([*line, row.line], || {
+            findings.add_violation([*line, row.line], || {
                 format!(
                     "job {id} ended {state:?} after {attempts} attempts by the log, {:?} after {} by the last scan",
                     row.state, row.counts[0]
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| change_job(history, A, |job| job.state = JobState::Dead),

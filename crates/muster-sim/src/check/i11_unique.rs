@@ -24,7 +24,7 @@ struct Claim<'a> {
 }
 
 impl Claim<'_> {
-    fn stands(&self, now: u64) -> bool {
+    fn is_active(&self, now: u64) -> bool {
         let live = !self.state.is_terminal();
         match self.unique.until {
             Until::Finished => live,
@@ -61,12 +61,12 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     if unique.on_conflict == OnConflict::Supersede {
                         own.retain(|claim| !claim.state.is_terminal());
                         for claim in &mut *own {
-                            claim.superseded = claim.stands(entry.now);
+                            claim.superseded = claim.is_active(entry.now);
                         }
                     }
                     let mut follows_replay = false;
                     for claim in own.iter_mut().filter(|claim| claim.is_replay && !job.extras.is_replay) {
-                        claim.superseded = claim.stands(entry.now);
+                        claim.superseded = claim.is_active(entry.now);
                         follows_replay |= claim.superseded;
                     }
                     own.push(Claim {
@@ -98,15 +98,15 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         }
         for key in touched {
             let own = claims.entry(key).or_default();
-            let behind_holder = own.iter().skip_while(|claim| !claim.stands(entry.now)).skip(1);
+            let behind_holder = own.iter().skip_while(|claim| !claim.is_active(entry.now)).skip(1);
             let others: Vec<_> = behind_holder.filter(|claim| !claim.state.is_terminal()).collect();
-            findings.judge(1);
+            findings.count_checked(1);
             if others.len() > 1 || others.iter().any(|claim| !claim.waits()) {
-                findings.refuse([entry.line], || {
+                findings.add_violation([entry.line], || {
                     format!("at index {index} the unique key {key:?} has {own:?}")
                 });
             }
-            own.retain(|claim| claim.stands(entry.now));
+            own.retain(|claim| claim.is_active(entry.now));
         }
     }
 }
@@ -116,7 +116,7 @@ mod tests {
     use crate::check::by_hand::*;
 
     /// Adds a key holder that enters `state`, followed by the conflicting jobs in `others`.
-    fn meet(history: &mut Vec<Record>, until: Until, state: JobState, others: &[(OnConflict, JobState)]) {
+    fn add_conflicts(history: &mut Vec<Record>, until: Until, state: JobState, others: &[(OnConflict, JobState)]) {
         history.push(applied(
             20,
             vec![unique(id(9), until, OnConflict::Reject), entered(id(9), state)],
@@ -133,14 +133,14 @@ mod tests {
     #[test]
     fn rejects_invalid_histories() {
         let rejected = (OnConflict::Reject, JobState::Blocked);
-        prove(
+        assert_detects(
             super::check,
             &[
-                &|history| meet(history, Until::Finished, JobState::Running, &[RUNS]),
-                &|history| meet(history, Until::Finished, JobState::Running, &[NEXT, NEXT]),
-                &|history| meet(history, Until::Finished, JobState::Running, &[rejected]),
-                &|history| meet(history, Until::Started, JobState::Available, &[RUNS]),
-                &|history| meet(history, Until::For(1), JobState::Succeeded, &[RUNS]),
+                &|history| add_conflicts(history, Until::Finished, JobState::Running, &[RUNS]),
+                &|history| add_conflicts(history, Until::Finished, JobState::Running, &[NEXT, NEXT]),
+                &|history| add_conflicts(history, Until::Finished, JobState::Running, &[rejected]),
+                &|history| add_conflicts(history, Until::Started, JobState::Available, &[RUNS]),
+                &|history| add_conflicts(history, Until::For(1), JobState::Succeeded, &[RUNS]),
             ],
         );
     }
@@ -152,7 +152,7 @@ mod tests {
             (Until::Started, JobState::Running, RUNS),
             (Until::For(1), JobState::Dead, RUNS),
         ] {
-            accept(super::check, &|history| meet(history, until, state, &[other]));
+            accept(super::check, &|history| add_conflicts(history, until, state, &[other]));
         }
     }
 }

@@ -8,8 +8,8 @@ use crate::facts::{End, Facts, Fast, JobNo, Line, NameNo};
 use crate::history::{AcceptedJob, Effect, Id, JobState, Micros, Name};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    from_outside(facts, findings);
-    from_inside(facts, findings);
+    check_externally(facts, findings);
+    check_against_log(facts, findings);
 }
 
 /// Tenant, queue and ordering key.
@@ -24,10 +24,10 @@ struct Seen {
     began: Option<((Micros, Line), (Micros, Line))>,
 }
 
-fn from_outside(facts: &Facts, findings: &mut Findings) {
+fn check_externally(facts: &Facts, findings: &mut Findings) {
     let mut groups: BTreeMap<Group, BTreeMap<JobNo, Seen>> = BTreeMap::new();
     let mut group_of: HashMap<JobNo, Group, Fast> = HashMap::default();
-    for ask in &facts.asks {
+    for ask in &facts.job_requests {
         // A redriven job may take the dead job's position, and the response does not show whether it did.
         let (Some(key), None) = (ask.ordering, ask.redrives) else {
             continue;
@@ -48,17 +48,18 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     // At equal times, ends sort before starts.
     let mut edges: Vec<(Group, Micros, bool, Line)> = Vec::new();
     for attempt in facts.attempts.iter().filter(|attempt| attempt.accepted.is_some()) {
-        let (Some(group), Some(begun), Some((ended, _))) = (group_of.get(&attempt.job), attempt.started, attempt.ended)
+        let (Some(group), Some(started), Some((ended, _))) =
+            (group_of.get(&attempt.job), attempt.started, attempt.ended)
         else {
             continue;
         };
         // An attempt of zero duration cannot overlap another attempt.
-        if ended.at > begun.at {
-            edges.push((*group, begun.at, true, begun.line));
+        if ended.at > started.at {
+            edges.push((*group, started.at, true, started.line));
             edges.push((*group, ended.at, false, ended.line));
         }
         if let Some(seen) = groups.get_mut(group).and_then(|jobs| jobs.get_mut(&attempt.job)) {
-            let this = (begun.at, begun.line);
+            let this = (started.at, started.line);
             let (first, last) = seen.began.unwrap_or((this, this));
             seen.began = Some((first.min(this), last.max(this)));
         }
@@ -73,10 +74,10 @@ fn one_at_a_time(facts: &Facts, findings: &mut Findings, mut edges: Vec<(Group, 
     edges.sort_unstable();
     let mut running: Option<(Group, Line)> = None;
     for (group, at, begins, line) in edges {
-        findings.judge(1);
+        findings.count_checked(1);
         let before = running.filter(|(other, _)| *other == group);
         if let (Some((_, other)), true) = (before, begins) {
-            findings.refuse([other, line], || {
+            findings.add_violation([other, line], || {
                 format!("two jobs of ordering key {:?} ran at {at} µs", facts.name(group.2))
             });
         }
@@ -101,9 +102,9 @@ fn in_order<'s>(findings: &mut Findings, jobs: impl Iterator<Item = &'s Seen>) {
         let (Some((first, _)), Some(before)) = (seen.began, last) else {
             continue;
         };
-        findings.judge(1);
+        findings.count_checked(1);
         if before.0 > first.0 {
-            findings.refuse([before.1, first.1], || {
+            findings.add_violation([before.1, first.1], || {
                 format!(
                     "a job began at {} µs and one accepted before it at {} µs",
                     first.0, before.0
@@ -118,7 +119,7 @@ fn in_order<'s>(findings: &mut Findings, jobs: impl Iterator<Item = &'s Seen>) {
 /// Within an entry, `Ended` effects follow `Accepted` effects, so a job's death can be recorded after its redrive.
 /// `settled` contains such jobs.
 #[derive(Default)]
-struct Row {
+struct KeyState {
     live: Vec<Id>,
     held_by: Option<Id>,
     settled: HashSet<Id, Fast>,
@@ -134,7 +135,7 @@ struct Rank {
     first: Option<usize>,
 }
 
-impl Row {
+impl KeyState {
     /// Returns whether a job of a bulk retry follows all jobs of that retry that were originally enqueued before it.
     fn keeps_order(&mut self, job: &AcceptedJob) -> bool {
         let original = job.redrives.or(job.extras.replays).and_then(|job| self.ranks.get(&job));
@@ -183,8 +184,8 @@ fn depends_on(step: &AcceptedJob, other: &AcceptedJob) -> bool {
     })
 }
 
-fn from_inside(facts: &Facts, findings: &mut Findings) {
-    let mut rows: HashMap<Key, Row, Fast> = HashMap::default();
+fn check_against_log(facts: &Facts, findings: &mut Findings) {
+    let mut rows: HashMap<Key, KeyState, Fast> = HashMap::default();
     let mut jobs: HashMap<Id, (Key, &AcceptedJob), Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
@@ -196,7 +197,7 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     let group = (job.tenant.clone(), job.queue.clone(), key.clone());
                     let row = rows.entry(group.clone()).or_default();
                     if !row.keeps_order(job) {
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!(
                                 "at index {index} a bulk retry enqueues job {} after a later job of {group:?}",
                                 job.job
@@ -217,11 +218,11 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                 }
                 Effect::Granted { job, .. } => {
                     let Some((group, _)) = jobs.get(job) else { continue };
-                    findings.judge(1);
+                    findings.count_checked(1);
                     let row = rows.entry(group.clone()).or_default();
                     if row.live.first() != Some(job) || row.held_by.is_some() {
                         let (live, held_by) = (&row.live, row.held_by);
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!(
                                 "job {job} starts at index {index}, but of {group:?} come first {live:?}, held by {held_by:?}"
                             )
@@ -263,7 +264,7 @@ mod tests {
         Effect::Accepted(accepted)
     }
 
-    fn asked(history: &mut Vec<Record>, job: Id, number: u32, at: Micros) {
+    fn enqueue_ordered(history: &mut Vec<Record>, job: Id, number: u32, at: Micros) {
         let mut args = args(job, None);
         args.claims.ordering_key = Some("k".into());
         history.extend(enqueue_at(at, 9, number, args, Some((job, false))));
@@ -271,22 +272,22 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| {
                     // The two jobs run concurrently.
-                    asked(history, id(9), 1, 1_000);
-                    asked(history, id(10), 2, 3_000);
-                    redo(history, [11_000, 19_000, 20_000], id(9), 5 << 24, How::Succeeded);
-                    redo(history, [18_000, 29_000, 30_000], id(10), 6 << 24, How::Succeeded);
+                    enqueue_ordered(history, id(9), 1, 1_000);
+                    enqueue_ordered(history, id(10), 2, 3_000);
+                    replace_attempt(history, [11_000, 19_000, 20_000], id(9), 5 << 24, How::Succeeded);
+                    replace_attempt(history, [18_000, 29_000, 30_000], id(10), 6 << 24, How::Succeeded);
                 },
                 &|history| {
                     // The second job runs first.
-                    asked(history, id(9), 1, 1_000);
-                    asked(history, id(10), 2, 3_000);
-                    redo(history, [11_000, 19_000, 20_000], id(10), 5 << 24, How::Succeeded);
-                    redo(history, [21_000, 29_000, 30_000], id(9), 6 << 24, How::Succeeded);
+                    enqueue_ordered(history, id(9), 1, 1_000);
+                    enqueue_ordered(history, id(10), 2, 3_000);
+                    replace_attempt(history, [11_000, 19_000, 20_000], id(10), 5 << 24, How::Succeeded);
+                    replace_attempt(history, [21_000, 29_000, 30_000], id(9), 6 << 24, How::Succeeded);
                 },
                 &|history| {
                     history.push(applied(20, vec![ordered(id(9), false), ordered(id(10), false)]));

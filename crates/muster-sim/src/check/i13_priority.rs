@@ -19,18 +19,18 @@ const AGING: u64 = 30_000;
 type Labels = Vec<(Name, Name)>;
 /// The properties that determine where and when a job can start: tenant, queue, kind, version, labels, cost and slots,
 /// and limit keys.
-type Alike = (Name, Name, Name, u32, [Labels; 2], [u32; 2], Vec<(Name, u32)>);
+type GroupKey = (Name, Name, Name, u32, [Labels; 2], [u32; 2], Vec<(Name, u32)>);
 /// The time at which a job became available, and its sequence number in order of acceptance.
 type QueuePosition = (u64, u64);
 
 struct Job {
-    line_of: usize,
+    group_index: usize,
     place: QueuePosition,
     priority: Priority,
     waits: bool,
 }
 
-struct Lined {
+struct Group {
     tenant: Name,
     /// The rollouts that would cover these jobs.
     targets: Vec<RolloutTarget>,
@@ -38,9 +38,9 @@ struct Lined {
 }
 
 #[derive(Default)]
-struct Lines {
-    numbers: HashMap<Alike, usize, Fast>,
-    all: Vec<Lined>,
+struct Groups {
+    numbers: HashMap<GroupKey, usize, Fast>,
+    all: Vec<Group>,
     jobs: HashMap<Id, Job, Fast>,
     aging: HashMap<Name, u64, Fast>,
     /// The rollouts that are active at any point of the current entry.
@@ -51,17 +51,17 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     if !findings.needs_server(facts) {
         return;
     }
-    let mut lines = Lines::default();
+    let mut groups = Groups::default();
     let mut accepted = 0;
     let mut active = BTreeSet::new();
     for (index, entry) in &facts.entries {
         // Jobs are marked at the end of an entry, so a rollout also affects the jobs that precede it there.
-        lines.rollouts.retain(|target| active.contains(target));
+        groups.rollouts.retain(|target| active.contains(target));
         for effect in &entry.effects {
             match effect {
                 Effect::Rollout(target, RolloutChange::Started(_) | RolloutChange::Changed) => {
                     active.insert(&**target);
-                    lines.rollouts.insert((**target).clone());
+                    groups.rollouts.insert((**target).clone());
                 }
                 Effect::Rollout(target, _) => {
                     active.remove(&**target);
@@ -73,16 +73,16 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             match effect {
                 Effect::Accepted(job) => {
                     accepted += 1;
-                    lines.accepted(job, (job.due.max(entry.now), accepted));
+                    groups.accepted(job, (job.due.max(entry.now), accepted));
                 }
                 Effect::Entered { job, state } => {
                     if *state == JobState::Running {
-                        lines.starts(*job, (*index, entry.line), findings);
+                        groups.starts(*job, (*index, entry.line), findings);
                     }
-                    lines.moved(*job, *state == JobState::Available);
+                    groups.set_available(*job, *state == JobState::Available);
                 }
                 Effect::Waits { job, until } | Effect::Replaced { job, due: until, .. } => {
-                    lines.available_at(*job, *until);
+                    groups.available_at(*job, *until);
                 }
                 Effect::Reported {
                     job,
@@ -93,15 +93,15 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 | Effect::Revoked { job, why: how, .. } => match how {
                     // The job keeps its position, unless a `Waits` effect gives it a new one.
                     How::Preempted | How::Snoozed | How::Throttled => {}
-                    _ => lines.available_at(*job, entry.now),
+                    _ => groups.available_at(*job, entry.now),
                 },
-                Effect::Prioritised { job, priority } => lines.prioritised(*job, *priority),
+                Effect::Prioritised { job, priority } => groups.prioritised(*job, *priority),
                 Effect::Aging { tenant, aging } => {
-                    lines.aging.insert(tenant.clone(), *aging);
+                    groups.aging.insert(tenant.clone(), *aging);
                 }
                 Effect::Ended { job, .. } => {
-                    lines.moved(*job, false);
-                    lines.jobs.remove(job);
+                    groups.set_available(*job, false);
+                    groups.jobs.remove(job);
                 }
                 _ => {}
             }
@@ -109,12 +109,12 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-impl Lines {
+impl Groups {
     fn accepted(&mut self, job: &AcceptedJob, place: QueuePosition) {
         if job.claims.ordering_key.is_some() {
             return;
         }
-        let alike = (
+        let group_key = (
             job.tenant.clone(),
             job.queue.clone(),
             job.kind.clone(),
@@ -124,36 +124,36 @@ impl Lines {
             job.claims.limit_keys.clone(),
         );
         let next = self.all.len();
-        let line_of = *self.numbers.entry(alike).or_insert(next);
-        if line_of == next {
-            self.all.push(Lined {
+        let group_index = *self.numbers.entry(group_key).or_insert(next);
+        if group_index == next {
+            self.all.push(Group {
                 tenant: job.tenant.clone(),
                 targets: targets(&job.tenant, &job.queue, &job.kind).collect(),
                 levels: Default::default(),
             });
         }
         let row = Job {
-            line_of,
+            group_index,
             place,
             priority: job.priority,
             waits: false,
         };
         self.jobs.insert(job.job, row);
-        self.moved(job.job, job.state == JobState::Available);
+        self.set_available(job.job, job.state == JobState::Available);
     }
 
     /// Records whether the job is available.
-    fn moved(&mut self, id: Id, available: bool) {
+    fn set_available(&mut self, id: Id, available: bool) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         if job.waits == available {
             return;
         }
-        if available && (self.all[job.line_of].targets.iter()).any(|target| self.rollouts.contains(target)) {
+        if available && (self.all[job.group_index].targets.iter()).any(|target| self.rollouts.contains(target)) {
             self.jobs.remove(&id);
             return;
         }
         job.waits = available;
-        let level = &mut self.all[job.line_of].levels[job.priority as usize];
+        let level = &mut self.all[job.group_index].levels[job.priority as usize];
         if available {
             level.insert(job.place);
         } else {
@@ -164,11 +164,11 @@ impl Lines {
     /// Changes a property that determines the job's position, and re-sorts the job.
     fn change(&mut self, id: Id, change: impl FnOnce(&mut Job)) {
         let waits = self.jobs.get(&id).is_some_and(|job| job.waits);
-        self.moved(id, false);
+        self.set_available(id, false);
         if let Some(job) = self.jobs.get_mut(&id) {
             change(job);
         }
-        self.moved(id, waits);
+        self.set_available(id, waits);
     }
 
     fn available_at(&mut self, id: Id, at: u64) {
@@ -181,16 +181,16 @@ impl Lines {
 
     fn starts(&self, id: Id, (index, line): (u64, Line), findings: &mut Findings) {
         let Some(job) = self.jobs.get(&id) else { return };
-        let lined = &self.all[job.line_of];
-        let aging = self.aging.get(&lined.tenant).copied().unwrap_or(AGING);
+        let group = &self.all[job.group_index];
+        let aging = self.aging.get(&group.tenant).copied().unwrap_or(AGING);
         let turn = |level: u64, (at, number): QueuePosition| (at.saturating_add(level.saturating_mul(aging)), number);
         let own = turn(job.priority.level(), job.place);
         let heads = (0..)
-            .zip(&lined.levels)
+            .zip(&group.levels)
             .filter_map(|(level, waiting)| Some(turn(level, *waiting.first()?)));
-        findings.judge(1);
+        findings.count_checked(1);
         if let Some(first) = heads.min().filter(|first| *first < own) {
-            findings.refuse([line], || {
+            findings.add_violation([line], || {
                 format!("job {id} of turn {own:?} starts at index {index} before one of turn {first:?}")
             });
         }
@@ -219,7 +219,7 @@ mod tests {
             tenant: "t".into(),
             aging,
         };
-        prove(
+        assert_detects(
             super::check,
             &[
                 // The second of two equivalent jobs starts first.

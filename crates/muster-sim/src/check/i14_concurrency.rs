@@ -4,54 +4,54 @@
 use std::collections::HashMap;
 
 use crate::check::Findings;
-use crate::check::rules::{Limiter, Outside, Rules, Settled, limiters};
+use crate::check::rules::{ExternalLimiter, Limiter, Rules, StableRules, limiters};
 use crate::facts::{Facts, Fast, Line};
 use crate::history::{Effect, Id, JobState, Micros};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    from_outside(facts, findings);
-    from_inside(facts, findings);
+    check_externally(facts, findings);
+    check_against_log(facts, findings);
 }
 
-fn from_outside(facts: &Facts, findings: &mut Findings) {
+fn check_externally(facts: &Facts, findings: &mut Findings) {
     if facts.rules.is_empty() {
         return;
     }
-    let mut settled = Settled::new(facts);
-    let asks = facts.ask_of_jobs();
+    let mut settled = StableRules::new(facts);
+    let asks = facts.requests_by_job();
     // At equal times, ends sort before starts.
-    let mut edges: Vec<(Outside, Micros, bool, Line)> = Vec::new();
+    let mut edges: Vec<(ExternalLimiter, Micros, bool, Line)> = Vec::new();
     for attempt in facts.attempts.iter().filter(|attempt| attempt.accepted.is_some()) {
-        let (Some(ask), Some(begun), Some((ended, _))) = (asks[attempt.job as usize], attempt.started, attempt.ended)
+        let (Some(ask), Some(started), Some((ended, _))) = (asks[attempt.job as usize], attempt.started, attempt.ended)
         else {
             continue;
         };
-        if ended.at <= begun.at {
+        if ended.at <= started.at {
             // An attempt of zero duration cannot overlap another attempt.
             continue;
         }
         for (limiter, _) in settled.limiters(ask) {
             let rule = settled.of(limiter).filter(|(rule, _)| rule.concurrency > 0);
             if rule.is_some_and(|(_, since)| since.before(facts, attempt, ask)) {
-                edges.push((limiter, begun.at, true, begun.line));
+                edges.push((limiter, started.at, true, started.line));
                 edges.push((limiter, ended.at, false, ended.line));
             }
         }
     }
     edges.sort_unstable();
-    let mut running: Option<(Outside, u32)> = None;
+    let mut running: Option<(ExternalLimiter, u32)> = None;
     for (limiter, at, begins, line) in edges {
-        findings.judge(1);
+        findings.count_checked(1);
         let before = running
             .filter(|(other, _)| *other == limiter)
             .map_or(0, |(_, count)| count);
         let count = if begins { before + 1 } else { before.saturating_sub(1) };
         running = Some((limiter, count));
-        let most = settled.of(limiter).map_or(u32::MAX, |(rule, _)| rule.concurrency);
-        if begins && count > most {
-            findings.refuse([line], || {
+        let max_running = settled.of(limiter).map_or(u32::MAX, |(rule, _)| rule.concurrency);
+        if begins && count > max_running {
+            findings.add_violation([line], || {
                 format!(
-                    "{count} jobs of {} {:?} of {:?} ran at {at} µs, allowed are {most}",
+                    "{count} jobs of {} {:?} of {:?} ran at {at} µs, allowed are {max_running}",
                     limiter.level.as_str(),
                     facts.name(limiter.name),
                     facts.name(limiter.tenant)
@@ -64,7 +64,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
 /// The limiters of a live job, and whether the job is running.
 type Live = (Vec<(Limiter, u32)>, bool);
 
-fn from_inside(facts: &Facts, findings: &mut Findings) {
+fn check_against_log(facts: &Facts, findings: &mut Findings) {
     let mut rules = Rules::default();
     let mut running: HashMap<Limiter, u32, Fast> = HashMap::default();
     let mut jobs: HashMap<Id, Live, Fast> = HashMap::default();
@@ -94,13 +94,13 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                             continue;
                         }
                         *count += 1;
-                        let most = rules.of(limiter).map_or(0, |rule| rule.concurrency);
-                        findings.judge(u64::from(most > 0));
-                        if most > 0 && *count > most {
+                        let max_running = rules.of(limiter).map_or(0, |rule| rule.concurrency);
+                        findings.count_checked(u64::from(max_running > 0));
+                        if max_running > 0 && *count > max_running {
                             let count = *count;
-                            findings.refuse([entry.line], || {
+                            findings.add_violation([entry.line], || {
                                 format!(
-                                    "at index {index} job {job} is number {count} of {limiter:?}, allowed are {most}"
+                                    "at index {index} job {job} is number {count} of {limiter:?}, allowed are {max_running}"
                                 )
                             });
                         }
@@ -128,7 +128,7 @@ mod tests {
                 args.claims.limit_keys = vec![("solo".into(), 1)];
                 history.extend(enqueue(9, number as u32, args, Some((id(number), false))));
                 let length = if number == 9 { 0 } else { 1_000 };
-                redo(
+                replace_attempt(
                     history,
                     [at, at + length, at + 2_000],
                     id(number),
@@ -141,14 +141,14 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| limit(history, LimitLevel::Tenant, "*", None, 1),
                 &|history| {
                     limit(history, LimitLevel::Queue, "m*", None, 2);
                     history.extend(enqueue(9, 1, args(id(9), None), Some((id(9), false))));
-                    redo(history, [11_000, 19_000, 20_000], id(9), 5 << 24, How::Succeeded);
+                    replace_attempt(history, [11_000, 19_000, 20_000], id(9), 5 << 24, How::Succeeded);
                 },
                 &|history| {
                     // A general rule allows both jobs to run, but a more specific rule does not.

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 
 use crate::check::Findings;
-use crate::check::rules::{Limiter, Outside, Rules, Settled, limiters};
+use crate::check::rules::{ExternalLimiter, Limiter, Rules, StableRules, limiters};
 use crate::facts::{Facts, Fast, Stamp};
 use crate::history::{Effect, Id, LimitLevel, Name, RateLimit};
 
@@ -14,7 +14,7 @@ struct Bucket {
     limit: RateLimit,
     scale: u128,
     level: u128,
-    most: u128,
+    capacity: u128,
     at: u64,
 }
 
@@ -23,21 +23,21 @@ impl Bucket {
     /// `slack`.
     fn full(limit: RateLimit, scale: u64, at: u64, slack: u64) -> Self {
         let start = u128::from(limit.period) * u128::from(scale);
-        let most = u128::from(limit.burst) * start + u128::from(limit.count) * u128::from(slack);
+        let capacity = u128::from(limit.burst) * start + u128::from(limit.count) * u128::from(slack);
         Self {
             limit,
             scale: u128::from(scale),
-            level: most,
-            most,
+            level: capacity,
+            capacity,
             at,
         }
     }
 
     /// Takes `cost` tokens at time `at`, and returns whether the bucket had enough.
     fn take(&mut self, at: u64, cost: u32) -> bool {
-        let came = u128::from(at.saturating_sub(self.at)) * u128::from(self.limit.count);
+        let accrued = u128::from(at.saturating_sub(self.at)) * u128::from(self.limit.count);
         self.at = self.at.max(at);
-        self.level = (self.level + came).min(self.most);
+        self.level = (self.level + accrued).min(self.capacity);
         let start = u128::from(self.limit.period) * self.scale * u128::from(cost);
         let allowed = self.level >= start;
         self.level = self.level.saturating_sub(start);
@@ -47,26 +47,26 @@ impl Bucket {
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     if !facts.clocks_moved() {
-        from_outside(facts, findings);
+        check_externally(facts, findings);
     }
-    from_inside(facts, findings);
+    check_against_log(facts, findings);
 }
 
-fn from_outside(facts: &Facts, findings: &mut Findings) {
+fn check_externally(facts: &Facts, findings: &mut Findings) {
     if facts.rules.is_empty() {
         return;
     }
-    let mut settled = Settled::new(facts);
-    let asks = facts.ask_of_jobs();
-    let mut starts: Vec<(Outside, Stamp, u32)> = Vec::new();
+    let mut settled = StableRules::new(facts);
+    let asks = facts.requests_by_job();
+    let mut starts: Vec<(ExternalLimiter, Stamp, u32)> = Vec::new();
     for attempt in &facts.attempts {
-        let (Some(ask), Some(begun)) = (asks[attempt.job as usize], attempt.started) else {
+        let (Some(ask), Some(started)) = (asks[attempt.job as usize], attempt.started) else {
             continue;
         };
         for (limiter, cost) in settled.limiters(ask) {
             let rule = settled.of(limiter).filter(|(rule, _)| rule.rate.is_some());
             if rule.is_some_and(|(_, since)| since.before(facts, attempt, ask)) {
-                starts.push((limiter, begun, cost));
+                starts.push((limiter, started, cost));
             }
         }
     }
@@ -77,16 +77,16 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
             continue;
         };
         let mut bucket = Bucket::full(limit, 1000, first.at, facts.header.slack_us);
-        for (_, begun, cost) in of_limiter {
-            findings.judge(1);
-            if !bucket.take(begun.at, *cost) {
-                findings.refuse([begun.line], || {
+        for (_, started, cost) in of_limiter {
+            findings.count_checked(1);
+            if !bucket.take(started.at, *cost) {
+                findings.add_violation([started.line], || {
                     format!(
                         "a start behind {} {:?} of {:?} at {} µs is over {limit:?}",
                         limiter.level.as_str(),
                         facts.name(limiter.name),
                         facts.name(limiter.tenant),
-                        begun.at
+                        started.at
                     )
                 });
             }
@@ -94,7 +94,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn from_inside(facts: &Facts, findings: &mut Findings) {
+fn check_against_log(facts: &Facts, findings: &mut Findings) {
     let mut rules = Rules::default();
     let mut buckets: HashMap<Limiter, Bucket, Fast> = HashMap::default();
     let mut throttled: HashMap<(Name, Name), u64, Fast> = HashMap::default();
@@ -127,9 +127,9 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                         if limiter.level == LimitLevel::Key {
                             let key = (limiter.tenant.clone(), limiter.name.clone());
                             let until = throttled.get(&key).copied().unwrap_or(0);
-                            findings.judge(1);
+                            findings.count_checked(1);
                             if entry.now < until {
-                                findings.refuse([entry.line], || {
+                                findings.add_violation([entry.line], || {
                                     format!(
                                         "job {job} starts at index {index}, its key {key:?} is closed until {until}"
                                     )
@@ -137,7 +137,7 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                             }
                         }
                         if !take(&rules, &mut buckets, limiter, entry.now, *cost, findings) {
-                            findings.refuse([entry.line], || {
+                            findings.add_violation([entry.line], || {
                                 let rate = rules.of(limiter).and_then(|rule| rule.rate);
                                 format!("the start of job {job} at index {index} is over {rate:?} of {limiter:?}")
                             });
@@ -165,7 +165,7 @@ fn take(
     let Some(rate) = rules.of(limiter).and_then(|rule| rule.rate) else {
         return true;
     };
-    findings.judge(1);
+    findings.count_checked(1);
     if !buckets.contains_key(limiter) {
         buckets.insert(limiter.clone(), Bucket::full(rate, 1, now, 0));
     }
@@ -188,7 +188,7 @@ mod tests {
                 vec![granted(jobs[0], 21 << 24, 1), granted(jobs[1], 21 << 24 | 1, 1)],
             ));
         };
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| limit(history, LimitLevel::Tenant, "*", rate(1, 3_600_000, 1), 0),

@@ -7,16 +7,16 @@ use crate::facts::{End, Facts, Fast, Line};
 use crate::history::{Effect, Id};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    from_outside(facts, findings);
-    from_inside(facts, findings);
+    check_externally(facts, findings);
+    check_against_log(facts, findings);
 }
 
-fn from_outside(facts: &Facts, findings: &mut Findings) {
+fn check_externally(facts: &Facts, findings: &mut Findings) {
     if facts.header.epoch_ms == 0 || facts.clocks_moved() {
         return;
     }
     let mut due: Vec<(u64, Line)> = vec![(0, 0); facts.jobs()];
-    for ask in facts.asks.iter().filter(|ask| ask.end != End::Fail) {
+    for ask in facts.job_requests.iter().filter(|ask| ask.end != End::Fail) {
         let line = facts.call(ask.call).invoked.line;
         let earliest = &mut due[ask.job as usize];
         // If several calls enqueued the same job, any of them may have taken effect, so use the earliest start time.
@@ -29,24 +29,24 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     // Only the log shows the new start time of these jobs.
     let (replaced, ran_now) = (facts.replaced(), facts.ran_now());
     for attempt in &facts.attempts {
-        let (Some(begun), (due, line)) = (attempt.started, due[attempt.job as usize]) else {
+        let (Some(started), (due, line)) = (attempt.started, due[attempt.job as usize]) else {
             continue;
         };
         let job = facts.id(attempt.job);
         if due == 0 || replaced.contains(&job) || ran_now.contains(&job) {
             continue;
         }
-        findings.judge(1);
-        let at = facts.header.epoch_ms + (begun.at + facts.earliness()) / 1000;
+        findings.count_checked(1);
+        let at = facts.header.epoch_ms + (started.at + facts.early_tolerance()) / 1000;
         if at < due {
-            findings.refuse([line, begun.line], || {
+            findings.add_violation([line, started.line], || {
                 format!("job {} began {} ms before its time", facts.id(attempt.job), due - at)
             });
         }
     }
 }
 
-fn from_inside(facts: &Facts, findings: &mut Findings) {
+fn check_against_log(facts: &Facts, findings: &mut Findings) {
     let mut due: HashMap<Id, (u64, Line), Fast> = HashMap::default();
     let mut late: Vec<u64> = Vec::new();
     for (index, entry) in &facts.entries {
@@ -65,9 +65,9 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     let Some((at, line)) = due.get(job).copied() else {
                         continue;
                     };
-                    findings.judge(1);
+                    findings.count_checked(1);
                     if entry.now < at {
-                        findings.refuse([line, entry.line], || {
+                        findings.add_violation([line, entry.line], || {
                             format!(
                                 "job {job} began at index {index}, {} ms before its time",
                                 at - entry.now
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| history.push(applied(20, vec![accepted(id(9), NOW + 1), granted(id(9), 20 << 24, 1)])),
@@ -115,7 +115,7 @@ mod tests {
                         ..args(id(9), None)
                     };
                     history.extend(enqueue(9, 1, late, Some((id(9), false))));
-                    redo(history, [60_000, 61_000, 62_000], id(9), 9 << 24, How::Succeeded);
+                    replace_attempt(history, [60_000, 61_000, 62_000], id(9), 9 << 24, How::Succeeded);
                 },
             ],
         );

@@ -28,11 +28,11 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             else {
                 continue;
             };
-            findings.judge(1);
+            findings.count_checked(1);
             if *job != Id::default()
                 && let Some(before) = jobs.insert(*job, entry.line)
             {
-                findings.refuse([before, entry.line], || {
+                findings.add_violation([before, entry.line], || {
                     format!("job {job} stands for two ticks, the second at index {index}")
                 });
             }
@@ -45,7 +45,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             let decided = schedules.entry(*schedule).or_default();
             let before = decided.range(..=last).next_back().filter(|(_, (end, _))| end >= first);
             if let Some((_, (_, line))) = before {
-                findings.refuse([*line, entry.line], || {
+                findings.add_violation([*line, entry.line], || {
                     format!("at index {index} schedule {schedule} ticked again for {first} to {last}")
                 });
             }
@@ -57,12 +57,12 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         if let Some(fired) = last_fired.get(schedule) {
             decided.retain(|first, _| first <= fired);
         }
-        passed_over(*schedule, decided, findings);
+        check_no_skipped_ticks(*schedule, decided, findings);
     }
 }
 
 /// Checks that a schedule skipped no ticks. One tick may be missing, because it can be waiting for quota.
-fn passed_over(schedule: u64, decided: &Decided, findings: &mut Findings) {
+fn check_no_skipped_ticks(schedule: u64, decided: &Decided, findings: &mut Findings) {
     let ends = decided.values();
     let steps = ends.zip(decided.iter().skip(1));
     let steps: Vec<(u64, Line)> = steps
@@ -72,10 +72,10 @@ fn passed_over(schedule: u64, decided: &Decided, findings: &mut Findings) {
         return;
     };
     let missing: u64 = steps.iter().map(|(step, _)| (step / least).saturating_sub(1)).sum();
-    findings.judge(1);
+    findings.count_checked(1);
     let gap = steps.iter().find(|(step, _)| *step > least);
     if let Some((_, line)) = gap.filter(|_| missing > 1) {
-        findings.refuse([*line], || {
+        findings.add_violation([*line], || {
             format!("{missing} ticks of schedule {schedule} were passed over")
         });
     }
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| history.push(applied(20, vec![ticked(NOW, A)])),

@@ -9,14 +9,14 @@ use crate::history::{AcceptedJob, Backoff, Effect, How, Id, ReportVerdict};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     if !facts.clocks_moved() {
-        from_outside(facts, findings);
+        check_externally(facts, findings);
     }
-    from_inside(facts, findings);
+    check_against_log(facts, findings);
 }
 
-fn from_outside(facts: &Facts, findings: &mut Findings) {
+fn check_externally(facts: &Facts, findings: &mut Findings) {
     let mut least: Vec<Option<u64>> = vec![None; facts.jobs()];
-    for ask in facts.asks.iter().filter(|ask| ask.end != End::Fail) {
+    for ask in facts.job_requests.iter().filter(|ask| ask.end != End::Fail) {
         let wait = &mut least[ask.job as usize];
         *wait = Some(wait.map_or(ask.wait_min, |wait| wait.min(ask.wait_min)));
     }
@@ -28,14 +28,14 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
         let (Some((failed, How::Failed { retry_after_ms })), Some(_)) = (pair[0].ended, pair[0].accepted) else {
             continue;
         };
-        let (Some(begun), Some(least)) = (pair[1].started, least[pair[0].job as usize]) else {
+        let (Some(started), Some(least)) = (pair[1].started, least[pair[0].job as usize]) else {
             continue;
         };
-        findings.judge(1);
+        findings.count_checked(1);
         let wait = if retry_after_ms > 0 { retry_after_ms } else { least };
-        if (begun.at + facts.earliness()).saturating_sub(failed.at) < wait * 1000 {
-            findings.refuse([failed.line, begun.line], || {
-                let gap = begun.at.saturating_sub(failed.at) / 1000;
+        if (started.at + facts.early_tolerance()).saturating_sub(failed.at) < wait * 1000 {
+            findings.add_violation([failed.line, started.line], || {
+                let gap = started.at.saturating_sub(failed.at) / 1000;
                 format!(
                     "job {} was tried again after {gap} ms, not before {wait} ms allowed",
                     facts.id(pair[0].job)
@@ -46,7 +46,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
 }
 
 /// The minimum delay of a snoozed job, in milliseconds.
-const PUT_OFF_MIN: u64 = 1_000;
+const SNOOZE_MIN: u64 = 1_000;
 
 /// Returns the shortest and the longest delay allowed after failure number `failure`.
 fn allowed(backoff: &Backoff, failure: u32) -> (u64, u64) {
@@ -75,7 +75,7 @@ fn allowed(backoff: &Backoff, failure: u32) -> (u64, u64) {
 }
 
 /// A job's retry state, recomputed from the log.
-struct Replay {
+struct RetryState {
     job: Box<AcceptedJob>,
     failures: u32,
     crashes: u32,
@@ -83,8 +83,8 @@ struct Replay {
     failed: Option<(u64, (u64, u64), Line)>,
 }
 
-fn from_inside(facts: &Facts, findings: &mut Findings) {
-    let mut jobs: HashMap<Id, Replay, Fast> = HashMap::default();
+fn check_against_log(facts: &Facts, findings: &mut Findings) {
+    let mut jobs: HashMap<Id, RetryState, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         // `Waits` has the time after the whole entry, which a later replacement in that entry may have changed.
         let replaced: Vec<Id> = (entry.effects.iter())
@@ -96,13 +96,13 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
         for effect in &entry.effects {
             match effect {
                 Effect::Accepted(job) => {
-                    let replay = Replay {
+                    let retry = RetryState {
                         job: job.clone(),
                         failures: 0,
                         crashes: 0,
                         failed: None,
                     };
-                    jobs.insert(job.job, replay);
+                    jobs.insert(job.job, retry);
                 }
                 Effect::Reported {
                     job,
@@ -111,28 +111,28 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     ..
                 }
                 | Effect::Revoked { job, why: how, .. } => {
-                    if let Some(replay) = jobs.get_mut(job) {
-                        replay.failed = replay.after(*how).map(|wait| (entry.now, wait, entry.line));
+                    if let Some(retry) = jobs.get_mut(job) {
+                        retry.failed = retry.after(*how).map(|wait| (entry.now, wait, entry.line));
                     }
                 }
                 Effect::RanNow { job, .. } => {
-                    jobs.entry(*job).and_modify(|replay| replay.failed = None);
+                    jobs.entry(*job).and_modify(|retry| retry.failed = None);
                 }
                 Effect::Waits { job, until } if !replaced.contains(job) => {
-                    let Some((at, (least, most), line)) = jobs.get(job).and_then(|replay| replay.failed) else {
+                    let Some((at, (least, most), line)) = jobs.get(job).and_then(|retry| retry.failed) else {
                         continue;
                     };
-                    findings.judge(1);
+                    findings.count_checked(1);
                     let wait = until.saturating_sub(at);
                     if !(least..=most).contains(&wait) {
-                        findings.refuse([line, entry.line], || {
+                        findings.add_violation([line, entry.line], || {
                             format!("job {job} at index {index} waits {wait} ms, its policy says {least} to {most}")
                         });
                     }
                 }
                 Effect::Replaced { job, attempts: 0, .. } => {
-                    if let Some(replay) = jobs.get_mut(job) {
-                        (replay.failures, replay.crashes, replay.failed) = (0, 0, None);
+                    if let Some(retry) = jobs.get_mut(job) {
+                        (retry.failures, retry.crashes, retry.failed) = (0, 0, None);
                     }
                 }
                 Effect::Ended { job, .. } => {
@@ -144,7 +144,7 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-impl Replay {
+impl RetryState {
     /// Counts an attempt's outcome and returns the range of delays allowed after it, or `None` if backoff does not
     /// apply.
     fn after(&mut self, how: How) -> Option<(u64, u64)> {
@@ -169,7 +169,7 @@ impl Replay {
                     allowed(&self.job.backoff, self.crashes)
                 })
             }
-            How::Snoozed => Some((PUT_OFF_MIN, u64::MAX)),
+            How::Snoozed => Some((SNOOZE_MIN, u64::MAX)),
             How::Succeeded | How::FailedForGood | How::Preempted | How::Throttled => None,
         }
     }
@@ -190,7 +190,7 @@ mod tests {
             };
             vec![accepted(id(9), 0), reported, Effect::Waits { job: id(9), until }]
         };
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| history.push(applied(20, failed(NOW + WAIT - 1))),
@@ -207,7 +207,7 @@ mod tests {
                     history.push(applied(20, vec![accepted(id(9), 0), snoozed, waits]));
                 },
                 &|history| {
-                    redo(
+                    replace_attempt(
                         history,
                         [30_000, 31_000, 32_000],
                         B,

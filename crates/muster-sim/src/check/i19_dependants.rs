@@ -79,7 +79,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     let ends: Vec<_> = parents.map(|parent| (*parent, jobs[parent].state)).collect();
                     let given = std::mem::take(&mut given);
                     if given != ends {
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!("at index {index} job {job} is told {given:?} of {ends:?}")
                         });
                     }
@@ -88,7 +88,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             }
         }
         for (job, skipped) in touched {
-            findings.judge(1);
+            findings.count_checked(1);
             let wrong = match jobs[&job] {
                 Job { state, .. } if state.is_terminal() => continue,
                 _ if skipped => "lives on, and a parent ended otherwise than it demands",
@@ -101,7 +101,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 Job { state: Blocked, .. } | Job { open: 0, .. } => continue,
                 _ => "goes on before its parents have ended",
             };
-            findings.refuse([entry.line], || format!("at index {index} job {job} {wrong}"));
+            findings.add_violation([entry.line], || format!("at index {index} job {job} {wrong}"));
         }
     }
 }
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| flow(history, [Succeeded, Available, Available]),

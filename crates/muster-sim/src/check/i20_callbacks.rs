@@ -12,7 +12,7 @@ struct Batch {
     /// The batch and its ancestors.
     chain: Vec<Id>,
     /// The callbacks that have not been enqueued yet.
-    owed: Vec<Occasion>,
+    pending_callbacks: Vec<Occasion>,
     sealed: bool,
     cancelled: bool,
     // The following fields include nested batches.
@@ -35,14 +35,14 @@ impl Batch {
     }
 
     /// Returns whether a recorded effect is consistent with the state of the batch after the entry.
-    fn agrees(&mut self, said: &BatchEffect, accepted: &HashSet<Id, Fast>) -> bool {
-        match *said {
+    fn agrees(&mut self, recorded: &BatchEffect, accepted: &HashSet<Id, Fast>) -> bool {
+        match *recorded {
             BatchEffect::Ended { jobs, succeeded } => {
                 self.is_due(Occasion::Complete) && (jobs, succeeded) == (self.jobs, self.succeeded)
             }
             BatchEffect::CalledBack(on, job) => {
-                let owed = self.owed.contains(&on);
-                self.owed.retain(|other| *other != on);
+                let owed = self.pending_callbacks.contains(&on);
+                self.pending_callbacks.retain(|other| *other != on);
                 owed && self.is_due(on) && accepted.contains(&job)
             }
             _ => true,
@@ -88,7 +88,7 @@ impl Batches {
                     id,
                     Batch {
                         chain,
-                        owed: occasions.clone(),
+                        pending_callbacks: occasions.clone(),
                         ..Batch::default()
                     },
                 );
@@ -116,18 +116,18 @@ impl Batches {
 
     /// Adds a job to a batch. Returns `false` if the batch should have rejected the job.
     fn join(&mut self, id: Id, job: &AcceptedJob) -> bool {
-        let (revives, mut cancelled) = (job.redrives.is_some(), false);
+        let (is_redrive, mut cancelled) = (job.redrives.is_some(), false);
         self.count(id, |batch| cancelled |= batch.cancelled);
         if cancelled {
             // A redriven job still runs, but outside the cancelled batch.
-            return revives;
+            return is_redrive;
         }
         self.of_job.insert(job.job, id);
         self.count(id, |batch| {
             batch.live += 1;
-            batch.jobs += u64::from(!revives);
+            batch.jobs += u64::from(!is_redrive);
         });
-        revives || job.origin != Origin::Api || !self.of(id).sealed
+        is_redrive || job.origin != Origin::Api || !self.of(id).sealed
     }
 
     fn leave(&mut self, job: Id, state: JobState) {
@@ -155,7 +155,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     if let Some(id) = job.batch
                         && !batches.join(id, job)
                     {
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!("at index {index} job {} comes into the closed batch {id}", job.job)
                         });
                     }
@@ -165,12 +165,12 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             }
         }
         for effect in &entry.effects {
-            if let Effect::Batch(id, said) = effect
-                && !batches.of(*id).agrees(said, &accepted)
+            if let Effect::Batch(id, recorded) = effect
+                && !batches.of(*id).agrees(recorded, &accepted)
             {
-                findings.refuse([entry.line], || {
+                findings.add_violation([entry.line], || {
                     format!(
-                        "at index {index} batch {id} says {said:?}, and is {:?}",
+                        "at index {index} batch {id} says {recorded:?}, and is {:?}",
                         batches.all[id]
                     )
                 });
@@ -178,18 +178,18 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         }
         for id in std::mem::take(&mut batches.touched) {
             let batch = &batches.all[&id];
-            findings.judge(1);
-            if let Some(on) = batch.owed.iter().find(|on| batch.is_due(**on)) {
-                findings.refuse([entry.line], || {
+            findings.count_checked(1);
+            if let Some(on) = batch.pending_callbacks.iter().find(|on| batch.is_due(**on)) {
+                findings.add_violation([entry.line], || {
                     format!("at index {index} batch {id} does not call back for {on:?}")
                 });
             }
         }
     }
     for (id, call) in facts.acknowledged_calls(OperationKind::SealBatch) {
-        findings.judge(1);
+        findings.count_checked(1);
         if !id.parse().is_ok_and(|id| batches.has_seal(id, call.index)) {
-            findings.refuse([call.invoked.line], || {
+            findings.add_violation([call.invoked.line], || {
                 format!("the seal of batch {id} was acknowledged and is not in the log")
             });
         }
@@ -245,7 +245,7 @@ mod tests {
             ends(history, &[OUTER, INNER], Dead, &[Failure]);
             history.push(applied(21, vec![effect]));
         };
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| ends(history, &[OUTER, INNER], Succeeded, &[]),

@@ -13,19 +13,19 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let mut cancelled: Vec<Option<(Line, Option<u64>)>> = vec![None; facts.jobs()];
     for cancel in &facts.cancels {
         let call = facts.call(cancel.call);
-        if let (Some(JobState::Cancelled), Some(told)) = (cancel.state, call.completed) {
-            findings.judge(1);
+        if let (Some(JobState::Cancelled), Some(response)) = (cancel.state, call.completed) {
+            findings.count_checked(1);
             let index = call.index.or_else(|| applied.get(&facts.id(cancel.job)).copied());
-            cancelled[cancel.job as usize].get_or_insert((told.line, index));
+            cancelled[cancel.job as usize].get_or_insert((response.line, index));
         }
     }
     for attempt in &facts.attempts {
-        let Some((told, index)) = cancelled[attempt.job as usize] else {
+        let Some((response, index)) = cancelled[attempt.job as usize] else {
             continue;
         };
         if index.is_some_and(|index| attempt.fence >> 24 > index) {
-            let line = attempt.started.map_or(told, |stamp| stamp.line);
-            findings.refuse([told, line], || {
+            let line = attempt.started.map_or(response, |stamp| stamp.line);
+            findings.add_violation([response, line], || {
                 format!(
                     "job {} was cancelled and then granted under fence {}",
                     facts.id(attempt.job),
@@ -35,10 +35,10 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         }
     }
     for row in &facts.last.jobs {
-        if let Some((told, _)) = cancelled[row.job as usize]
+        if let Some((response, _)) = cancelled[row.job as usize]
             && row.state != JobState::Cancelled
         {
-            findings.refuse([told, row.line], || {
+            findings.add_violation([response, row.line], || {
                 format!(
                     "job {} was cancelled and is {:?} in the last scan",
                     facts.id(row.job),
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| history.push(started(70_000, C, 9 << 24, 1)),

@@ -12,7 +12,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     if !findings.needs_server(facts) {
         return;
     }
-    let left = Departures::of(facts);
+    let departures = Departures::of(facts);
     // A node records an entry before any client can read its effects.
     let mut first: HashMap<u64, Micros, Fast> = HashMap::default();
     for (_, applied) in &facts.applied {
@@ -20,10 +20,15 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         *at = applied.at.min(*at);
     }
     let applied_at = |index| first.get(&index).copied().unwrap_or(Micros::MAX);
-    let slack = facts.earliness();
-    let may = |job, at: Micros| left.0.get(&job).is_some_and(|own| applied_at(own.may) <= at + slack);
+    let slack = facts.early_tolerance();
+    let may = |job, at: Micros| {
+        departures
+            .0
+            .get(&job)
+            .is_some_and(|own| applied_at(own.may) <= at + slack)
+    };
     let before = |index, at: Micros| applied_at(index).saturating_add(slack) < at;
-    let must = |job, at| left.0.get(&job).is_some_and(|own| before(own.must, at));
+    let must = |job, at| departures.0.get(&job).is_some_and(|own| before(own.must, at));
     let mut accepted: HashMap<Id, u64, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
@@ -34,15 +39,17 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
     for read in &facts.reads {
         let (job, call) = (facts.id(read.job), facts.call(read.call));
-        let (End::Ok, Some(told), Some(index)) = (call.end, call.completed, accepted.get(&job)) else {
+        let (End::Ok, Some(response), Some(index)) = (call.end, call.completed, accepted.get(&job)) else {
             continue;
         };
-        findings.judge(1);
+        findings.count_checked(1);
         if read.seen.is_some() && must(job, call.invoked.at) {
-            findings.refuse([told.line], || format!("job {job} had left the history and is read"));
+            findings.add_violation([response.line], || {
+                format!("job {job} had left the history and is read")
+            });
         }
-        if read.seen.is_none() && before(*index, call.invoked.at) && !may(job, told.at) {
-            findings.refuse([told.line], || {
+        if read.seen.is_none() && before(*index, call.invoked.at) && !may(job, response.at) {
+            findings.add_violation([response.line], || {
                 format!("job {job} is not found, and nothing allowed it to leave")
             });
         }
@@ -53,17 +60,17 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let began = facts.calls.iter().map(|call| call.invoked.at).max().unwrap_or(0);
     for row in &facts.last.jobs {
         let job = facts.id(row.job);
-        findings.judge(1);
+        findings.count_checked(1);
         accepted.remove(&job);
         if must(job, began) {
-            findings.refuse([row.line], || {
+            findings.add_violation([row.line], || {
                 format!("job {job} had left the history and is in the last scan")
             });
         }
     }
     findings.note(format!("{} jobs left the history", accepted.len()));
-    for (job, index) in accepted.into_iter().filter(|(job, _)| !left.allow(*job)) {
-        findings.refuse([facts.entries[&index].line], || {
+    for (job, index) in accepted.into_iter().filter(|(job, _)| !departures.may_be_missing(*job)) {
+        findings.add_violation([facts.entries[&index].line], || {
             format!("job {job} is gone, and nothing allowed it to leave")
         });
     }
@@ -103,7 +110,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 // A live job is purged.

@@ -8,16 +8,16 @@ use crate::facts::{Call, End, Facts, Fast, Line, NameNo};
 use crate::history::{Effect, Id, Micros, Name};
 
 /// The target of a pause: whether it is a kind rather than a queue, its tenant and its name.
-type What = (bool, Name, Name);
+type PauseTarget = (bool, Name, Name);
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    from_outside(facts, findings);
-    from_inside(facts, findings);
+    check_externally(facts, findings);
+    check_against_log(facts, findings);
 }
 
 /// A pause or resume, as observed by its caller.
 struct Change {
-    stop: bool,
+    is_pause: bool,
     /// The earliest log index at which the change may have taken effect. A duplicate of the request may have been
     /// applied first, in which case the response has the index of a later entry that changed nothing.
     first: u64,
@@ -30,16 +30,16 @@ struct Change {
 
 /// The ranges of log indexes in which a queue or kind was definitely paused, sorted by start. Each element has a start,
 /// the latest end of all ranges up to it, and the line of the pause with that end.
-struct Stopped(Vec<(u64, u64, Line)>);
+struct PausedRanges(Vec<(u64, u64, Line)>);
 
-impl Stopped {
+impl PausedRanges {
     fn of(changes: &[Change]) -> Self {
         let resumed = |stop: &Change| {
-            let resumes = changes.iter().filter(|change| !change.stop);
+            let resumes = changes.iter().filter(|change| !change.is_pause);
             let later = resumes.filter(|resume| resume.last.is_none_or(|last| last >= stop.first));
             later.map(|resume| resume.first).min().unwrap_or(u64::MAX)
         };
-        let stops = changes.iter().filter(|change| change.stop);
+        let stops = changes.iter().filter(|change| change.is_pause);
         let mut all: Vec<_> = stops
             .filter_map(|stop| Some((stop.last?, resumed(stop), stop.line)))
             .collect();
@@ -53,8 +53,8 @@ impl Stopped {
     }
 
     fn at(&self, index: u64) -> Option<Line> {
-        let begun = self.0.partition_point(|(start, ..)| *start <= index);
-        let (_, end, line) = self.0[..begun].last()?;
+        let started = self.0.partition_point(|(start, ..)| *start <= index);
+        let (_, end, line) = self.0[..started].last()?;
         (index < *end).then_some(*line)
     }
 }
@@ -73,10 +73,10 @@ impl Committed {
         });
         let mut all: Vec<_> = answers.chain(reads).collect();
         all.sort_unstable();
-        let mut most = 0;
+        let mut highest = 0;
         for (_, index) in &mut all {
-            most = most.max(*index);
-            *index = most;
+            highest = highest.max(*index);
+            *index = highest;
         }
         Self(all)
     }
@@ -87,7 +87,7 @@ impl Committed {
     }
 }
 
-fn from_outside(facts: &Facts, findings: &mut Findings) {
+fn check_externally(facts: &Facts, findings: &mut Findings) {
     if facts.pauses.is_empty() {
         return;
     }
@@ -110,28 +110,31 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
             unknown.insert((call.process, what, pause.paused), first);
         }
         changes.entry(what).or_default().push(Change {
-            stop: pause.paused,
+            is_pause: pause.paused,
             first: last.map_or(first, |last| first.min(last)),
             last,
             line: call.invoked.line,
         });
     }
-    let stops: HashMap<_, Stopped, Fast> = changes.iter().map(|(what, all)| (*what, Stopped::of(all))).collect();
+    let stops: HashMap<_, PausedRanges, Fast> = changes
+        .iter()
+        .map(|(what, all)| (*what, PausedRanges::of(all)))
+        .collect();
     let mut queue_of: Vec<Option<(NameNo, NameNo)>> = vec![None; facts.jobs()];
     for row in &facts.last.jobs {
         queue_of[row.job as usize] = Some((row.tenant, row.queue));
     }
-    let asks = facts.ask_of_jobs();
+    let asks = facts.requests_by_job();
     for attempt in &facts.attempts {
         let job = attempt.job as usize;
         let queue = queue_of[job].map(|queue| (false, queue));
         let kind = asks[job].map(|ask| (true, (ask.tenant, ask.kind)));
         for what in [queue, kind].into_iter().flatten() {
             let Some(stopped) = stops.get(&what) else { continue };
-            findings.judge(1);
+            findings.count_checked(1);
             if let Some(line) = stopped.at(attempt.fence >> 24) {
-                let begun = attempt.started.map_or(line, |stamp| stamp.line);
-                findings.refuse([line, begun], || {
+                let started = attempt.started.map_or(line, |stamp| stamp.line);
+                findings.add_violation([line, started], || {
                     format!(
                         "job {} was granted under fence {} {}",
                         facts.id(attempt.job),
@@ -148,20 +151,20 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn from_inside(facts: &Facts, findings: &mut Findings) {
-    let mut stopped: HashSet<What, Fast> = HashSet::default();
-    let mut jobs: HashMap<Id, [What; 2], Fast> = HashMap::default();
+fn check_against_log(facts: &Facts, findings: &mut Findings) {
+    let mut stopped: HashSet<PauseTarget, Fast> = HashSet::default();
+    let mut jobs: HashMap<Id, [PauseTarget; 2], Fast> = HashMap::default();
     let (mut grants, mut any) = (0, false);
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
             match effect {
                 Effect::Paused { tenant, queue, paused } => {
                     any |= *paused;
-                    stop(&mut stopped, (false, tenant.clone(), queue.clone()), *paused);
+                    set_paused(&mut stopped, (false, tenant.clone(), queue.clone()), *paused);
                 }
                 Effect::KindPaused { tenant, kind, paused } => {
                     any |= *paused;
-                    stop(&mut stopped, (true, tenant.clone(), kind.clone()), *paused);
+                    set_paused(&mut stopped, (true, tenant.clone(), kind.clone()), *paused);
                 }
                 Effect::Accepted(job) => {
                     let queue = (false, job.tenant.clone(), job.queue.clone());
@@ -170,9 +173,9 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                 }
                 Effect::Granted { job, .. } => {
                     grants += 1;
-                    let own = jobs.get(job).map(<[What; 2]>::as_slice).unwrap_or_default();
+                    let own = jobs.get(job).map(<[PauseTarget; 2]>::as_slice).unwrap_or_default();
                     for (is_kind, _, name) in own.iter().filter(|what| stopped.contains(*what)) {
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             let what = if *is_kind { "kind" } else { "queue" };
                             format!("job {job} of stopped {what} {name:?} was granted at index {index}")
                         });
@@ -186,10 +189,10 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
         }
     }
     // If nothing was ever paused, the grants do not exercise this invariant.
-    findings.judge(if any { grants } else { 0 });
+    findings.count_checked(if any { grants } else { 0 });
 }
 
-fn stop(stopped: &mut HashSet<What, Fast>, what: What, paused: bool) {
+fn set_paused(stopped: &mut HashSet<PauseTarget, Fast>, what: PauseTarget, paused: bool) {
     if paused {
         stopped.insert(what);
     } else {
@@ -203,7 +206,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| history.extend(pause(9, 1, "mail", true, 1)),

@@ -22,18 +22,18 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     if reads.is_empty() {
         return;
     }
-    is_recent(facts, findings);
+    check_not_stale(facts, findings);
     let mut recount = Recount::default();
     for (index, entry) in &facts.entries {
         entry.effects.iter().for_each(|effect| recount.see(effect));
         for (read, seen, line) in reads.remove(index).unwrap_or_default() {
-            findings.judge(1);
+            findings.count_checked(1);
             let counted = match &read.queue {
                 Some(queue) => recount.of_queue(&read.tenant, queue),
                 None => recount.of_tenant(&read.tenant),
             };
             if counted != seen {
-                findings.refuse([entry.line, line], || {
+                findings.add_violation([entry.line, line], || {
                     let (tenant, queue) = (&read.tenant, &read.queue);
                     format!("{tenant:?} {queue:?} is read as {seen:?} at index {index}, the log says {counted:?}")
                 });
@@ -43,7 +43,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 }
 
 /// Checks that no read of counts is older than a response that completed before the read started.
-fn is_recent(facts: &Facts, findings: &mut Findings) {
+fn check_not_stale(facts: &Facts, findings: &mut Findings) {
     let mut steps = Vec::new();
     for call in &facts.calls {
         if let (End::Ok, Some(told), Some(index)) = (call.end, call.completed, call.index) {
@@ -63,7 +63,7 @@ fn is_recent(facts: &Facts, findings: &mut Findings) {
         if told {
             last = last.max((index, line));
         } else if index < last.0 {
-            findings.refuse([last.1, line], || {
+            findings.add_violation([last.1, line], || {
                 format!("counts are read as of index {index} after index {} was told", last.0)
             });
         }
@@ -86,7 +86,7 @@ mod tests {
         accept(crate::check::i24_reads::check, &|history| {
             history.extend(count(9, 1, "mail", available(0), 12));
         });
-        prove(
+        assert_detects(
             crate::check::i24_reads::check,
             &[
                 &|history| history.extend(count(9, 1, "mail", available(1), 12)),

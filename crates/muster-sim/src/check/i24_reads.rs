@@ -12,7 +12,7 @@ use crate::history::{How, JobState, Micros};
 #[derive(Clone, Copy, Default)]
 struct Floor {
     /// The line of a response that showed that the job exists.
-    there: Option<Line>,
+    exists: Option<Line>,
     /// The highest version that was read, with its state and its line.
     version: Option<(u64, JobState, Line)>,
     /// The final state that the job is known to have reached, and the line that showed it.
@@ -26,7 +26,7 @@ enum ReadEvent {
     /// The read with this row number receives its response.
     Answer(u32),
     /// The job is known to exist.
-    There,
+    Exists,
     /// The job is known to have finished in this state.
     Ended(JobState),
 }
@@ -38,24 +38,24 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     } else {
         Timelines::of(facts)
     };
-    let left = Departures::of(facts);
+    let departures = Departures::of(facts);
     let mut floors = vec![Floor::default(); facts.jobs()];
     let mut known: Vec<Floor> = vec![Floor::default(); facts.reads.len()];
     for (_, line, job, step) in steps(facts) {
         let floor = &mut floors[job as usize];
         match step {
             ReadEvent::Begin(row) => known[row as usize] = *floor,
-            ReadEvent::There => floor.there = floor.there.or(Some(line)),
+            ReadEvent::Exists => floor.exists = floor.exists.or(Some(line)),
             ReadEvent::Ended(state) => floor.ended = Some((state, line)),
             ReadEvent::Answer(row) => {
-                findings.judge(1);
+                findings.count_checked(1);
                 let seen = facts.reads[row as usize].seen;
                 // I22 checks when a job that can leave the history may first be missing.
-                if seen.is_some() || !left.allow(facts.id(job)) {
+                if seen.is_some() || !departures.may_be_missing(facts.id(job)) {
                     judge(facts, findings, job, line, seen, &known[row as usize]);
                 }
                 if let Some((state, _, version)) = seen {
-                    floor.there = floor.there.or(Some(line));
+                    floor.exists = floor.exists.or(Some(line));
                     if version > floor.version.map_or(0, |(version, ..)| version) {
                         floor.version = Some((version, state, line));
                     }
@@ -71,31 +71,36 @@ fn steps(facts: &Facts) -> Vec<(Micros, Line, JobNo, ReadEvent)> {
     let mut steps = Vec::new();
     for (row, read) in facts.reads.iter().enumerate() {
         let call = facts.call(read.call);
-        if let (End::Ok, Some(told)) = (call.end, call.completed) {
+        if let (End::Ok, Some(response)) = (call.end, call.completed) {
             steps.push((
                 call.invoked.at,
                 call.invoked.line,
                 read.job,
                 ReadEvent::Begin(row as u32),
             ));
-            steps.push((told.at, told.line, read.job, ReadEvent::Answer(row as u32)));
+            steps.push((response.at, response.line, read.job, ReadEvent::Answer(row as u32)));
         }
     }
-    for ask in &facts.asks {
-        if let (Some((job, ..)), Some(told)) = (ask.answer, facts.call(ask.call).completed) {
-            steps.push((told.at, told.line, job, ReadEvent::There));
+    for ask in &facts.job_requests {
+        if let (Some((job, ..)), Some(response)) = (ask.answer, facts.call(ask.call).completed) {
+            steps.push((response.at, response.line, job, ReadEvent::Exists));
         }
     }
     for cancel in &facts.cancels {
-        if let (Some(state), Some(told)) = (cancel.state, facts.call(cancel.call).completed)
+        if let (Some(state), Some(response)) = (cancel.state, facts.call(cancel.call).completed)
             && state.is_terminal()
         {
-            steps.push((told.at, told.line, cancel.job, ReadEvent::Ended(state)));
+            steps.push((response.at, response.line, cancel.job, ReadEvent::Ended(state)));
         }
     }
     for attempt in &facts.attempts {
-        if let (true, Some(told)) = (attempt.accepted_as(|how| how == How::Succeeded), attempt.accepted) {
-            steps.push((told.at, told.line, attempt.job, ReadEvent::Ended(JobState::Succeeded)));
+        if let (true, Some(response)) = (attempt.accepted_as(|how| how == How::Succeeded), attempt.accepted) {
+            steps.push((
+                response.at,
+                response.line,
+                attempt.job,
+                ReadEvent::Ended(JobState::Succeeded),
+            ));
         }
     }
     steps.sort_unstable_by_key(|(at, line, _, step)| (*at, !matches!(step, ReadEvent::Begin(_)), *line));
@@ -111,28 +116,28 @@ fn judge(
     known: &Floor,
 ) {
     let Some((state, _, version)) = seen else {
-        if let Some(told) = known.there {
-            findings.refuse([told, line], || {
+        if let Some(response) = known.exists {
+            findings.add_violation([response, line], || {
                 format!("job {} was there and is not found", facts.id(job))
             });
         }
         return;
     };
-    if let Some((before, then, told)) = known.version
+    if let Some((before, then, response)) = known.version
         && version > 0
         && (version < before || (version == before && state != then))
     {
-        findings.refuse([told, line], || {
+        findings.add_violation([response, line], || {
             format!(
                 "job {} was {then:?} at version {before} and is read later as {state:?} at {version}",
                 facts.id(job)
             )
         });
     }
-    if let Some((end, told)) = known.ended
+    if let Some((end, response)) = known.ended
         && end != state
     {
-        findings.refuse([told, line], || {
+        findings.add_violation([response, line], || {
             format!(
                 "job {} had ended as {end:?} and is read later as {state:?}",
                 facts.id(job)
@@ -154,7 +159,7 @@ fn agrees(
         return;
     }
     if let Err(then) = log.agrees(facts.id(job), state, version) {
-        findings.refuse([line], || {
+        findings.add_violation([line], || {
             format!(
                 "job {} is read as {state:?} at version {version}, the log says {then:?}",
                 facts.id(job)
@@ -169,7 +174,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| history.extend(read(9, 1, A, JobState::Running, 2)),

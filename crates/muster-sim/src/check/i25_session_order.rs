@@ -8,36 +8,36 @@ use crate::check::departures::Departures;
 use crate::facts::{Call, End, Facts, Fast, JobNo, Stamp};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    indexes(facts, findings);
-    versions(facts, findings);
+    check_indexes(facts, findings);
+    check_versions(facts, findings);
 }
 
 /// Checks that the log indexes in the responses to a client never decrease.
-fn indexes(facts: &Facts, findings: &mut Findings) {
+fn check_indexes(facts: &Facts, findings: &mut Findings) {
     let mut last: HashMap<u32, (u64, Stamp), Fast> = HashMap::default();
     for call in facts.calls.iter().filter(|call| call.end == End::Ok) {
-        let (Some(index), Some(told)) = (call.index, call.completed) else {
+        let (Some(index), Some(response)) = (call.index, call.completed) else {
             continue;
         };
-        findings.judge(1);
-        let before = last.entry(call.process).or_insert((index, told));
+        findings.count_checked(1);
+        let before = last.entry(call.process).or_insert((index, response));
         if before.1.at <= call.invoked.at && index < before.0 {
             let (known, stamp) = *before;
-            findings.refuse([stamp.line, told.line], || {
+            findings.add_violation([stamp.line, response.line], || {
                 format!("client {} was told of index {known} and then of {index}", call.process)
             });
         }
         if index >= before.0 {
-            *before = (index, told);
+            *before = (index, response);
         }
     }
 }
 
 /// Checks that a client finds every job that it has already seen, and that the job's version never decreases.
-fn versions(facts: &Facts, findings: &mut Findings) {
+fn check_versions(facts: &Facts, findings: &mut Findings) {
     let mut known: HashMap<(u32, JobNo), (u64, Stamp), Fast> = HashMap::default();
-    let left = Departures::of(facts);
-    let mut asks = facts.asks.iter().peekable();
+    let departures = Departures::of(facts);
+    let mut asks = facts.job_requests.iter().peekable();
     let mut reads: Vec<_> = facts
         .reads
         .iter()
@@ -47,18 +47,18 @@ fn versions(facts: &Facts, findings: &mut Findings) {
     for read in reads {
         while let Some(ask) = asks.next_if(|ask| ask.call < read.call) {
             let call = facts.call(ask.call);
-            if let (Some((job, ..)), Some(told)) = (ask.answer, call.completed) {
-                known.entry((call.process, job)).or_insert((0, told));
+            if let (Some((job, ..)), Some(response)) = (ask.answer, call.completed) {
+                known.entry((call.process, job)).or_insert((0, response));
             }
         }
         let call: &Call = facts.call(read.call);
-        let Some(told) = call.completed else { continue };
-        findings.judge(1);
+        let Some(response) = call.completed else { continue };
+        findings.count_checked(1);
         let before = known.get(&(call.process, read.job)).copied();
         let before = before.filter(|(_, stamp)| stamp.at <= call.invoked.at);
         match (before, read.seen) {
-            (_, None) if left.allow(facts.id(read.job)) => {}
-            (Some((_, stamp)), None) => findings.refuse([stamp.line, told.line], || {
+            (_, None) if departures.may_be_missing(facts.id(read.job)) => {}
+            (Some((_, stamp)), None) => findings.add_violation([stamp.line, response.line], || {
                 format!(
                     "client {} knew job {} and does not find it",
                     call.process,
@@ -66,7 +66,7 @@ fn versions(facts: &Facts, findings: &mut Findings) {
                 )
             }),
             (Some((version, stamp)), Some((.., seen))) if seen > 0 && seen < version => {
-                findings.refuse([stamp.line, told.line], || {
+                findings.add_violation([stamp.line, response.line], || {
                     format!(
                         "client {} saw job {} at version {version} and then at {seen}",
                         call.process,
@@ -75,7 +75,7 @@ fn versions(facts: &Facts, findings: &mut Findings) {
                 });
             }
             (_, Some((.., seen))) => {
-                known.insert((call.process, read.job), (seen, told));
+                known.insert((call.process, read.job), (seen, response));
             }
             (None, None) => {}
         }
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 // Process 0 enqueued A and B.

@@ -23,44 +23,44 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     for (stream, deliveries) in &mut streams {
         deliveries.sort_unstable_by_key(|delivery| delivery.stamp);
         match watches.get(stream) {
-            Some(watch) if watch.latest => latest(facts, findings, deliveries, &log),
+            Some(watch) if watch.latest => check_latest(facts, findings, deliveries, &log),
             Some(watch) => {
-                every(facts, findings, deliveries);
-                complete(facts, findings, watch, deliveries, &log);
+                check_every_change(facts, findings, deliveries);
+                check_completeness(facts, findings, watch, deliveries, &log);
             }
-            None => every(facts, findings, deliveries),
+            None => check_every_change(facts, findings, deliveries),
         }
     }
     for watch in facts.watches.iter().filter(|watch| watch.latest) {
-        ends_with_the_end(facts, findings, watch, streams.get(&watch.stream));
+        check_final_state_delivered(facts, findings, watch, streams.get(&watch.stream));
     }
 }
 
 /// Checks a watch of the latest state: indexes increase, each state is reachable from the previous one, and each
 /// matches the log.
-fn latest(facts: &Facts, findings: &mut Findings, deliveries: &[&Delivery], log: &Timelines) {
+fn check_latest(facts: &Facts, findings: &mut Findings, deliveries: &[&Delivery], log: &Timelines) {
     let mut last: Option<(u64, JobState, Line)> = None;
     for delivery in deliveries {
         let Some((job, state)) = delivery.change else { continue };
-        findings.judge(1);
+        findings.count_checked(1);
         let line = delivery.stamp.line;
         if let Some((index, from, before)) = last {
             if delivery.index <= index {
-                findings.refuse([before, line], || {
+                findings.add_violation([before, line], || {
                     format!("a watch delivered index {} after {index}", delivery.index)
                 });
             }
             // A change of priority delivers the same state again.
             let again = from == state && !state.is_terminal();
             if !again && !lifecycle::reachable(from, state) {
-                findings.refuse([before, line], || {
+                findings.add_violation([before, line], || {
                     format!("a watch showed job {} {state:?} after {from:?}", facts.id(job))
                 });
             }
         }
         last = Some((delivery.index, state, line));
         if let Err(then) = log.agrees(facts.id(job), state, delivery.index) {
-            findings.refuse([line], || {
+            findings.add_violation([line], || {
                 format!(
                     "a watch showed job {} {state:?} at index {}, the log says {then:?}",
                     facts.id(job),
@@ -72,16 +72,21 @@ fn latest(facts: &Facts, findings: &mut Findings, deliveries: &[&Delivery], log:
 }
 
 /// Checks that a watch that completed normally delivered the job's final state.
-fn ends_with_the_end(facts: &Facts, findings: &mut Findings, watch: &Watch, deliveries: Option<&Vec<&Delivery>>) {
+fn check_final_state_delivered(
+    facts: &Facts,
+    findings: &mut Findings,
+    watch: &Watch,
+    deliveries: Option<&Vec<&Delivery>>,
+) {
     let call = facts.call(watch.call);
     if call.end != End::Ok {
         return;
     }
-    findings.judge(1);
+    findings.count_checked(1);
     let last = deliveries.and_then(|all| all.last()?.change);
     if last.is_none_or(|(_, state)| !state.is_terminal()) {
         let line = call.completed.map_or(call.invoked.line, |stamp| stamp.line);
-        findings.refuse([line], || {
+        findings.add_violation([line], || {
             format!(
                 "a watch was over and the last it showed was {:?}",
                 last.map(|(_, state)| state)
@@ -91,17 +96,17 @@ fn ends_with_the_end(facts: &Facts, findings: &mut Findings, watch: &Watch, deli
 }
 
 /// Checks the order and the state transitions of a watch of all changes.
-fn every(facts: &Facts, findings: &mut Findings, deliveries: &[&Delivery]) {
+fn check_every_change(facts: &Facts, findings: &mut Findings, deliveries: &[&Delivery]) {
     let mut last: Option<&Delivery> = None;
     let mut states: HashMap<JobNo, (JobState, Line), Fast> = HashMap::default();
     for delivery in deliveries {
-        findings.judge(1);
+        findings.count_checked(1);
         let line = delivery.stamp.line;
         if let Some(last) = last {
             let back = delivery.index < last.index;
             let passed = last.change.is_none() && delivery.change.is_some() && delivery.index <= last.index;
             if back || passed {
-                findings.refuse([last.stamp.line, line], || {
+                findings.add_violation([last.stamp.line, line], || {
                     format!("a watch delivered index {} after {}", delivery.index, last.index)
                 });
             }
@@ -111,7 +116,7 @@ fn every(facts: &Facts, findings: &mut Findings, deliveries: &[&Delivery]) {
         if let Some((from, before)) = states.insert(job, (state, line))
             && !lifecycle::legal(from, state)
         {
-            findings.refuse([before, line], || {
+            findings.add_violation([before, line], || {
                 format!("a watch showed job {} go from {from:?} to {state:?}", facts.id(job))
             });
         }
@@ -120,7 +125,13 @@ fn every(facts: &Facts, findings: &mut Findings, deliveries: &[&Delivery]) {
 
 /// Checks that a watch of one job delivered exactly the changes in the log. Watches of a whole tenant are skipped,
 /// because they may start partway through a job's lifecycle.
-fn complete(facts: &Facts, findings: &mut Findings, watch: &Watch, deliveries: &[&Delivery], log: &Timelines) {
+fn check_completeness(
+    facts: &Facts,
+    findings: &mut Findings,
+    watch: &Watch,
+    deliveries: &[&Delivery],
+    log: &Timelines,
+) {
     let (Some(job), Some(last)) = (watch.job, deliveries.last()) else {
         return;
     };
@@ -139,7 +150,7 @@ fn complete(facts: &Facts, findings: &mut Findings, watch: &Watch, deliveries: &
         .filter_map(|delivery| Some((delivery.index, delivery.change?.1)))
         .collect();
     if expected != delivered {
-        findings.refuse([last.stamp.line], || {
+        findings.add_violation([last.stamp.line], || {
             format!(
                 "a watch of job {} delivered {delivered:?}, the log has {expected:?}",
                 facts.id(job)
@@ -154,7 +165,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| history.push(watched(200_000, A, JobState::Succeeded, 4)),

@@ -14,10 +14,10 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let mut seen: BTreeSet<(u64, u64)> = BTreeSet::new();
     let mut leaders: BTreeMap<u64, (u64, Line)> = BTreeMap::new();
     for (line, leader) in &facts.leaders {
-        findings.judge(1);
+        findings.count_checked(1);
         let last = leaders.entry(leader.term).or_insert((leader.node, *line));
         if leader.node < last.0 && !seen.contains(&(leader.term, leader.node)) {
-            findings.refuse([last.1, *line], || {
+            findings.add_violation([last.1, *line], || {
                 format!(
                     "node {} came to lead term {} after node {}",
                     leader.node, leader.term, last.0
@@ -34,24 +34,24 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         return;
     }
     let mut log: BTreeMap<u64, (u64, u64, Line)> = BTreeMap::new();
-    let mut lives: HashMap<(u64, u32), (u64, Line), Fast> = HashMap::default();
+    let mut last_applied: HashMap<(u64, u32), (u64, Line), Fast> = HashMap::default();
     for (line, applied) in &facts.applied {
-        findings.judge(1);
+        findings.count_checked(1);
         let (term, digest, first) = *log
             .entry(applied.index)
             .or_insert((applied.term, applied.digest, *line));
         if (term, digest) != (applied.term, applied.digest) {
-            findings.refuse([first, *line], || {
+            findings.add_violation([first, *line], || {
                 format!(
                     "index {} holds an entry of term {term} and another of term {}",
                     applied.index, applied.term
                 )
             });
         }
-        if let Some((index, before)) = lives.insert((applied.node, applied.life), (applied.index, *line))
+        if let Some((index, before)) = last_applied.insert((applied.node, applied.life), (applied.index, *line))
             && applied.index <= index
         {
-            findings.refuse([before, *line], || {
+            findings.add_violation([before, *line], || {
                 format!("node {} applied index {} after {index}", applied.node, applied.index)
             });
         }
@@ -60,12 +60,12 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     for (index, (term, _, line)) in log {
         if let Some((passed, before, first)) = last {
             if term < before {
-                findings.refuse([first, line], || {
+                findings.add_violation([first, line], || {
                     format!("index {index} is of term {term}, an earlier one of term {before}")
                 });
             }
             if index != passed + 1 {
-                findings.refuse([first, line], || {
+                findings.add_violation([first, line], || {
                     format!("no node applied indexes {} to {}", passed + 1, index - 1)
                 });
             }
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| history.push(leader(0, 1)),

@@ -17,16 +17,16 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         .iter()
         .map(|(line, node)| (*line, node.node, node.index, node.hash));
     for (line, node, index, hash) in applied.chain(last) {
-        findings.judge(1);
+        findings.count_checked(1);
         let (other, first, at) = *hashes.entry(index).or_insert((node, hash, line));
         if first != hash {
-            findings.refuse([at, line], || {
+            findings.add_violation([at, line], || {
                 format!("at index {index} node {other} has hash {first:016x}, node {node} has {hash:016x}")
             });
         }
     }
-    for (one, other) in &facts.disputed {
-        findings.refuse([*one, *other], || {
+    for (one, other) in &facts.conflicting_effects {
+        findings.add_violation([*one, *other], || {
             "two nodes saw different effects of one entry".to_owned()
         });
     }
@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| change_applied(history, 12, |applied| applied.hash += 1),

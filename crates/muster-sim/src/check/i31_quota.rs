@@ -95,10 +95,10 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     {
                         continue;
                     }
-                    findings.judge(1);
-                    let within = |used: u64, most: u64| most == 0 || used <= most;
+                    findings.count_checked(1);
+                    let within = |used: u64, max: u64| max == 0 || used <= max;
                     if !within(tenant.jobs, quota.jobs_max) || !within(tenant.bytes, quota.bytes_max) || !in_time {
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!(
                                 "at index {index} job {} of {:?} came in, which makes {} jobs with {} bytes; in time: {in_time}; the \
                                  quota is {quota:?}",
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn rejects_invalid_histories() {
         let two = |quota| vec![quota, accepted(id(9), 0), accepted(id(10), 0)];
-        prove(
+        assert_detects(
             check,
             &[
                 &|history| history.push(applied(20, two(quota(1, 0, 0)))),

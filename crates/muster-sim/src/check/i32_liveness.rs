@@ -13,26 +13,26 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         findings.skip("no complete last scan");
         return;
     };
-    findings.judge(1);
+    findings.count_checked(1);
     let took = scanned.at.saturating_sub(healed);
     if took > bound {
-        findings.refuse([scanned.line], || {
+        findings.add_violation([scanned.line], || {
             format!("{took} µs from the last fault to the last scan, promised are {bound}")
         });
     }
     for row in &facts.last.jobs {
-        findings.judge(1);
+        findings.count_checked(1);
         if !row.state.is_terminal() {
-            findings.refuse([row.line], || {
+            findings.add_violation([row.line], || {
                 format!("job {} is still {:?}", facts.id(row.job), row.state)
             });
         }
     }
     for pair in facts.last.nodes.windows(2) {
-        findings.judge(1);
+        findings.count_checked(1);
         let ((one, first), (other, second)) = (&pair[0], &pair[1]);
         if first.index != second.index {
-            findings.refuse([*one, *other], || {
+            findings.add_violation([*one, *other], || {
                 format!(
                     "node {} is at index {}, node {} at {}",
                     first.node, first.index, second.node, second.index
@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| change_job(history, A, |job| job.state = JobState::Available),

@@ -16,14 +16,14 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     for call in facts.calls.iter().filter(|call| call.end == End::Ok) {
         *done.entry(call.kind).or_default() += 1;
     }
-    findings.judge(done.values().sum());
+    findings.count_checked(done.values().sum());
     if done.is_empty() {
-        findings.refuse([1], || "no call went well".to_owned());
+        findings.add_violation([1], || "no call went well".to_owned());
     }
     for (kind, least) in &facts.header.demands.operations {
         let count = done.get(kind).copied().unwrap_or(0);
         if count < *least {
-            findings.refuse([1], || {
+            findings.add_violation([1], || {
                 format!("{count} calls of kind {kind:?} went well, asked for are {least}")
             });
         }
@@ -34,14 +34,14 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         faults.insert(*kind, [MISSES, 0]);
     }
     for (_, fault) in &facts.faults {
-        findings.judge(1);
+        findings.count_checked(1);
         let [injected, took_effect] = faults.entry(fault.kind).or_default();
         *injected += 1;
         *took_effect += u64::from(fault.took_effect);
     }
     for (kind, [injected, took_effect]) in faults {
         if injected >= MISSES && took_effect == 0 {
-            findings.refuse([1], || format!("no fault of kind {kind:?} took effect"));
+            findings.add_violation([1], || format!("no fault of kind {kind:?} took effect"));
         }
     }
 }
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| history.retain(|record| !matches!(record, Record::Complete(_))),

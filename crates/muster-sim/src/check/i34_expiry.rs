@@ -11,12 +11,12 @@ use crate::facts::{Facts, Fast, Line};
 use crate::history::{Effect, How, Id, JobState, ReportVerdict};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    from_outside(facts, findings);
-    from_inside(facts, findings);
+    check_externally(facts, findings);
+    check_against_log(facts, findings);
 }
 
-fn from_outside(facts: &Facts, findings: &mut Findings) {
-    let asks = facts.ask_of_jobs();
+fn check_externally(facts: &Facts, findings: &mut Findings) {
+    let asks = facts.requests_by_job();
     // Only the log shows a deadline, or the time limit that a job or its redrive received from a replacement.
     let mut exempt = facts.jobs_with(|effect| match effect {
         Effect::Replaced { job, .. } => Some(*job),
@@ -32,10 +32,10 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     {
         let Some(ask) = asks[row.job as usize] else { continue };
         if row.state == JobState::Expired {
-            findings.judge(1);
+            findings.count_checked(1);
             let [attempts, failures, crashes] = row.counts;
             if ask.expires_in == 0 || failures > 0 || attempts != crashes {
-                findings.refuse([facts.call(ask.call).invoked.line, row.line], || {
+                findings.add_violation([facts.call(ask.call).invoked.line, row.line], || {
                     format!(
                         "job {} is expired after {} attempts; its time is {} ms, 0 meaning for ever",
                         facts.id(row.job),
@@ -49,7 +49,7 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
 }
 
 /// A job that has an expiry time and no attempt with a result yet.
-struct Fresh {
+struct Expiring {
     /// The time at which the job expires. `line` is the record that set it.
     over: u64,
     line: Line,
@@ -61,64 +61,70 @@ struct Fresh {
 
 #[derive(Default)]
 struct Waiting {
-    jobs: HashMap<Id, Fresh, Fast>,
+    jobs: HashMap<Id, Expiring, Fast>,
     /// The jobs that are not running, ordered by expiry time.
     by_time: BTreeSet<(u64, Id)>,
 }
 
 impl Waiting {
     fn accepted(&mut self, job: Id, over: u64, line: Line) {
-        let fresh = Fresh {
+        let expiring = Expiring {
             over,
             line,
             runs: false,
             returned: false,
         };
-        self.jobs.insert(job, fresh);
+        self.jobs.insert(job, expiring);
         self.by_time.insert((over, job));
     }
 
-    fn starts(&mut self, job: Id) -> Option<&Fresh> {
-        let fresh = self.jobs.get_mut(&job).filter(|fresh| !fresh.runs)?;
-        fresh.runs = true;
-        self.by_time.remove(&(fresh.over, job));
-        Some(fresh)
+    fn starts(&mut self, job: Id) -> Option<&Expiring> {
+        let expiring = self.jobs.get_mut(&job).filter(|expiring| !expiring.runs)?;
+        expiring.runs = true;
+        self.by_time.remove(&(expiring.over, job));
+        Some(expiring)
     }
 
     fn attempt_ended(&mut self, job: Id, how: How) {
-        let Some(fresh) = self.jobs.get_mut(&job) else { return };
+        let Some(expiring) = self.jobs.get_mut(&job) else {
+            return;
+        };
         if matches!(how, How::Preempted | How::Snoozed | How::Throttled | How::Crashed) {
-            (fresh.runs, fresh.returned) = (false, true);
-            self.by_time.insert((fresh.over, job));
+            (expiring.runs, expiring.returned) = (false, true);
+            self.by_time.insert((expiring.over, job));
         } else {
             self.jobs.remove(&job);
         }
     }
 
     fn waits(&mut self, job: Id, until: u64) {
-        if let Some(fresh) = self.jobs.get_mut(&job).filter(|fresh| fresh.returned && !fresh.runs) {
-            self.by_time.remove(&(fresh.over, job));
-            fresh.over = fresh.over.max(until);
-            self.by_time.insert((fresh.over, job));
+        if let Some(expiring) = self
+            .jobs
+            .get_mut(&job)
+            .filter(|expiring| expiring.returned && !expiring.runs)
+        {
+            self.by_time.remove(&(expiring.over, job));
+            expiring.over = expiring.over.max(until);
+            self.by_time.insert((expiring.over, job));
         }
     }
 
     fn ran_now(&mut self, job: Id, over: u64) {
-        if let Some(fresh) = self.jobs.get_mut(&job).filter(|fresh| !fresh.runs) {
-            self.by_time.remove(&(fresh.over, job));
-            fresh.over = over;
+        if let Some(expiring) = self.jobs.get_mut(&job).filter(|expiring| !expiring.runs) {
+            self.by_time.remove(&(expiring.over, job));
+            expiring.over = over;
             self.by_time.insert((over, job));
         }
     }
 
-    fn ended(&mut self, job: Id) -> Option<Fresh> {
-        let fresh = self.jobs.remove(&job)?;
-        self.by_time.remove(&(fresh.over, job));
-        Some(fresh)
+    fn ended(&mut self, job: Id) -> Option<Expiring> {
+        let expiring = self.jobs.remove(&job)?;
+        self.by_time.remove(&(expiring.over, job));
+        Some(expiring)
     }
 }
 
-fn from_inside(facts: &Facts, findings: &mut Findings) {
+fn check_against_log(facts: &Facts, findings: &mut Findings) {
     let clock = Clock::of(facts);
     let mut waiting = Waiting::default();
     let mut deadlines = Deadlines::default();
@@ -143,12 +149,12 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     job,
                     state: JobState::Running,
                 } => {
-                    let Some(Fresh { over, line, .. }) = waiting.starts(*job) else {
+                    let Some(Expiring { over, line, .. }) = waiting.starts(*job) else {
                         continue;
                     };
-                    findings.judge(1);
-                    if clock.long_past(*over, entry) {
-                        findings.refuse([*line, entry.line], || {
+                    findings.count_checked(1);
+                    if clock.is_overdue(*over, entry) {
+                        findings.add_violation([*line, entry.line], || {
                             format!("job {job} starts at index {index}, long after {over}, when it was to expire")
                         });
                     }
@@ -184,24 +190,24 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     if *state != JobState::Expired || deadlines.has_passed(*job, entry.now) {
                         continue;
                     }
-                    findings.judge(1);
-                    let Some(Fresh {
+                    findings.count_checked(1);
+                    let Some(Expiring {
                         over, line, returned, ..
-                    }) = known.filter(|fresh| !fresh.runs)
+                    }) = known.filter(|expiring| !expiring.runs)
                     else {
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!("job {job} expires at index {index}: it has no time, or was started before")
                         });
                         continue;
                     };
                     if entry.now < over {
-                        findings.refuse([line, entry.line], || {
+                        findings.add_violation([line, entry.line], || {
                             format!("job {job} expires at index {index}, {} ms early", over - entry.now)
                         });
                     }
                     let earlier = waiting.by_time.first().filter(|(first, _)| *first < over && !returned);
                     if let Some((earlier, other)) = earlier {
-                        findings.refuse([line, entry.line], || {
+                        findings.add_violation([line, entry.line], || {
                             format!("job {job} expires at index {index}, and {other}, whose time was over at {earlier}, does not")
                         });
                     }
@@ -211,9 +217,9 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
         }
     }
     for (over, job) in waiting.by_time {
-        if clock.over_at_last(over) {
-            let line = waiting.jobs.get(&job).map_or(1, |fresh| fresh.line);
-            findings.refuse([line], || format!("job {job} was to expire at {over} and never did"));
+        if clock.is_overdue_at_end(over) {
+            let line = waiting.jobs.get(&job).map_or(1, |expiring| expiring.line);
+            findings.add_violation([line], || format!("job {job} was to expire at {over} and never did"));
         }
     }
 }
@@ -243,7 +249,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 // The job expires a millisecond early.

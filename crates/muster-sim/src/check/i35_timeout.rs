@@ -11,13 +11,13 @@ use crate::history::{Effect, How, Id, JobState};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     if !facts.clocks_moved() {
-        from_outside(facts, findings);
+        check_externally(facts, findings);
     }
-    from_inside(facts, findings);
+    check_against_log(facts, findings);
 }
 
-fn from_outside(facts: &Facts, findings: &mut Findings) {
-    let asks = facts.ask_of_jobs();
+fn check_externally(facts: &Facts, findings: &mut Findings) {
+    let asks = facts.requests_by_job();
     let extended = facts
         .entries
         .values()
@@ -25,21 +25,21 @@ fn from_outside(facts: &Facts, findings: &mut Findings) {
     let mut extensions: Vec<u64> = extended.map(|entry| entry.at).collect();
     extensions.sort_unstable();
     for attempt in facts.attempts.iter().filter(|attempt| attempt.accepted.is_some()) {
-        let (Some(ask), Some(begun), Some((ended, _))) = (asks[attempt.job as usize], attempt.started, attempt.ended)
+        let (Some(ask), Some(started), Some((ended, _))) = (asks[attempt.job as usize], attempt.started, attempt.ended)
         else {
             continue;
         };
         // An outage extends the attempts that are running.
         let slack = facts.header.slack_us;
-        let next = extensions.get(extensions.partition_point(|at| at + slack < begun.at));
+        let next = extensions.get(extensions.partition_point(|at| at + slack < started.at));
         let answered = attempt.accepted.map_or(ended.at, |stamp| stamp.at);
         if ask.attempt_timeout == 0 || next.is_some_and(|at| *at <= answered + slack) {
             continue;
         }
-        findings.judge(1);
-        let ran = ended.at.saturating_sub(begun.at);
+        findings.count_checked(1);
+        let ran = ended.at.saturating_sub(started.at);
         if ran > ask.attempt_timeout * 1_000 + facts.header.slack_us {
-            findings.refuse([begun.line, ended.line], || {
+            findings.add_violation([started.line, ended.line], || {
                 format!(
                     "the report of job {} under fence {} was taken after {ran} µs, its time was {} ms",
                     facts.id(attempt.job),
@@ -56,35 +56,35 @@ struct Running {
     /// The attempt timeout of each live job.
     timeouts: HashMap<Id, u64, Fast>,
     /// The time at which each running attempt times out, and the line of its start.
-    over: HashMap<Id, (u64, Line), Fast>,
+    deadlines: HashMap<Id, (u64, Line), Fast>,
     by_time: BTreeSet<(u64, Id)>,
 }
 
 impl Running {
     fn begins(&mut self, job: Id, now: u64, line: Line) {
         if let Some(timeout) = self.timeouts.get(&job).filter(|timeout| **timeout > 0) {
-            let over = now.saturating_add(*timeout);
-            self.over.insert(job, (over, line));
-            self.by_time.insert((over, job));
+            let deadline = now.saturating_add(*timeout);
+            self.deadlines.insert(job, (deadline, line));
+            self.by_time.insert((deadline, job));
         }
     }
 
     fn extend_after_outage(&mut self, now: u64) {
-        for (job, (over, _)) in &mut self.over {
-            self.by_time.remove(&(*over, *job));
-            *over = (*over).max(now + self.timeouts[job].min(muster_core::OUTAGE_GRACE));
-            self.by_time.insert((*over, *job));
+        for (job, (deadline, _)) in &mut self.deadlines {
+            self.by_time.remove(&(*deadline, *job));
+            *deadline = (*deadline).max(now + self.timeouts[job].min(muster_core::OUTAGE_GRACE));
+            self.by_time.insert((*deadline, *job));
         }
     }
 
     fn ends(&mut self, job: Id) -> Option<(u64, Line)> {
-        let known = self.over.remove(&job)?;
+        let known = self.deadlines.remove(&job)?;
         self.by_time.remove(&(known.0, job));
         Some(known)
     }
 }
 
-fn from_inside(facts: &Facts, findings: &mut Findings) {
+fn check_against_log(facts: &Facts, findings: &mut Findings) {
     let clock = Clock::of(facts);
     let (mut running, mut unconfirmed) = (Running::default(), Unconfirmed::default());
     for (index, entry) in &facts.entries {
@@ -104,23 +104,23 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
                     why: How::TimedOut,
                     ..
                 } => {
-                    findings.judge(1);
-                    let Some((over, line)) = running.over.get(job).copied() else {
-                        findings.refuse([entry.line], || {
+                    findings.count_checked(1);
+                    let Some((deadline, line)) = running.deadlines.get(job).copied() else {
+                        findings.add_violation([entry.line], || {
                             format!("job {job} runs out of time at index {index}, and has no timeout or no attempt")
                         });
                         continue;
                     };
-                    if entry.now < over {
-                        findings.refuse([line, entry.line], || {
+                    if entry.now < deadline {
+                        findings.add_violation([line, entry.line], || {
                             format!(
                                 "job {job} runs out of time at index {index}, {} ms early",
-                                over - entry.now
+                                deadline - entry.now
                             )
                         });
                     }
-                    if let Some((earlier, other)) = running.by_time.first().filter(|(first, _)| *first < over) {
-                        findings.refuse([line, entry.line], || {
+                    if let Some((earlier, other)) = running.by_time.first().filter(|(first, _)| *first < deadline) {
+                        findings.add_violation([line, entry.line], || {
                             format!("job {job} runs out of time at index {index}, and {other}, whose time was over at {earlier}, runs on")
                         });
                     }
@@ -136,20 +136,24 @@ fn from_inside(facts: &Facts, findings: &mut Findings) {
             }
         }
     }
-    for (over, job) in running.by_time {
-        if clock.over_at_last(over) {
-            let line = running.over.get(&job).map_or(1, |(_, line)| *line);
-            findings.refuse([line], || format!("job {job} was out of time at {over} and still runs"));
+    for (deadline, job) in running.by_time {
+        if clock.is_overdue_at_end(deadline) {
+            let line = running.deadlines.get(&job).map_or(1, |(_, line)| *line);
+            findings.add_violation([line], || {
+                format!("job {job} was out of time at {deadline} and still runs")
+            });
         }
     }
 }
 
 fn ended(job: Id, (index, entry): (u64, &Entry), running: &mut Running, clock: &Clock, findings: &mut Findings) {
-    let Some((over, begun)) = running.ends(job) else { return };
-    findings.judge(1);
-    if clock.long_past(over, entry) {
-        findings.refuse([begun, entry.line], || {
-            format!("the attempt of job {job} ends at index {index}, long after {over}, when its time was over")
+    let Some((deadline, started)) = running.ends(job) else {
+        return;
+    };
+    findings.count_checked(1);
+    if clock.is_overdue(deadline, entry) {
+        findings.add_violation([started, entry.line], || {
+            format!("the attempt of job {job} ends at index {index}, long after {deadline}, when its time was over")
         });
     }
 }
@@ -178,7 +182,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 // The attempt times out a millisecond early.
@@ -216,7 +220,7 @@ mod tests {
                         ..args(id(9), None)
                     };
                     history.extend(enqueue(9, 1, args, Some((id(9), false))));
-                    redo(history, [10_000, 30_000, 31_000], id(9), 20 << 24, How::Succeeded);
+                    replace_attempt(history, [10_000, 30_000, 31_000], id(9), 20 << 24, How::Succeeded);
                 },
             ],
         );

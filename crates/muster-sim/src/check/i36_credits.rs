@@ -20,12 +20,12 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
     let mut sessions: HashMap<Id, Session, Fast> = HashMap::default();
     // The slot counts of jobs that use more than one slot.
-    let mut wide: HashMap<Id, u32, Fast> = HashMap::default();
+    let mut multi_slot: HashMap<Id, u32, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
             match effect {
                 Effect::Accepted(accepted) if accepted.slots > 1 => {
-                    wide.insert(accepted.job, accepted.slots);
+                    multi_slot.insert(accepted.job, accepted.slots);
                 }
                 Effect::SessionOpened { session, .. } => {
                     sessions.entry(*session).or_default();
@@ -45,22 +45,22 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 }
                 // Older nodes do not record the session.
                 Effect::Granted { job, session, .. } if *session != Id::default() => {
-                    findings.judge(1);
+                    findings.count_checked(1);
                     let Some(known) = sessions.get_mut(session) else {
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!("job {job} is granted at index {index} to session {session}, which is not open")
                         });
                         continue;
                     };
-                    known.granted += u64::from(wide.get(job).copied().unwrap_or(1));
+                    known.granted += u64::from(multi_slot.get(job).copied().unwrap_or(1));
                     if known.quiet {
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!("job {job} is granted at index {index} to session {session}, which wants no more")
                         });
                     }
                     if known.granted > known.total {
                         let (granted, total) = (known.granted, known.total);
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!("with job {job} at index {index} session {session} got {granted} slots, and made room for {total}")
                         });
                     }
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 // The session in the valid history has four credits, and three are already used.
@@ -87,11 +87,14 @@ mod tests {
                 },
                 &|history| {
                     // A single job needs more slots than remain.
-                    let Effect::Accepted(mut wide) = accepted(id(9), 0) else {
+                    let Effect::Accepted(mut multi_slot) = accepted(id(9), 0) else {
                         return;
                     };
-                    wide.slots = 3;
-                    history.push(applied(20, vec![Effect::Accepted(wide), granted(id(9), 20 << 24, 1)]));
+                    multi_slot.slots = 3;
+                    history.push(applied(
+                        20,
+                        vec![Effect::Accepted(multi_slot), granted(id(9), 20 << 24, 1)],
+                    ));
                 },
                 &|history| {
                     let session = SESSION;

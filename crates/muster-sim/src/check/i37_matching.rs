@@ -26,9 +26,9 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     let (Some(asked), Some(accepts)) = (jobs.get(job), sessions.get(session)) else {
                         continue;
                     };
-                    findings.judge(1);
-                    if let Some(what) = refuses(accepts, asked) {
-                        findings.refuse([entry.line], || {
+                    findings.count_checked(1);
+                    if let Some(what) = mismatch(accepts, asked) {
+                        findings.add_violation([entry.line], || {
                             format!("job {job} is granted at index {index} to session {session}, which does not accept its {what}")
                         });
                     }
@@ -46,7 +46,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 }
 
 /// Returns the property of the job that the worker does not accept, or `None` if the worker matches.
-pub(super) fn refuses(accepts: &WorkerClass, job: &AcceptedJob) -> Option<&'static str> {
+pub(super) fn mismatch(accepts: &WorkerClass, job: &AcceptedJob) -> Option<&'static str> {
     let is_of = |pattern: &Name, name: &Name| match pattern.strip_suffix('*') {
         Some(beginning) => name.starts_with(beginning),
         None => pattern == name,
@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn rejects_invalid_histories() {
         let label = || vec![("disk".into(), "fast".into())];
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| granted_to(history, |_| (), |class| class.tenants = vec!["other".into()]),

@@ -23,11 +23,11 @@ struct Job {
     fallbacks: Vec<u64>,
     steps: Vec<(u64, u64)>,
     /// Whether the job is a redrive, and so may have inherited the steps of the original job.
-    revives: bool,
+    is_redrive: bool,
 }
 
 impl Job {
-    fn hear(&mut self, note: &Noted, limits_memory: bool) {
+    fn apply_note(&mut self, note: &Noted, limits_memory: bool) {
         if limits_memory && let Some(digest) = note.checkpoint {
             self.fallbacks.extend([self.checkpoint.2, digest]);
         }
@@ -51,7 +51,7 @@ impl Job {
         if !self.shown.is_empty() {
             self.shown.push((index, 0));
         }
-        if std::mem::take(&mut self.revives) {
+        if std::mem::take(&mut self.is_redrive) {
             self.steps.clone_from(&given.steps);
         }
         if std::mem::take(&mut self.fallbacks).contains(&given.checkpoint) {
@@ -68,7 +68,7 @@ impl Job {
         (!allowed.contains(&done)).then(|| format!("shows a progress of {done}, not of {allowed:?}"))
     }
 
-    fn keep(&mut self, fence: u64, step: (u64, u64)) -> Option<String> {
+    fn store_step(&mut self, fence: u64, step: (u64, u64)) -> Option<String> {
         let known = self.steps.iter().find(|(name, _)| *name == step.0).copied();
         if known.is_none() {
             self.steps.push(step);
@@ -94,7 +94,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         for effect in &entry.effects {
             let (job, wrong) = match *effect {
                 Effect::Accepted(ref job) if job.redrives.is_some() => {
-                    jobs.entry(job.job).or_default().revives = true;
+                    jobs.entry(job.job).or_default().is_redrive = true;
                     continue;
                 }
                 Effect::Reported {
@@ -108,7 +108,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 }
                 Effect::Replaced { job, .. } => {
                     let own = jobs.entry(job).or_default();
-                    (own.checkpoint.2, own.steps, own.revives) = (0, Vec::new(), false);
+                    (own.checkpoint.2, own.steps, own.is_redrive) = (0, Vec::new(), false);
                     continue;
                 }
                 Effect::Given(ref next) => {
@@ -123,7 +123,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     let own = jobs.entry(note.job).or_default();
                     let holds = own.held == Some(note.fence);
                     if holds {
-                        own.hear(note, facts.header.limits_memory);
+                        own.apply_note(note, facts.header.limits_memory);
                     }
                     (
                         note.job,
@@ -131,12 +131,12 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     )
                 }
                 Effect::Shows { job, done } => (job, jobs.entry(job).or_default().show(index, done)),
-                Effect::StepKept { job, fence, step } => (job, jobs.entry(job).or_default().keep(fence, step)),
+                Effect::StepKept { job, fence, step } => (job, jobs.entry(job).or_default().store_step(fence, step)),
                 _ => continue,
             };
-            findings.judge(1);
+            findings.count_checked(1);
             if let Some(wrong) = wrong {
-                findings.refuse([entry.line], || format!("at index {index} job {job} {wrong}"));
+                findings.add_violation([entry.line], || format!("at index {index} job {job} {wrong}"));
             }
         }
     }
@@ -148,9 +148,9 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         let shown = jobs.get(&job).map_or(&[][..], |own| &own.shown);
         let until_then = &shown[..shown.partition_point(|(index, _)| *index <= version)];
         let then = until_then.last().map_or(0, |(_, done)| *done);
-        findings.judge(1);
+        findings.count_checked(1);
         if done != then {
-            findings.refuse([facts.call(read.call).invoked.line], || {
+            findings.add_violation([facts.call(read.call).invoked.line], || {
                 format!("job {job} is read with a progress of {done} at version {version}, not of {then}")
             });
         }
@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| after(history, vec![note(FENCE, 3, 4), shows(4)]),

@@ -10,18 +10,18 @@ use crate::facts::Facts;
 use crate::history::{Effect, Id, ReportVerdict};
 
 /// The heartbeat timeout of a lease that requires no heartbeats.
-const ANY: u64 = u64::MAX;
+const NO_TIMEOUT: u64 = u64::MAX;
 
 struct Lease {
     /// The lease's session, or `None` once the lease has been detached from it.
     session: Option<Id>,
-    silence: u64,
-    heard_at: u64,
+    timeout: u64,
+    last_heartbeat: u64,
 }
 
 impl Lease {
-    fn over(&self) -> u64 {
-        self.heard_at.saturating_add(self.silence)
+    fn expires_at(&self) -> u64 {
+        self.last_heartbeat.saturating_add(self.timeout)
     }
 }
 
@@ -36,7 +36,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
             if let Some(job) = unconfirmed.follow(effect) {
-                leases.entry(job).and_modify(|lease| lease.heard_at = entry.now);
+                leases.entry(job).and_modify(|lease| lease.last_heartbeat = entry.now);
             }
             match effect {
                 Effect::Accepted(job) if job.heartbeat_timeout > 0 => {
@@ -45,25 +45,27 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 Effect::Granted { job, session, .. } => {
                     let lease = Lease {
                         session: Some(*session),
-                        silence: timeouts.get(job).copied().unwrap_or(ANY),
-                        heard_at: entry.now,
+                        timeout: timeouts.get(job).copied().unwrap_or(NO_TIMEOUT),
+                        last_heartbeat: entry.now,
                     };
                     leases.insert(*job, lease);
                 }
                 Effect::Detached { session, lease_for } => {
                     for lease in leases.values_mut().filter(|lease| lease.session == Some(*session)) {
-                        (lease.session, lease.heard_at) = (None, entry.now);
+                        (lease.session, lease.last_heartbeat) = (None, entry.now);
                         if *lease_for > 0 {
-                            lease.silence = lease.silence.min(*lease_for);
+                            lease.timeout = lease.timeout.min(*lease_for);
                         }
                     }
                 }
-                Effect::LeasesExtended => leases.values_mut().for_each(|lease| lease.heard_at = entry.now),
+                Effect::LeasesExtended => leases.values_mut().for_each(|lease| lease.last_heartbeat = entry.now),
                 Effect::Noted(note) if note.taken => {
-                    leases.entry(note.job).and_modify(|lease| lease.heard_at = entry.now);
+                    leases
+                        .entry(note.job)
+                        .and_modify(|lease| lease.last_heartbeat = entry.now);
                 }
-                Effect::Silent { job } if leases.get(job).is_none_or(|lease| entry.now < lease.over()) => {
-                    findings.refuse([entry.line], || {
+                Effect::Silent { job } if leases.get(job).is_none_or(|lease| entry.now < lease.expires_at()) => {
+                    findings.add_violation([entry.line], || {
                         format!("at index {index} job {job} loses its lease, and was not silent for long enough")
                     });
                 }
@@ -73,15 +75,15 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     ..
                 }
                 | Effect::Revoked { job, .. } => {
-                    let Some(lease) = leases.remove(job).filter(|lease| lease.silence != ANY) else {
+                    let Some(lease) = leases.remove(job).filter(|lease| lease.timeout != NO_TIMEOUT) else {
                         continue;
                     };
-                    findings.judge(1);
-                    if clock.long_past(lease.over(), entry) {
-                        findings.refuse([entry.line], || {
+                    findings.count_checked(1);
+                    if clock.is_overdue(lease.expires_at(), entry) {
+                        findings.add_violation([entry.line], || {
                             format!(
                                 "the lease of job {job} ends at index {index}, long after {}",
-                                lease.over()
+                                lease.expires_at()
                             )
                         });
                     }
@@ -90,9 +92,15 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             }
         }
     }
-    for (job, lease) in leases.iter().filter(|(_, lease)| clock.over_at_last(lease.over())) {
-        findings.refuse([1], || {
-            format!("job {job} was to lose its lease at {} and still has it", lease.over())
+    for (job, lease) in leases
+        .iter()
+        .filter(|(_, lease)| clock.is_overdue_at_end(lease.expires_at()))
+    {
+        findings.add_violation([1], || {
+            format!(
+                "job {job} was to lose its lease at {} and still has it",
+                lease.expires_at()
+            )
         });
     }
 }
@@ -124,7 +132,7 @@ mod tests {
             ..Noted::default()
         }));
         let done = reported(JOB, 20 << 24, ReportVerdict::Accepted);
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| runs(history, [(999, SILENT)]),

@@ -17,7 +17,7 @@ struct Waiter<'f> {
     until: u64,
 }
 
-fn fits(rule: &EventRule, event: &Published) -> bool {
+fn rule_matches(rule: &EventRule, event: &Published) -> bool {
     let has = |(key, pattern): &(Name, Name)| {
         let mut values = event.metadata.iter().filter(|(own, _)| own == key);
         values
@@ -35,7 +35,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let mut waiters: BTreeMap<Id, Waiter> = BTreeMap::new();
     for (index, entry) in &facts.entries {
         // The jobs that this entry must create or release, each with the id of its event.
-        let mut owed: BTreeMap<Id, &Name> = BTreeMap::new();
+        let mut expected: BTreeMap<Id, &Name> = BTreeMap::new();
         for effect in &entry.effects {
             match effect {
                 Effect::EventRule { tenant, name, rule } => {
@@ -43,28 +43,28 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 }
                 Effect::Published(event) => {
                     let fitting = rules.iter().filter(|((tenant, _), rule)| {
-                        **tenant == event.tenant && rule.is_some_and(|rule| fits(rule, event))
+                        **tenant == event.tenant && rule.is_some_and(|rule| rule_matches(rule, event))
                     });
                     let is_new = published.insert((&event.tenant, &event.id));
                     let wanted: Option<Vec<&Name>> = is_new.then(|| fitting.map(|((_, name), _)| *name).collect());
-                    findings.judge(1);
+                    findings.count_checked(1);
                     if wanted
                         != event
                             .jobs
                             .as_ref()
                             .map(|jobs| jobs.iter().map(|(rule, _)| rule).collect())
                     {
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!("at index {index} the rules {wanted:?} were to get jobs of {event:?}")
                         });
                     }
                     let woken =
                         waiters.extract_if(.., |_, waiter| is_new && waiter.topic == (&event.tenant, &event.topic));
-                    owed.extend(woken.map(|(job, _)| (job, &event.id)));
-                    owed.extend(event.jobs.iter().flatten().map(|(_, job)| (*job, &event.id)));
+                    expected.extend(woken.map(|(job, _)| (job, &event.id)));
+                    expected.extend(event.jobs.iter().flatten().map(|(_, job)| (*job, &event.id)));
                 }
                 Effect::Accepted(job) => {
-                    owed.remove(&job.job);
+                    expected.remove(&job.job);
                     if let (Some(wait), JobState::Blocked) = (&job.wait, job.state) {
                         let until = if wait.timeout == 0 {
                             u64::MAX
@@ -81,11 +81,11 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     }
                 }
                 Effect::Entered { job, state } | Effect::Ended { job, state, .. } if *state != JobState::Blocked => {
-                    owed.remove(job);
+                    expected.remove(job);
                     if waiters.remove(job).is_some_and(|waiter| entry.now < waiter.until)
                         && *state != JobState::Cancelled
                     {
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!("at index {index} job {job} is {state:?} without its event")
                         });
                     }
@@ -93,17 +93,17 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 _ => {}
             }
         }
-        for (job, event) in owed {
-            findings.refuse([entry.line], || {
+        for (job, event) in expected {
+            findings.add_violation([entry.line], || {
                 format!("at index {index} event {event:?} leaves out job {job}")
             });
         }
     }
     let published: HashSet<&Name, Fast> = published.into_iter().map(|(_, id)| id).collect();
     for (id, line) in facts.acknowledged(OperationKind::Publish) {
-        findings.judge(1);
+        findings.count_checked(1);
         if !published.contains(id) {
-            findings.refuse([line], || {
+            findings.add_violation([line], || {
                 format!("event {id:?} was acknowledged and is not in the log")
             });
         }
@@ -150,7 +150,7 @@ mod tests {
             effects.remove(at);
             effects
         };
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| then(history, without(0)),

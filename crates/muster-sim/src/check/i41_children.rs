@@ -16,18 +16,18 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let mut batch_of: HashMap<Id, Option<Id>, Fast> = HashMap::default();
     let mut cancelled: HashSet<Id, Fast> = HashSet::default();
     // Redriven jobs, which may no longer belong to their batch.
-    let mut revived: HashSet<Id, Fast> = HashSet::default();
+    let mut redriven: HashSet<Id, Fast> = HashSet::default();
     let mut tenant_of: HashMap<Id, &Name, Fast> = HashMap::default();
     let mut has_quota: HashMap<&Name, bool, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         // For each parent: its children, and whether they must be accepted.
-        let mut asked: BTreeMap<Id, (&[Id], bool)> = BTreeMap::new();
+        let mut requested: BTreeMap<Id, (&[Id], bool)> = BTreeMap::new();
         for effect in &entry.effects {
             match effect {
                 Effect::Accepted(job) => {
                     batch_of.insert(job.job, job.batch);
                     tenant_of.insert(job.job, &job.tenant);
-                    revived.extend(job.redrives.and(job.batch).and(Some(job.job)));
+                    redriven.extend(job.redrives.and(job.batch).and(Some(job.job)));
                 }
                 Effect::Batch(id, what) if **what == BatchEffect::Cancelled => {
                     cancelled.insert(*id);
@@ -44,30 +44,30 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 } if *how != How::Snoozed
                     && tenant_of.get(job).and_then(|tenant| has_quota.get(tenant)) != Some(&true) =>
                 {
-                    findings.refuse([entry.line], || {
+                    findings.add_violation([entry.line], || {
                         format!("at index {index} the children of job {job} are rejected without a reason")
                     });
                 }
-                Effect::Children { job, children } if !revived.contains(job) => {
-                    asked.insert(*job, (children, false));
+                Effect::Children { job, children } if !redriven.contains(job) => {
+                    requested.insert(*job, (children, false));
                 }
                 Effect::Ended {
                     job,
                     state: JobState::Succeeded,
                     ..
                 } => {
-                    if let (Some((_, come)), Some(batch)) = (asked.get_mut(job), batch_of.get(job)) {
-                        *come = batch.is_none_or(|batch| !cancelled.contains(&batch));
+                    if let (Some((_, must_accept)), Some(batch)) = (requested.get_mut(job), batch_of.get(job)) {
+                        *must_accept = batch.is_none_or(|batch| !cancelled.contains(&batch));
                     }
                 }
                 _ => {}
             }
         }
-        for (job, (children, come)) in asked {
-            let wanted = batch_of.get(&job).filter(|_| come);
-            findings.judge(1);
+        for (job, (children, must_accept)) in requested {
+            let wanted = batch_of.get(&job).filter(|_| must_accept);
+            findings.count_checked(1);
             for child in children.iter().filter(|child| batch_of.get(child) != wanted) {
-                findings.refuse([entry.line], || {
+                findings.add_violation([entry.line], || {
                     format!(
                         "at index {index} child {child} of job {job} has the place {:?}, not {wanted:?}",
                         batch_of.get(child)
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| ends(history, JobState::Succeeded, &[OWN]),

@@ -41,15 +41,15 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             } else if state.is_terminal() {
                 live.remove(&job);
             }
-            findings.judge(1);
+            findings.count_checked(1);
             // The grace period starts when the timer fires, which can itself be late.
             let end = if was_running {
                 clock.after_slack(deadline).saturating_add(GRACE).max(extended)
             } else {
                 deadline
             };
-            if clock.long_past(end, entry) {
-                findings.refuse([entry.line], || {
+            if clock.is_overdue(end, entry) {
+                findings.add_violation([entry.line], || {
                     format!("job {job} becomes {state:?} at index {index}, long after its deadline {deadline}")
                 });
             }
@@ -59,8 +59,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         let end = deadlines
             .of(job)
             .map(|deadline| clock.after_slack(deadline).saturating_add(GRACE).max(extended));
-        if end.is_some_and(|end| clock.over_at_last(end)) {
-            findings.refuse([line], || format!("job {job} is still live long after its deadline"));
+        if end.is_some_and(|end| clock.is_overdue_at_end(end)) {
+            findings.add_violation([line], || format!("job {job} is still live long after its deadline"));
         }
     }
 }
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| {

@@ -39,7 +39,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 }
                 Effect::Ended { job, state, .. } => {
                     let follower = followers.remove(job);
-                    findings.judge(u64::from(follower.is_some()));
+                    findings.count_checked(u64::from(follower.is_some()));
                     let follower = follower.filter(|_| *state == JobState::Cancelled);
                     match (unstarted.remove(job), doubtful.remove(job)) {
                         (false, _) => due.extend(follower),
@@ -52,7 +52,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         }
         due.extend(optional.intersection(&accepted));
         if due != accepted {
-            findings.refuse([entry.line], || {
+            findings.add_violation([entry.line], || {
                 format!("at index {index} the on_cancel jobs {due:?} are due, but {accepted:?} are accepted")
             });
         }
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| finishes(history, JobState::Cancelled, &[]),

@@ -26,9 +26,9 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     };
                     let attempts = own().find_map(|set| set.max_attempts).unwrap_or(BUILT_IN_ATTEMPTS);
                     let backoff = own().find_map(|set| set.backoff.clone()).unwrap_or_default();
-                    findings.judge(1);
+                    findings.count_checked(1);
                     if (attempts, &backoff) != (job.max_attempts, &job.backoff) {
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!("at index {index} the defaults are {attempts} attempts and {backoff:?} for {job:?}")
                         });
                     }
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| receives(history, Some(2), Some(3), 3),

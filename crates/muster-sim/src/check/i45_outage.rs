@@ -32,7 +32,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     for (index, entry) in &facts.entries {
         if let Some(only_fault) = recoveries.get(index) {
             (recovered, since, alone) = (*index, entry.now, *only_fault);
-            findings.judge(1);
+            findings.count_checked(1);
         }
         for effect in &entry.effects {
             let (job, allowed) = match *effect {
@@ -50,7 +50,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             };
             let passed = entry.now.saturating_sub(since);
             if recovered != 0 && passed < allowed {
-                findings.refuse([entry.line], || {
+                findings.add_violation([entry.line], || {
                     format!("job {job} loses an attempt at index {index}, only {passed} ms after an outage")
                 });
             }
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| after_outage(history, 0, Effect::Silent { job: id(9) }),

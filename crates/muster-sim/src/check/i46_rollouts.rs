@@ -76,12 +76,12 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 Effect::Granted { job: id, session, .. } => {
                     let Some(job) = jobs.get(id) else { continue };
                     let covering: Vec<_> = rollouts.covering(job).collect();
-                    findings.judge(covering.iter().any(|rollout| !rollout.rolled_back.is_empty()).into());
+                    findings.count_checked(covering.iter().any(|rollout| !rollout.rolled_back.is_empty()).into());
                     let Some(build) = builds.get(session) else { continue };
                     let excludes = |rollout: &&Rollout<'_>| rollout.rolled_back.contains(build);
                     let deploys = |rollout: &&Rollout<'_>| rollout.build == *build && !excludes(rollout);
                     if covering.iter().any(excludes) && !covering.iter().any(deploys) {
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!("job {id} starts at index {index} on the build {build:?}, which was rolled back")
                         });
                     }
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| starts_after(history, &[RolloutChange::RolledBack]),

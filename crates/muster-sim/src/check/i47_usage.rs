@@ -22,10 +22,10 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         let state = facts.last.nodes.iter().find(|(_, state)| state.node == node);
         let logged = totals(facts, state.map_or(u64::MAX, |(_, state)| state.index));
         for key in metered.keys().chain(logged.keys()).collect::<BTreeSet<_>>() {
-            findings.judge(1);
+            findings.count_checked(1);
             let [metered, logged] = [&metered, &logged].map(|totals| totals.get(key).copied().unwrap_or_default());
             if metered != logged {
-                findings.refuse([line], || {
+                findings.add_violation([line], || {
                     format!("node {node} has metered {metered:?} for {key:?}, but the log has {logged:?}")
                 });
             }
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| change(history, |row| row.usage.jobs += 1),

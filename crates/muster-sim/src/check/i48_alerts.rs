@@ -13,10 +13,10 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             let Effect::Notified { job, alert, firing } = effect else {
                 continue;
             };
-            findings.judge(1);
+            findings.count_checked(1);
             if states.insert(alert, *firing).unwrap_or(false) == *firing {
                 let state = if *firing { "firing" } else { "resolved" };
-                findings.refuse([entry.line], || {
+                findings.add_violation([entry.line], || {
                     format!("job {job} at index {index} reports the alert {alert:?} as {state}, which it already was")
                 });
             }
@@ -35,7 +35,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| notify(history, &[false]),

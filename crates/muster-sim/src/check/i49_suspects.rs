@@ -55,9 +55,9 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 _ => None,
             };
             if let Some((job, holds, violation)) = verdict {
-                findings.judge(1);
+                findings.count_checked(1);
                 if !holds {
-                    findings.refuse([entry.line], || format!("at index {index}, job {job} {violation}"));
+                    findings.add_violation([entry.line], || format!("at index {index}, job {job} {violation}"));
                 }
             }
             match *effect {
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn rejects_wrong_charges() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| suspect_then(history, vec![CONFIRMS, lost(How::Crashed)]),

@@ -18,7 +18,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         for effect in &entry.effects {
             match effect {
                 Effect::Accepted(job) => {
-                    findings.judge(1);
+                    findings.count_checked(1);
                     let redrives_replay = job.redrives.is_some_and(|from| replays.contains(&from));
                     let is_replay = descendants.remove(&job.job) || redrives_replay || job.extras.replays.is_some();
                     if is_replay {
@@ -26,13 +26,13 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                         descendants.extend(job.extras.on_cancel);
                     }
                     if is_replay && !job.extras.is_replay {
-                        findings.refuse([entry.line], || {
+                        findings.add_violation([entry.line], || {
                             format!("at index {index} job {} comes from a replay but is not marked", job.job)
                         });
                     }
                 }
                 Effect::Children { job, children } if replays.contains(job) => descendants.extend(children),
-                Effect::Absorbed { by } if replays.contains(by) => findings.refuse([entry.line], || {
+                Effect::Absorbed { by } if replays.contains(by) => findings.add_violation([entry.line], || {
                     format!("at index {index} an enqueue created no job because of the replay {by}")
                 }),
                 _ => {}
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| after_replay(history, vec![Effect::Absorbed { by: id(9) }]),

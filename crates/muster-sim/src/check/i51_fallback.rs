@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use crate::check::Findings;
-use crate::check::i37_matching::refuses;
+use crate::check::i37_matching::mismatch;
 use crate::check::i46_rollouts::{Rollouts, targets};
 use crate::facts::{Facts, Fast, Line};
 use crate::history::{AcceptedJob, Effect, Id, Name, WorkerClass};
@@ -39,13 +39,13 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 continue;
             };
             let Some(accepted) = state.jobs.get(job) else { continue };
-            findings.judge(1);
+            findings.count_checked(1);
             let (since, line) = *state.waits.entry(*job).or_insert((entry.now, entry.line));
             let waited = entry.now - since;
             if waited >= *fallback_after
                 && let Some(session) = state.permitted_worker(accepted, canary_only.as_ref())
             {
-                findings.refuse([line, entry.line], || {
+                findings.add_violation([line, entry.line], || {
                     format!("at index {index}, job {job} has had no worker for {waited} ms, although the grace period is {fallback_after} ms and session {session} may run it")
                 });
             }
@@ -69,7 +69,7 @@ impl<'f> State<'f> {
             }
             Effect::SessionOpened { session, accepts } => {
                 self.workers.insert(*session, accepts);
-                self.restart_waits(|job| refuses(accepts, job).is_none());
+                self.restart_waits(|job| mismatch(accepts, job).is_none());
             }
             Effect::SessionQuiet { session }
             | Effect::WorkerDrained { session }
@@ -95,7 +95,7 @@ impl<'f> State<'f> {
         let mut excluded: BTreeSet<&str> = self.rollouts.rolled_back_for(job).collect();
         excluded.extend(canary_only.map(|build| &**build));
         let is_permitted = |class: &WorkerClass| {
-            refuses(class, job).is_none()
+            mismatch(class, job).is_none()
                 && class.slots >= job.slots
                 && class.build().is_none_or(|build| !excluded.contains(&**build))
         };
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_histories() {
-        prove(
+        assert_detects(
             super::check,
             &[
                 &|history| waits(history, GRACE, None, &[], &[]),

@@ -35,10 +35,10 @@ impl Recount {
         let tenants = self.tenants.entry(tenant.clone()).or_default();
         let queues = self.queues.entry((tenant.clone(), queue.clone())).or_default();
         for counts in [tenants, queues] {
-            if let Some(count) = from.and_then(|from| place(counts, from)) {
+            if let Some(count) = from.and_then(|from| counter_for(counts, from)) {
                 *count = count.saturating_sub(1);
             }
-            if let Some(count) = place(counts, to) {
+            if let Some(count) = counter_for(counts, to) {
                 *count += 1;
             }
         }
@@ -55,7 +55,7 @@ impl Recount {
 }
 
 /// Returns the counter for `state`, or `None` if the state is final.
-pub(super) fn place(counts: &mut Counts, state: JobState) -> Option<&mut u64> {
+pub(super) fn counter_for(counts: &mut Counts, state: JobState) -> Option<&mut u64> {
     match state {
         JobState::Scheduled => Some(&mut counts.scheduled),
         JobState::Available => Some(&mut counts.available),

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use crate::facts::{Ask, Attempt, End, Facts, Fast, NameNo, Stamp};
+use crate::facts::{Attempt, End, Facts, Fast, JobRequest, NameNo, Stamp};
 use crate::history::{AcceptedJob, Effect, LimitLevel, LimitRule, LimitSelector, Name};
 
 /// Returns how specifically a pattern matches a name, or `None` if it does not match. Higher is more specific.
@@ -80,7 +80,7 @@ impl Rules {
 
 /// Identifies a limiter in external checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Outside {
+pub(super) struct ExternalLimiter {
     pub(super) level: LimitLevel,
     pub(super) tenant: NameNo,
     pub(super) name: NameNo,
@@ -88,14 +88,14 @@ pub(super) struct Outside {
 
 /// The point from which a rule is definitely active.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Since {
+pub(super) struct ActiveSince {
     /// When the call that set the rule was acknowledged.
     at: Stamp,
     /// The log index of that call, if the response contained one.
     index: Option<u64>,
 }
 
-impl Since {
+impl ActiveSince {
     fn both(one: Option<Self>, (at, index): (Stamp, Option<u64>)) -> Self {
         let Some(one) = one else { return Self { at, index } };
         Self {
@@ -109,7 +109,7 @@ impl Since {
     /// The attempt's start time cannot decide this, because a worker may receive a lease long after it was granted. The
     /// fencing token contains the log index of the grant. If the rule's index is unknown, the job must have been
     /// submitted after the rule was acknowledged.
-    pub(super) fn before(self, facts: &Facts, attempt: &Attempt, ask: &Ask) -> bool {
+    pub(super) fn before(self, facts: &Facts, attempt: &Attempt, ask: &JobRequest) -> bool {
         match self.index {
             Some(index) => attempt.fence >> 24 > index,
             None => facts.call(ask.call).invoked.at > self.at.at,
@@ -118,13 +118,13 @@ impl Since {
 }
 
 /// Finds the rules that, according to the clients' calls, were definitely active from some point on.
-pub(super) struct Settled<'f> {
+pub(super) struct StableRules<'f> {
     facts: &'f Facts,
     none: NameNo,
-    known: HashMap<Outside, Option<(&'f LimitRule, Since)>, Fast>,
+    known: HashMap<ExternalLimiter, Option<(&'f LimitRule, ActiveSince)>, Fast>,
 }
 
-impl<'f> Settled<'f> {
+impl<'f> StableRules<'f> {
     pub(super) fn new(facts: &'f Facts) -> Self {
         Self {
             facts,
@@ -134,8 +134,8 @@ impl<'f> Settled<'f> {
     }
 
     /// Returns the limiters that apply to a job, each with the number of tokens that a start costs.
-    pub(super) fn limiters(&self, ask: &Ask) -> Vec<(Outside, u32)> {
-        let at = |level, tenant, name| Outside { level, tenant, name };
+    pub(super) fn limiters(&self, ask: &JobRequest) -> Vec<(ExternalLimiter, u32)> {
+        let at = |level, tenant, name| ExternalLimiter { level, tenant, name };
         let none = self.none;
         let mut all = vec![
             (at(LimitLevel::Cluster, none, none), ask.cost),
@@ -154,7 +154,7 @@ impl<'f> Settled<'f> {
 
     /// Returns the rule that applied to the limiter from some point until the end of the run. Returns `None` if any
     /// matching rule was changed or deleted, or was never acknowledged.
-    pub(super) fn of(&mut self, limiter: Outside) -> Option<(&'f LimitRule, Since)> {
+    pub(super) fn of(&mut self, limiter: ExternalLimiter) -> Option<(&'f LimitRule, ActiveSince)> {
         if let Some(known) = self.known.get(&limiter) {
             return *known;
         }
@@ -163,11 +163,11 @@ impl<'f> Settled<'f> {
         found
     }
 
-    fn find(&self, limiter: Outside) -> Option<(&'f LimitRule, Since)> {
+    fn find(&self, limiter: ExternalLimiter) -> Option<(&'f LimitRule, ActiveSince)> {
         let facts = self.facts;
         let (tenant, name) = (facts.name(limiter.tenant), facts.name(limiter.name));
         let mut best: Option<((usize, usize), &'f LimitRule)> = None;
-        let mut since: Option<Since> = None;
+        let mut since: Option<ActiveSince> = None;
         for change in &facts.rules {
             let call = facts.call(change.call);
             let Some(rank) = rank_of(&change.selector, limiter.level, tenant, name) else {
@@ -189,7 +189,7 @@ impl<'f> Settled<'f> {
                 .filter(|call| call.end == End::Ok)
                 .filter_map(|call| Some((call.completed?, call.index)))
                 .min()?;
-            since = Some(Since::both(since, set));
+            since = Some(ActiveSince::both(since, set));
             if best.is_none_or(|(known, _)| rank > known) {
                 best = Some((rank, rule));
             }

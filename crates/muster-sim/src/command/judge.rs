@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use anyhow::Context;
 use muster_sim::history::OperationKind;
-use muster_sim::{generate as synthetic, judge_file};
+use muster_sim::{check_file, generate as synthetic};
 
 use crate::args::Judge;
 
@@ -19,14 +19,14 @@ pub fn judge(args: &Judge) -> anyhow::Result<ExitCode> {
             serde_json::from_value(kind.as_str().into()).with_context(|| format!("no kind of call is {kind:?}"))?;
         least.push((kind, *count));
     }
-    let began = Instant::now();
-    let tally = judge_file(&args.file, |header| header.demands.operations.extend(least))
+    let started = Instant::now();
+    let tally = check_file(&args.file, |header| header.demands.operations.extend(least))
         .with_context(|| args.file.display().to_string())?;
     if args.json {
         println!("{}", serde_json::to_string_pretty(&tally)?);
     } else {
         print!("{tally}");
-        println!("judged in {:.1} s", began.elapsed().as_secs_f64());
+        println!("judged in {:.1} s", started.elapsed().as_secs_f64());
     }
     Ok(ExitCode::from(u8::from(tally.violations() > 0)))
 }

@@ -14,8 +14,8 @@ use muster_sim::workload::Coverage;
 use crate::args::Run;
 
 /// The intervals between progress reports on a terminal and in a file.
-const SAID_EVERY: Duration = Duration::from_millis(200);
-const WRITTEN_EVERY: Duration = Duration::from_secs(30);
+const TERMINAL_PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+const FILE_PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Totals over all seeds.
 #[derive(Default)]
@@ -27,7 +27,7 @@ struct Totals {
     coverage: Coverage,
     failed: Vec<(u64, Outcome)>,
     /// When progress was last reported.
-    said: Option<Instant>,
+    last_progress: Option<Instant>,
 }
 
 impl Totals {
@@ -44,7 +44,7 @@ impl Totals {
         }
         if let Some(tally) = &outcome.tally {
             self.histories += 1;
-            self.judged += tally.judged();
+            self.judged += tally.checked();
             for (feature, count) in &tally.coverage {
                 *self.coverage.entry(feature).or_default() += count;
             }
@@ -61,16 +61,16 @@ pub fn run(args: &Run) -> anyhow::Result<ExitCode> {
         sim::record(options(args, args.seeds.start), None, &mut file);
         file.flush()?;
     }
-    let began = Instant::now();
+    let started = Instant::now();
     let next = AtomicU64::new(args.seeds.start);
     let totals = Mutex::new(Totals::default());
     std::thread::scope(|scope| {
         for _ in 0..args.threads.max(1) {
-            scope.spawn(|| work(args, &next, &totals, began));
+            scope.spawn(|| work(args, &next, &totals, started));
         }
     });
     let totals = totals.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
-    show(&totals, began);
+    show(&totals, started);
     for (seed, outcome) in &totals.failed {
         show_failure(args, *seed, outcome);
     }
@@ -87,7 +87,7 @@ fn options(args: &Run, seed: u64) -> Options {
     }
 }
 
-fn work(args: &Run, next: &AtomicU64, totals: &Mutex<Totals>, began: Instant) {
+fn work(args: &Run, next: &AtomicU64, totals: &Mutex<Totals>, started: Instant) {
     loop {
         let seed = next.fetch_add(1, Ordering::Relaxed);
         if seed >= args.seeds.end {
@@ -96,7 +96,7 @@ fn work(args: &Run, next: &AtomicU64, totals: &Mutex<Totals>, began: Instant) {
         let outcome = sim::run(options(args, seed), None);
         let mut totals = totals.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         totals.add(seed, outcome);
-        totals.progress(began);
+        totals.progress(started);
         if args.until_failure && !totals.failed.is_empty() {
             return;
         }
@@ -105,20 +105,24 @@ fn work(args: &Run, next: &AtomicU64, totals: &Mutex<Totals>, began: Instant) {
 
 impl Totals {
     /// Reports progress. On a terminal it frequently overwrites one line, and in a file it occasionally appends a line.
-    fn progress(&mut self, began: Instant) {
+    fn progress(&mut self, started: Instant) {
         let mut out = std::io::stderr();
         let terminal = out.is_terminal();
-        let pause = if terminal { SAID_EVERY } else { WRITTEN_EVERY };
-        if self.said.unwrap_or(began).elapsed() < pause {
+        let pause = if terminal {
+            TERMINAL_PROGRESS_INTERVAL
+        } else {
+            FILE_PROGRESS_INTERVAL
+        };
+        if self.last_progress.unwrap_or(started).elapsed() < pause {
             return;
         }
-        self.said = Some(Instant::now());
+        self.last_progress = Some(Instant::now());
         let line = format!(
             "{} seeds, {} commands applied, {} failed, {:.0} s",
             self.seeds,
             self.stats.applied,
             self.failed.len(),
-            began.elapsed().as_secs_f64()
+            started.elapsed().as_secs_f64()
         );
         let _ = if terminal {
             write!(out, "\r\x1b[K{line}")
@@ -129,8 +133,8 @@ impl Totals {
     }
 }
 
-fn show(totals: &Totals, began: Instant) {
-    let seconds = began.elapsed().as_secs_f64();
+fn show(totals: &Totals, started: Instant) {
+    let seconds = started.elapsed().as_secs_f64();
     let stats = &totals.stats;
     let effective: u64 = stats.faults.values().map(|(_, effective)| effective).sum();
     if std::io::stderr().is_terminal() {

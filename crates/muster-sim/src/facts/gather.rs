@@ -51,12 +51,12 @@ impl Facts {
     fn invoke(&mut self, line: Line, invoke: &Invoke) {
         let call = self.calls.len() as u32;
         let rows = match &invoke.operation {
-            Operation::Enqueue(args) => (self.ask(call, args, false), 1),
-            Operation::EnqueueMany { jobs, all_or_nothing } => self.ask_many(call, jobs, *all_or_nothing),
-            Operation::RunWorkflow(jobs) => self.ask_many(call, jobs, true),
+            Operation::Enqueue(args) => (self.add_request(call, args, false), 1),
+            Operation::EnqueueMany { jobs, all_or_nothing } => self.add_requests(call, jobs, *all_or_nothing),
+            Operation::RunWorkflow(jobs) => self.add_requests(call, jobs, true),
             Operation::Redrive { tenant, from, job } => {
                 let none = self.name_numbers.number(&"".into());
-                let ask = Ask {
+                let request = JobRequest {
                     call,
                     job: self.job_numbers.number(job),
                     tenant: self.name_numbers.number(tenant),
@@ -75,8 +75,8 @@ impl Facts {
                     end: End::Unknown,
                     answer: None,
                 };
-                self.asks.push(ask);
-                (self.asks.len() as u32 - 1, 1)
+                self.job_requests.push(request);
+                (self.job_requests.len() as u32 - 1, 1)
             }
             Operation::Get { job, .. } | Operation::Wait { job, .. } => {
                 let job = self.job_numbers.number(job);
@@ -169,15 +169,15 @@ impl Facts {
         });
     }
 
-    fn ask_many(&mut self, call: u32, jobs: &[JobArgs], whole: bool) -> (u32, u32) {
-        let first = self.asks.len() as u32;
+    fn add_requests(&mut self, call: u32, jobs: &[JobArgs], whole: bool) -> (u32, u32) {
+        let first = self.job_requests.len() as u32;
         for args in jobs {
-            self.ask(call, args, whole);
+            self.add_request(call, args, whole);
         }
         (first, jobs.len() as u32)
     }
 
-    fn ask(&mut self, call: u32, args: &JobArgs, whole: bool) -> u32 {
+    fn add_request(&mut self, call: u32, args: &JobArgs, whole: bool) -> u32 {
         let wait_min = match args.backoff {
             Backoff::Fixed { delay } => delay,
             Backoff::Linear { base, cap } => base.min(cap),
@@ -194,7 +194,7 @@ impl Facts {
             let key = self.name_numbers.number(key);
             self.limit_keys.push((key, *cost));
         }
-        self.asks.push(Ask {
+        self.job_requests.push(JobRequest {
             call,
             job: self.job_numbers.number(&args.job),
             tenant: self.name_numbers.number(&args.tenant),
@@ -213,7 +213,7 @@ impl Facts {
             end: End::Unknown,
             answer: None,
         });
-        self.asks.len() as u32 - 1
+        self.job_requests.len() as u32 - 1
     }
 
     fn complete(&mut self, line: Line, complete: Complete) {
@@ -235,11 +235,11 @@ impl Facts {
             kind,
             OperationKind::Enqueue | OperationKind::EnqueueMany | OperationKind::Redrive | OperationKind::RunWorkflow
         ) {
-            for ask in &mut self.asks[rows.clone()] {
-                ask.end = end;
+            for request in &mut self.job_requests[rows.clone()] {
+                request.end = end;
                 // All jobs were accepted, but the response does not show whether they already existed.
                 if complete.outcome == Outcome::Ok(Answer::Done) {
-                    ask.answer = Some((ask.job, true, None));
+                    request.answer = Some((request.job, true, None));
                 }
             }
         }
@@ -286,10 +286,10 @@ impl Facts {
 
     fn enqueued(&mut self, at: usize, item: Option<Enqueued>) {
         let answer = item.map(|item| (self.job_numbers.number(&item.job), item.existed, item.state));
-        if let Some(ask) = self.asks.get_mut(at) {
-            ask.answer = answer;
+        if let Some(request) = self.job_requests.get_mut(at) {
+            request.answer = answer;
             if answer.is_none() {
-                ask.end = End::Fail;
+                request.end = End::Fail;
             }
         }
     }
@@ -353,7 +353,7 @@ impl Facts {
     fn applied(&mut self, line: Line, mut applied: Applied) {
         let mut effects = std::mem::take(&mut applied.effects);
         for effect in &mut effects {
-            self.share_names(effect);
+            self.intern_names(effect);
             self.apply_rejection(effect);
         }
         // Records are grouped by node, so the first record of an entry may come from a node that applied it much later.
@@ -371,7 +371,7 @@ impl Facts {
             }
             Some(entry) => {
                 if !effects.is_empty() && entry.effects != effects {
-                    self.disputed.push((entry.line, line));
+                    self.conflicting_effects.push((entry.line, line));
                 }
             }
         }
@@ -404,7 +404,7 @@ impl Facts {
     }
 
     /// Replaces the names in an effect with interned copies, because parsing allocates separate names for every line.
-    fn share_names(&mut self, effect: &mut Effect) {
+    fn intern_names(&mut self, effect: &mut Effect) {
         let mut share = |name: &mut Name| {
             let number = self.name_numbers.number(name);
             if let Some(first) = self.name_numbers.get(number) {
@@ -442,7 +442,7 @@ impl Facts {
     }
 
     fn last_job(&mut self, line: Line, job: &FinalJob) {
-        let row = LastJob {
+        let row = ScannedJob {
             line,
             job: self.job_numbers.number(&job.job),
             tenant: self.name_numbers.number(&job.tenant),

@@ -6,19 +6,19 @@ use std::hash::{BuildHasherDefault, Hash, Hasher};
 
 /// A fast hasher for ids and short names. It is suitable only for trusted input.
 #[derive(Default)]
-pub struct Fold(u64);
+pub struct FoldHasher(u64);
 
-/// Builds [`Fold`].
-pub type Fast = BuildHasherDefault<Fold>;
+/// Builds [`FoldHasher`].
+pub type Fast = BuildHasherDefault<FoldHasher>;
 
-impl Fold {
+impl FoldHasher {
     fn add(&mut self, word: u64) {
         let product = u128::from(self.0 ^ word ^ 0x9e37_79b9_7f4a_7c15) * u128::from(0xff51_afd7_ed55_8ccd_u64);
         self.0 = (product as u64) ^ ((product >> 64) as u64);
     }
 }
 
-impl Hasher for Fold {
+impl Hasher for FoldHasher {
     fn write(&mut self, bytes: &[u8]) {
         self.add(xxhash_rust::xxh3::xxh3_64(bytes));
     }
@@ -44,12 +44,12 @@ impl Hasher for Fold {
 }
 
 /// Assigns consecutive numbers to values in the order in which they are first seen.
-pub struct Numbers<T> {
+pub struct Interner<T> {
     of: HashMap<T, u32, Fast>,
     all: Vec<T>,
 }
 
-impl<T> Default for Numbers<T> {
+impl<T> Default for Interner<T> {
     fn default() -> Self {
         Self {
             of: HashMap::default(),
@@ -58,7 +58,7 @@ impl<T> Default for Numbers<T> {
     }
 }
 
-impl<T: Eq + Hash + Clone> Numbers<T> {
+impl<T: Eq + Hash + Clone> Interner<T> {
     /// Returns the number of a value, assigning the next number if the value is new.
     pub fn number(&mut self, what: &T) -> u32 {
         if let Some(number) = self.of.get(what) {

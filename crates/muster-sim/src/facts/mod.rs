@@ -9,12 +9,12 @@ mod tables;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-pub use crate::facts::intern::{Fast, Numbers};
+pub use crate::facts::intern::{Fast, Interner};
 pub use crate::facts::tables::*;
 use crate::history::{Applied, Effect, Fault, FaultKind, Header, How, Id, Leader, Micros, Name, OperationKind, Record};
 
 /// The maximum difference between clocks that no fault has moved: a quarter of a second.
-const EARLINESS: Micros = 250_000;
+const EARLY_TOLERANCE: Micros = 250_000;
 
 /// The contents of a history, organised into tables.
 pub struct Facts {
@@ -22,12 +22,12 @@ pub struct Facts {
     pub header: Header,
     /// The number of records read.
     pub records: u64,
-    pub(crate) job_numbers: Numbers<Id>,
-    pub(crate) name_numbers: Numbers<Name>,
+    pub(crate) job_numbers: Interner<Id>,
+    pub(crate) name_numbers: Interner<Name>,
     /// Calls in the order of their invocations.
     pub calls: Vec<Call>,
     /// The jobs that clients submitted, through any kind of call.
-    pub asks: Vec<Ask>,
+    pub job_requests: Vec<JobRequest>,
     /// Reads of individual jobs.
     pub reads: Vec<Read>,
     /// Reads of job counts.
@@ -57,13 +57,13 @@ pub struct Facts {
     /// The effects of each log index. Empty if the history has no server records.
     pub entries: BTreeMap<u64, Entry>,
     /// The lines of each pair of records in which two nodes report different effects for the same entry.
-    pub disputed: Vec<(Line, Line)>,
+    pub conflicting_effects: Vec<(Line, Line)>,
     /// The injected faults.
     pub faults: Vec<(Line, Fault)>,
     /// When the last fault was healed, if the run recorded it.
     pub healed: Option<Micros>,
     /// The final scan.
-    pub last: Last,
+    pub last: FinalScan,
     open: HashMap<(u32, u32), u32, Fast>,
     attempt_of: HashMap<(u64, u32), u32, Fast>,
     /// The actual outcomes of attempts whose children were rejected, by job and fencing token.
@@ -76,10 +76,10 @@ impl Facts {
         Self {
             header,
             records: 0,
-            job_numbers: Numbers::default(),
-            name_numbers: Numbers::default(),
+            job_numbers: Interner::default(),
+            name_numbers: Interner::default(),
             calls: Vec::new(),
-            asks: Vec::new(),
+            job_requests: Vec::new(),
             reads: Vec::new(),
             count_reads: Vec::new(),
             cancels: Vec::new(),
@@ -94,10 +94,10 @@ impl Facts {
             leaders: Vec::new(),
             applied: Vec::new(),
             entries: BTreeMap::new(),
-            disputed: Vec::new(),
+            conflicting_effects: Vec::new(),
             faults: Vec::new(),
             healed: None,
-            last: Last::default(),
+            last: FinalScan::default(),
             open: HashMap::default(),
             attempt_of: HashMap::default(),
             rejected: HashMap::default(),
@@ -135,24 +135,24 @@ impl Facts {
 
     /// Returns the first request for each job, indexed by job number. A redriven job maps to the request for the
     /// original job.
-    pub fn ask_of_jobs(&self) -> Vec<Option<&Ask>> {
-        let mut of: Vec<Option<&Ask>> = vec![None; self.jobs()];
-        for ask in &self.asks {
-            let first = &mut of[ask.job as usize];
+    pub fn requests_by_job(&self) -> Vec<Option<&JobRequest>> {
+        let mut of: Vec<Option<&JobRequest>> = vec![None; self.jobs()];
+        for request in &self.job_requests {
+            let first = &mut of[request.job as usize];
             if first.is_none() {
-                *first = Some(ask);
+                *first = Some(request);
             }
         }
         // A redriven job can die and be redriven again. The number of requests bounds the length of the chain.
         for job in 0..of.len() {
-            let mut ask = of[job];
-            for _ in 0..self.asks.len() {
-                match ask.and_then(|ask| ask.redrives) {
-                    Some(from) => ask = of[from as usize],
+            let mut request = of[job];
+            for _ in 0..self.job_requests.len() {
+                match request.and_then(|request| request.redrives) {
+                    Some(from) => request = of[from as usize],
                     None => break,
                 }
             }
-            of[job] = ask.filter(|ask| ask.redrives.is_none());
+            of[job] = request.filter(|request| request.redrives.is_none());
         }
         of
     }
@@ -217,8 +217,8 @@ impl Facts {
 
     /// Returns how many microseconds early an event may appear to be if no clock was moved. This is stricter than the
     /// general tolerance, because slow deliveries can make an event late but never early.
-    pub fn earliness(&self) -> Micros {
-        self.header.slack_us.min(EARLINESS)
+    pub fn early_tolerance(&self) -> Micros {
+        self.header.slack_us.min(EARLY_TOLERANCE)
     }
 
     /// Returns the attempt with this job and fencing token.

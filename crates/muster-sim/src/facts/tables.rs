@@ -50,7 +50,7 @@ pub struct Call {
 
 /// A job that a client submitted.
 #[derive(Clone, Copy, Debug)]
-pub struct Ask {
+pub struct JobRequest {
     /// The call that submitted the job.
     pub call: u32,
     /// The requested job id.
@@ -234,7 +234,7 @@ pub struct Entry {
 
 /// A job in the final scan.
 #[derive(Clone, Copy, Debug)]
-pub struct LastJob {
+pub struct ScannedJob {
     /// The line of the record.
     pub line: Line,
     /// The job.
@@ -257,9 +257,9 @@ pub struct LastJob {
 
 /// The final scan of the cluster's state.
 #[derive(Default)]
-pub struct Last {
+pub struct FinalScan {
     /// The jobs that the scan found.
-    pub jobs: Vec<LastJob>,
+    pub jobs: Vec<ScannedJob>,
     /// The counts of each tenant.
     pub tenants: Vec<(Line, FinalTenant)>,
     /// The counts of each queue.
@@ -272,7 +272,7 @@ pub struct Last {
     pub scanned: Option<(Stamp, bool)>,
 }
 
-impl Last {
+impl FinalScan {
     /// Returns whether the scan finished and covered every job.
     pub fn complete(&self) -> bool {
         self.scanned.is_some_and(|(_, complete)| complete)

@@ -15,12 +15,12 @@ use crate::sim::bug::LogBug;
 use crate::sim::profile::{PROFILE, QUEUES, TENANTS, set_up};
 use crate::sim::retries::upload;
 use crate::sim::script::{PlannedCall, Script};
-use crate::sim::world::{Origin, What, World};
+use crate::sim::world::{Origin, SimEvent, World};
 use crate::workload::{Action, Rng, mix};
 
-const PATIENCE: Micros = 250_000;
+const CALL_TIMEOUT: Micros = 250_000;
 /// The maximum number of retries of a call whose outcome is unknown.
-const REPEATS: u32 = 5;
+const RETRIES_MAX: u32 = 5;
 
 /// A call in progress.
 #[derive(Clone)]
@@ -28,10 +28,10 @@ struct Current {
     operation: Operation,
     /// The command to propose, or `None` for a read.
     command: Option<Command>,
-    repeats: u32,
-    under_way: bool,
+    retries: u32,
+    in_flight: bool,
     /// Whether a duplicate of the request was sent. The duplicate may succeed even if the original is rejected.
-    copied: bool,
+    duplicated: bool,
 }
 
 pub(crate) struct Client {
@@ -67,26 +67,26 @@ impl World<'_> {
     /// Starts the client's next call, or retries the current one.
     pub(crate) fn client_turn(&mut self, number: u32) {
         let client = &mut self.clients[number as usize];
-        if client.current.as_ref().is_some_and(|current| current.under_way) {
+        if client.current.as_ref().is_some_and(|current| current.in_flight) {
             return;
         }
         if client.current.is_none() {
             let Some(action) = self.next_action(number) else { return };
             let (operation, command) = self.call(action);
-            let command = command.map(|command| self.once(number, operation.kind(), command));
+            let command = command.map(|command| self.with_request_id(number, operation.kind(), command));
             self.clients[number as usize].current = Some(Current {
                 operation,
                 command,
-                repeats: 0,
-                under_way: false,
-                copied: false,
+                retries: 0,
+                in_flight: false,
+                duplicated: false,
             });
         }
         self.make_call(number);
     }
 
     /// Wraps an administrative command with a request id, so that a late duplicate cannot undo another client's change.
-    fn once(&self, client: u32, kind: OperationKind, command: Command) -> Command {
+    fn with_request_id(&self, client: u32, kind: OperationKind, command: Command) -> Command {
         let has_own_id = matches!(
             kind,
             OperationKind::RunWorkflow | OperationKind::OpenBatch | OperationKind::Publish
@@ -106,7 +106,7 @@ impl World<'_> {
     fn make_call(&mut self, number: u32) {
         let client = &mut self.clients[number as usize];
         let Some(current) = &mut client.current else { return };
-        current.under_way = true;
+        current.in_flight = true;
         client.calls += 1;
         self.stats.calls += 1;
         let call = client.calls;
@@ -119,29 +119,29 @@ impl World<'_> {
                 operation,
             })
         });
-        self.after(PATIENCE, What::Deadline(number, call));
+        self.after(CALL_TIMEOUT, SimEvent::Deadline(number, call));
         let via = self.rng.below(self.nodes.len() as u64) as usize;
-        if self.weather.duplicate > 0
+        if self.message_faults.duplicate > 0
             && self.rng.percent(30)
             && let Some(command) = command.clone()
         {
             self.effect(FaultKind::Duplicate);
             if let Some(current) = &mut self.clients[number as usize].current {
-                current.copied = true;
+                current.duplicated = true;
             }
             let late = self.rng.between(500, 400_000);
-            self.after(late, What::Deliver(via, vec![(command, Origin::Nobody)]));
+            self.after(late, SimEvent::Deliver(via, vec![(command, Origin::Internal)]));
         }
-        let Some(trip) = self.trip() else { return };
+        let Some(trip) = self.message_latency() else { return };
         let what = match command {
             Some(command) => {
                 let origin = Origin::Call {
                     client: number,
                     number: call,
                 };
-                What::Deliver(via, vec![(command, origin)])
+                SimEvent::Deliver(via, vec![(command, origin)])
             }
-            None => What::Read(via, number, call),
+            None => SimEvent::Read(via, number, call),
         };
         self.after(trip, what);
     }
@@ -152,21 +152,21 @@ impl World<'_> {
         let Some(current) = client
             .current
             .as_mut()
-            .filter(|current| current.under_way && call == client.calls)
+            .filter(|current| current.in_flight && call == client.calls)
         else {
             return;
         };
-        current.under_way = false;
+        current.in_flight = false;
         let outcome = match outcome {
-            Outcome::Fail(why) if current.copied => Outcome::Info(why),
-            Outcome::Ok(Answer::EnqueuedMany(items)) if current.copied && items.contains(&None) => {
+            Outcome::Fail(why) if current.duplicated => Outcome::Info(why),
+            Outcome::Ok(Answer::EnqueuedMany(items)) if current.duplicated && items.contains(&None) => {
                 Outcome::Info("refused in part".into())
             }
             outcome => outcome,
         };
         let unknown = matches!(outcome, Outcome::Info(_));
-        current.repeats += 1;
-        let again = unknown && current.repeats <= REPEATS;
+        current.retries += 1;
+        let again = unknown && current.retries <= RETRIES_MAX;
         if !again {
             client.current = None;
         }
@@ -181,9 +181,9 @@ impl World<'_> {
         });
         if again {
             let pause = self.rng.between(1_000, 100_000);
-            self.after(pause, What::Client(number));
+            self.after(pause, SimEvent::Client(number));
         } else {
-            self.after(1, What::Client(number));
+            self.after(1, SimEvent::Client(number));
         }
     }
 
@@ -221,7 +221,7 @@ impl World<'_> {
 
     fn administer(&mut self, actions: Vec<Action>) {
         self.clients[0].actions.extend(actions);
-        self.after(1, What::Client(0));
+        self.after(1, SimEvent::Client(0));
     }
 
     /// Returns a client's next action if it is due, and otherwise schedules the client's next turn.
@@ -232,7 +232,7 @@ impl World<'_> {
         }
         let call = *client.planned.front()?;
         if call.at > self.now {
-            self.at(call.at, What::Client(number));
+            self.at(call.at, SimEvent::Client(number));
             return None;
         }
         client.planned.pop_front();
@@ -320,7 +320,7 @@ impl World<'_> {
     /// Responds from the leader's state, provided that the leader has a quorum and has applied all committed entries.
     fn answer_read(&mut self, leader: usize, origin: Origin, outcome: Outcome) {
         let applied = self.nodes[leader].applied();
-        if self.able_leader() == Some(leader) && applied >= self.ready_from && applied >= self.commit {
+        if self.leader_with_quorum() == Some(leader) && applied >= self.ready_from && applied >= self.commit {
             self.reply_call(origin, outcome, Some(applied));
         }
     }
@@ -329,8 +329,8 @@ impl World<'_> {
         let Origin::Call { client, number } = origin else {
             return;
         };
-        if let Some(trip) = self.trip() {
-            self.after(trip, What::Reply(client, number, outcome, index));
+        if let Some(trip) = self.message_latency() {
+            self.after(trip, SimEvent::Reply(client, number, outcome, index));
         }
     }
 
@@ -361,7 +361,7 @@ impl World<'_> {
             },
             Reply::Refused(Refusal::SearchHistoryAgain { .. }) => {
                 let origin = Origin::Call { client, number };
-                self.after(1, What::Deliver(leader, vec![(command.clone(), origin)]));
+                self.after(1, SimEvent::Deliver(leader, vec![(command.clone(), origin)]));
                 return;
             }
             Reply::Refused(why) => Outcome::Fail(why.to_string()),
@@ -373,23 +373,23 @@ impl World<'_> {
     /// Forwards a read to the leader and serves it there.
     pub(crate) fn serve_read(&mut self, via: usize, client: u32, number: u32) {
         if self.bug == Some(LogBug::ReadAtFollower) {
-            self.serve_read_alone(via, client, number);
+            self.serve_read_locally(via, client, number);
             return;
         }
         let Some(leader) = self.leader.filter(|leader| self.linked(via, *leader)) else {
             return;
         };
         let current = self.clients[client as usize].current.clone();
-        if let Some(current) = current.filter(|current| current.under_way) {
+        if let Some(current) = current.filter(|current| current.in_flight) {
             let answer = self.read(leader, &current.operation);
             self.answer_read(leader, Origin::Call { client, number }, Outcome::Ok(answer));
         }
     }
 
     /// Serves a read from the node's own state, which is the bug `ReadAtFollower`.
-    fn serve_read_alone(&mut self, node: usize, client: u32, number: u32) {
+    fn serve_read_locally(&mut self, node: usize, client: u32, number: u32) {
         let current = self.clients[client as usize].current.clone();
-        if let Some(current) = current.filter(|current| current.under_way && self.nodes[node].works()) {
+        if let Some(current) = current.filter(|current| current.in_flight && self.nodes[node].is_running()) {
             let answer = self.read(node, &current.operation);
             let applied = self.nodes[node].applied();
             self.reply_call(Origin::Call { client, number }, Outcome::Ok(answer), Some(applied));
@@ -408,7 +408,7 @@ impl World<'_> {
         match operation {
             Operation::Get { job, .. } => {
                 let id = JobId(job.0);
-                let ended = || self.ended.get(&id).filter(|row| self.is_kept(core, row)).cloned();
+                let ended = || self.ended.get(&id).filter(|row| self.is_retained(core, row)).cloned();
                 let row = core.job(id).or_else(ended);
                 Answer::Job(row.map(|row| seen(&row)))
             }

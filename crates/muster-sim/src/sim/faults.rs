@@ -2,7 +2,7 @@
 
 use crate::history::{Fault, FaultKind, Micros, Record};
 use crate::sim::script::Mode;
-use crate::sim::world::{InForce, What, World};
+use crate::sim::world::{RunningFault, SimEvent, World};
 use crate::workload::Rng;
 
 /// The minimum length of an outage, which exceeds every lease, session and attempt timeout.
@@ -12,7 +12,7 @@ const DAY_MS: u64 = 86_400_000;
 impl World<'_> {
     /// Records that the active faults of this kind have taken effect.
     pub(crate) fn effect(&mut self, kind: FaultKind) {
-        for (number, fault) in &mut self.in_force {
+        for (number, fault) in &mut self.running_faults {
             fault.done |= self.script.faults[*number].kind == kind;
         }
     }
@@ -41,13 +41,13 @@ impl World<'_> {
             node
         };
         let since = self.now;
-        let in_force = |done| InForce { target, since, done };
-        self.in_force.insert(number, in_force(false));
+        let running_fault = |done| RunningFault { target, since, done };
+        self.running_faults.insert(number, running_fault(false));
         let mut length = fault.length;
         let done = match fault.kind {
             FaultKind::Kill => self.kill(node),
             FaultKind::Pause => {
-                let worked = self.nodes[node].works();
+                let worked = self.nodes[node].is_running();
                 self.nodes[node].frozen = true;
                 worked && self.leader == Some(node)
             }
@@ -56,7 +56,7 @@ impl World<'_> {
                 false
             }
             FaultKind::LeaderChange => {
-                let old = self.able_leader();
+                let old = self.leader_with_quorum();
                 self.vote(old)
             }
             FaultKind::ClockJump => {
@@ -80,15 +80,15 @@ impl World<'_> {
                 false
             }
             FaultKind::SessionLoss => self.lose_stream(worker, fault.seed),
-            FaultKind::Delay => count(&mut self.weather.delay),
-            FaultKind::Drop => count(&mut self.weather.drop),
-            FaultKind::Duplicate => count(&mut self.weather.duplicate),
-            FaultKind::DoubleReport => count(&mut self.weather.double_report),
-            FaultKind::LateReport => count(&mut self.weather.late_report),
+            FaultKind::Delay => count(&mut self.message_faults.delay),
+            FaultKind::Drop => count(&mut self.message_faults.drop),
+            FaultKind::Duplicate => count(&mut self.message_faults.duplicate),
+            FaultKind::DoubleReport => count(&mut self.message_faults.double_report),
+            FaultKind::LateReport => count(&mut self.message_faults.late_report),
             _ => false,
         };
-        self.in_force.insert(number, in_force(done));
-        self.after(length, What::FaultOver(number));
+        self.running_faults.insert(number, running_fault(done));
+        self.after(length, SimEvent::FaultEnd(number));
     }
 
     /// Returns the size of a clock jump, in milliseconds.
@@ -117,7 +117,7 @@ impl World<'_> {
 
     fn install(&mut self, node: usize) -> bool {
         let Some(leader) = self
-            .able_leader()
+            .leader_with_quorum()
             .filter(|leader| *leader != node && self.linked(*leader, node))
         else {
             return false;
@@ -141,7 +141,7 @@ impl World<'_> {
 
     pub(crate) fn end_fault(&mut self, number: usize) {
         let kind = self.script.faults[number].kind;
-        let Some(InForce { target, since, done }) = self.in_force.remove(&number) else {
+        let Some(RunningFault { target, since, done }) = self.running_faults.remove(&number) else {
             return;
         };
         match kind {
@@ -153,12 +153,12 @@ impl World<'_> {
             FaultKind::Outage => self.outages -= 1,
             FaultKind::Partition => self.nodes[target].side = 0,
             FaultKind::ClockJump => self.nodes[target].skew = 0,
-            FaultKind::WorkerKill => self.revive_worker(target),
-            FaultKind::Delay => self.weather.delay -= 1,
-            FaultKind::Drop => self.weather.drop -= 1,
-            FaultKind::Duplicate => self.weather.duplicate -= 1,
-            FaultKind::DoubleReport => self.weather.double_report -= 1,
-            FaultKind::LateReport => self.weather.late_report -= 1,
+            FaultKind::WorkerKill => self.restart_worker(target),
+            FaultKind::Delay => self.message_faults.delay -= 1,
+            FaultKind::Drop => self.message_faults.drop -= 1,
+            FaultKind::Duplicate => self.message_faults.duplicate -= 1,
+            FaultKind::DoubleReport => self.message_faults.double_report -= 1,
+            FaultKind::LateReport => self.message_faults.late_report -= 1,
             _ => {}
         }
         let (all, effective) = self.stats.faults.entry(kind).or_default();
@@ -179,7 +179,7 @@ impl World<'_> {
     }
 }
 
-fn count(weather: &mut u32) -> bool {
-    *weather += 1;
+fn count(active: &mut u32) -> bool {
+    *active += 1;
     false
 }

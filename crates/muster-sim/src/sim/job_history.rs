@@ -16,7 +16,7 @@ impl World<'_> {
     }
 
     /// Returns whether a finished job is still visible on the node with this core.
-    pub(super) fn is_kept(&self, core: &Core, row: &JobRow) -> bool {
+    pub(super) fn is_retained(&self, core: &Core, row: &JobRow) -> bool {
         let mut leaves_at = row.leaves_at;
         for removal in self
             .removals

@@ -11,8 +11,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::history::{self, Applied, FaultKind, Micros, Record, effects};
 use crate::sim::bug::LogBug;
 use crate::sim::schedules;
-use crate::sim::workers::Act;
-use crate::sim::world::{Origin, What, World};
+use crate::sim::workers::WorkerEvent;
+use crate::sim::world::{Origin, SimEvent, World};
 use crate::workload::mix;
 
 const BEAT: Micros = 10_000;
@@ -41,7 +41,7 @@ impl World<'_> {
             return false;
         }
         let (one, other) = (&self.nodes[one], &self.nodes[other]);
-        one.works() && other.works() && one.side == other.side
+        one.is_running() && other.is_running() && one.side == other.side
     }
 
     fn has_quorum(&self, node: usize) -> bool {
@@ -50,14 +50,14 @@ impl World<'_> {
     }
 
     /// Returns the leader if it is running and can reach a majority.
-    pub(crate) fn able_leader(&self) -> Option<usize> {
+    pub(crate) fn leader_with_quorum(&self) -> Option<usize> {
         self.leader.filter(|leader| self.has_quorum(*leader))
     }
 
     pub(crate) fn beat(&mut self) {
         self.beats += 1;
-        self.after(BEAT, What::Beat);
-        let Some(leader) = self.able_leader() else {
+        self.after(BEAT, SimEvent::Beat);
+        let Some(leader) = self.leader_with_quorum() else {
             let since = *self.leaderless.get_or_insert(self.now);
             if self.now - since >= ELECTION_AFTER {
                 self.vote(None);
@@ -66,8 +66,8 @@ impl World<'_> {
         };
         if self.leaderless.take().is_some() {
             // The leader has regained its quorum.
-            self.heard.clear();
-            self.append(vec![(LeaseCommand::ExtendAfterOutage.into(), Origin::Nobody)]);
+            self.last_seen.clear();
+            self.append(vec![(LeaseCommand::ExtendAfterOutage.into(), Origin::Internal)]);
         }
         for node in 0..self.nodes.len() {
             if node == leader || !self.linked(node, leader) {
@@ -77,13 +77,13 @@ impl World<'_> {
                 self.replicate(node);
             }
             if self.nodes[node].committed < self.commit {
-                self.tell(node);
+                self.send_commit_index(node);
             }
         }
         let due = self.nodes[leader].core.next_due();
         let caught_up = self.nodes[leader].applied() == self.log.len() as LogIndex;
         if caught_up && due.is_some_and(|due| due <= self.clock(leader)) {
-            self.append(vec![(Command::Tick, Origin::Nobody)]);
+            self.append(vec![(Command::Tick, Origin::Internal)]);
         }
         if caught_up {
             self.tick_schedules(leader);
@@ -97,19 +97,19 @@ impl World<'_> {
     /// Elects an eligible node other than `not`. Returns `false` if there is none.
     pub(crate) fn vote(&mut self, not: Option<usize>) -> bool {
         let quorum = self.nodes.len() / 2 + 1;
-        let mut able: Vec<usize> = Vec::new();
+        let mut eligible: Vec<usize> = Vec::new();
         for node in (0..self.nodes.len()).filter(|node| Some(*node) != not) {
             let any = self.bug == Some(LogBug::VoteIgnoresLog);
             let behind =
                 |other: &usize| self.linked(node, *other) && (any || self.nodes[*other].held <= self.nodes[node].held);
             if (0..self.nodes.len()).filter(behind).count() >= quorum {
-                able.push(node);
+                eligible.push(node);
             }
         }
-        if able.is_empty() {
+        if eligible.is_empty() {
             return false;
         }
-        let winner = self.rng.pick(&able);
+        let winner = self.rng.pick(&eligible);
         self.elect(winner);
         true
     }
@@ -126,7 +126,7 @@ impl World<'_> {
         for other in &mut self.nodes {
             other.held = other.held.min(held);
         }
-        self.heard.clear();
+        self.last_seen.clear();
         self.note(|at| {
             Record::Leader(history::Leader {
                 at,
@@ -138,10 +138,10 @@ impl World<'_> {
         let level = Command::SetLevel { level: LEVEL_MAX };
         let mut first = Vec::new();
         if self.log.is_empty() {
-            first.push((level, Origin::Nobody));
+            first.push((level, Origin::Internal));
             first.extend(schedules::first());
         } else {
-            first.push((LeaseCommand::ExtendAfterOutage.into(), Origin::Nobody));
+            first.push((LeaseCommand::ExtendAfterOutage.into(), Origin::Internal));
         }
         self.append(first);
         self.ready_from = self.log.len() as LogIndex;
@@ -150,7 +150,7 @@ impl World<'_> {
     /// Forwards commands from the node `via` to the leader, if it is reachable.
     pub(crate) fn deliver(&mut self, via: usize, commands: Vec<(Command, Origin)>) {
         let Some(leader) = self.leader.filter(|leader| self.linked(via, *leader)) else {
-            if self.nodes[via].works() {
+            if self.nodes[via].is_running() {
                 self.effect(FaultKind::Partition);
             }
             return;
@@ -162,14 +162,14 @@ impl World<'_> {
         }
         if !self.flush_due {
             self.flush_due = true;
-            self.after(FLUSH_AFTER, What::Flush);
+            self.after(FLUSH_AFTER, SimEvent::Flush);
         }
     }
 
     pub(crate) fn flush(&mut self) {
         self.flush_due = false;
         let pending = std::mem::take(&mut self.pending);
-        if self.leader.is_none_or(|leader| !self.nodes[leader].works()) {
+        if self.leader.is_none_or(|leader| !self.nodes[leader].is_running()) {
             return;
         }
         if !pending.is_empty() {
@@ -205,14 +205,14 @@ impl World<'_> {
     }
 
     fn replicate(&mut self, node: usize) {
-        if let Some(trip) = self.trip() {
-            self.after(trip, What::Ack(node, self.log.len() as LogIndex, self.term));
+        if let Some(trip) = self.message_latency() {
+            self.after(trip, SimEvent::Ack(node, self.log.len() as LogIndex, self.term));
         }
     }
 
-    fn tell(&mut self, node: usize) {
-        if let Some(trip) = self.trip() {
-            self.after(trip, What::Learn(node, self.commit, self.term));
+    fn send_commit_index(&mut self, node: usize) {
+        if let Some(trip) = self.message_latency() {
+            self.after(trip, SimEvent::Learn(node, self.commit, self.term));
         }
     }
 
@@ -241,7 +241,7 @@ impl World<'_> {
         self.nodes[leader].committed = majority;
         self.apply(leader);
         for other in (0..self.nodes.len()).filter(|other| *other != leader) {
-            self.tell(other);
+            self.send_commit_index(other);
         }
     }
 
@@ -279,14 +279,14 @@ impl World<'_> {
     }
 
     fn apply_entry(&mut self, node: usize, index: LogIndex, entry: &Entry) {
-        let left_out = self.leader != Some(node) && index.is_multiple_of(89) && self.bug == Some(LogBug::EntrySkipped);
-        let twice = index == self.nodes[node].began_at + 1 && self.bug == Some(LogBug::AppliedTwice);
+        let skipped = self.leader != Some(node) && index.is_multiple_of(89) && self.bug == Some(LogBug::EntrySkipped);
+        let twice = index == self.nodes[node].applied_at_start + 1 && self.bug == Some(LogBug::AppliedTwice);
         let core = &mut self.nodes[node].core;
         let commands = entry.batch.commands.len() as u64;
         if twice && commands > 0 {
             core.apply(index, entry.batch.clone());
         }
-        let mut applied = if commands == 0 || left_out {
+        let mut applied = if commands == 0 || skipped {
             core.skip(index);
             muster_core::Applied::default()
         } else {
@@ -349,11 +349,11 @@ impl World<'_> {
             }
         }
         self.check_memory(node);
-        self.look_after(node, index);
+        self.checkpoint_and_recount(node, index);
     }
 
     /// Periodically writes a checkpoint and recounts the node's state.
-    fn look_after(&mut self, node: usize, index: LogIndex) {
+    fn checkpoint_and_recount(&mut self, node: usize, index: LogIndex) {
         // The interval varies by seed, and by node so that the nodes write their checkpoints at different indexes.
         let every = (12 << (self.options.seed % 5)) + 7 * node as u64;
         let recounts = self.options.judged && self.options.recounts;
@@ -378,17 +378,17 @@ impl World<'_> {
         match event {
             Event::Assigned(assignment) => {
                 if let Some(worker) = self.worker_at(node, assignment.session) {
-                    self.send_worker(worker, Act::Start(assignment));
+                    self.send_worker(worker, WorkerEvent::Start(assignment));
                 }
             }
             Event::CancelAsked { session, lease, .. } => {
                 if let Some(worker) = self.worker_at(node, session) {
-                    self.send_worker(worker, Act::Stop(lease.fence(), true));
+                    self.send_worker(worker, WorkerEvent::Stop(lease.fence(), true));
                 }
             }
             Event::LeaseRevoked { session, lease, .. } => {
                 if let Some(worker) = self.worker_at(node, session) {
-                    self.send_worker(worker, Act::Stop(lease.fence(), false));
+                    self.send_worker(worker, WorkerEvent::Stop(lease.fence(), false));
                 }
             }
             Event::HistoryRemoved(removal) if first => self.removals.push(removal),
@@ -418,18 +418,18 @@ impl World<'_> {
             Origin::Report { worker, job, fence } => {
                 if let Reply::Reported(replies) = reply {
                     let accepted = !matches!(replies.first(), Some(muster_core::ReportReply::LeaseLost) | None);
-                    self.send_worker(worker, Act::Told { job, fence, accepted });
+                    self.send_worker(worker, WorkerEvent::ReportAck { job, fence, accepted });
                 }
             }
             Origin::Open { worker, session } => {
                 let open = reply == Reply::Done;
-                self.send_worker(worker, Act::Opened(session, open));
+                self.send_worker(worker, WorkerEvent::Opened(session, open));
             }
             Origin::Confirm { worker, fence } => {
                 let accepted = matches!(reply, Reply::StartConfirmed { .. });
-                self.send_worker(worker, Act::Confirmed(fence, accepted));
+                self.send_worker(worker, WorkerEvent::Confirmed(fence, accepted));
             }
-            Origin::Nobody => {}
+            Origin::Internal => {}
         }
     }
 

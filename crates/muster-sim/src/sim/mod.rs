@@ -34,9 +34,9 @@ pub use crate::sim::shrink::{Shrunk, shrink};
 pub use crate::sim::world::Stats;
 
 /// The simulated time after the last fault at which a run is abandoned.
-const GIVE_UP: Micros = 3 * DRAIN_BOUND;
+const GIVE_UP_AFTER: Micros = 3 * DRAIN_BOUND;
 /// The number of beats between checks of whether the cluster has drained.
-const LOOK_EVERY: u64 = 20;
+const DRAIN_CHECK_EVERY: u64 = 20;
 
 /// The result of a run.
 pub struct Outcome {
@@ -75,7 +75,7 @@ impl Outcome {
 
 /// Runs one seed, with a bug in the log if one is given.
 pub fn run(options: Options, bug: Option<LogBug>) -> Outcome {
-    follow(options, Script::draw(&options), bug, None)
+    run_script(options, Script::draw(&options), bug, None)
 }
 
 /// Runs one seed and writes its history.
@@ -84,11 +84,11 @@ pub fn record(options: Options, bug: Option<LogBug>, history: &mut dyn Write) ->
         judged: true,
         ..options
     };
-    follow(options, Script::draw(&options), bug, Some(history))
+    run_script(options, Script::draw(&options), bug, Some(history))
 }
 
 /// Runs a script, and reports a panic in the core as an ordinary failure.
-fn follow(options: Options, script: Script, bug: Option<LogBug>, copy: Option<&mut dyn Write>) -> Outcome {
+fn run_script(options: Options, script: Script, bug: Option<LogBug>, copy: Option<&mut dyn Write>) -> Outcome {
     let run = std::panic::AssertUnwindSafe(|| live(options, script, bug, copy));
     std::panic::catch_unwind(run).unwrap_or_else(|panic| {
         let text = panic
@@ -108,9 +108,10 @@ fn follow(options: Options, script: Script, bug: Option<LogBug>, copy: Option<&m
 fn live(options: Options, script: Script, bug: Option<LogBug>, copy: Option<&mut dyn Write>) -> Outcome {
     let healed_at = script.healed_at();
     let mut world = World::new(options, script, bug, copy);
-    let calls_over = |world: &World<'_>| world.clients_done() && world.in_force.is_empty() && world.now >= healed_at;
+    let calls_over =
+        |world: &World<'_>| world.clients_done() && world.running_faults.is_empty() && world.now >= healed_at;
     // There is no point in continuing a run that has failed.
-    while !calls_over(&world) && world.failures.is_empty() && world.now < healed_at + GIVE_UP {
+    while !calls_over(&world) && world.failures.is_empty() && world.now < healed_at + GIVE_UP_AFTER {
         world.step();
     }
     if options.mode != Mode::Safety && world.failures.is_empty() {
@@ -141,19 +142,19 @@ impl World<'_> {
         self.note(|at| Record::Healed { at });
         self.resume_all();
         let bound = self.now + DRAIN_BOUND;
-        let mut looked = self.beats;
+        let mut last_check = self.beats;
         while self.now < bound && self.failures.is_empty() {
             self.step();
             // Check only once per interval, and not at every step until the next beat, because the check itself
             // schedules steps.
-            if self.beats < looked + LOOK_EVERY {
+            if self.beats < last_check + DRAIN_CHECK_EVERY {
                 continue;
             }
-            looked = self.beats;
+            last_check = self.beats;
             if self.drained() {
                 return;
             }
-            if let Some(leader) = self.able_leader() {
+            if let Some(leader) = self.leader_with_quorum() {
                 self.release_orders(leader);
             }
         }
@@ -165,7 +166,7 @@ impl World<'_> {
             let all = self.log.len() as u64;
             self.nodes.iter().all(|node| node.up && node.applied() == all)
         };
-        let leader = self.able_leader();
+        let leader = self.leader_with_quorum();
         idle && level()
             && leader.is_some_and(|leader| {
                 let core = &self.nodes[leader].core;

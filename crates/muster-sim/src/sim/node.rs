@@ -33,7 +33,7 @@ pub(crate) struct Node {
     /// The statistics of the closed minutes on the node's disk, oldest first.
     minutes: Vec<StatsRow>,
     /// The applied index when the process started.
-    pub(crate) began_at: LogIndex,
+    pub(crate) applied_at_start: LogIndex,
     bug: Option<LogBug>,
 }
 
@@ -50,12 +50,12 @@ impl Node {
             core: Core::new(),
             rows: Rows::default(),
             minutes: Vec::new(),
-            began_at: 0,
+            applied_at_start: 0,
             bug,
         }
     }
 
-    pub(crate) fn works(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.up && !self.frozen
     }
 
@@ -109,8 +109,8 @@ impl Node {
         self.core = Core::restore(self.rows.values().cloned()).map_err(|fault| fault.to_string())?;
         self.up = true;
         self.life += 1;
-        self.began_at = self.applied();
-        self.committed = self.began_at;
+        self.applied_at_start = self.applied();
+        self.committed = self.applied_at_start;
         Ok(())
     }
 

@@ -7,7 +7,13 @@ use crate::workload::Rng;
 
 /// Returns the next note or step of an attempt whose progress is about `parts`. Some notes report less progress than
 /// before, and some steps are repeated with a different result.
-pub(super) fn words(tenant: &Name, (job, lease): (JobId, LeaseId), parts: u64, said_at: u64, rng: &mut Rng) -> Command {
+pub(super) fn next_note(
+    tenant: &Name,
+    (job, lease): (JobId, LeaseId),
+    parts: u64,
+    said_at: u64,
+    rng: &mut Rng,
+) -> Command {
     let data = Bytes::copy_from_slice(&rng.word().to_le_bytes());
     if rng.percent(20) {
         let (tenant, name) = (tenant.clone(), rng.pick(&["fetch", "charge", "ship"]).into());

@@ -31,11 +31,11 @@ impl World<'_> {
     pub(super) fn redrive(&mut self, tenant: &Name, choice: u64, new_id: Option<JobId>) -> Option<Call> {
         let row = self.some_dead_job(tenant, choice)?;
         let from = row.spec.id;
-        let id = new_id.unwrap_or(from.revived());
+        let id = new_id.unwrap_or(from.redriven());
         if row.retried_with(id).is_some() {
             return None;
         }
-        let spec = Box::new(row.revived(id, choice, 0, LEVEL_MAX));
+        let spec = Box::new(row.redriven(id, choice, 0, LEVEL_MAX));
         self.workload.remember(id, tenant.clone());
         let operation = Operation::Redrive {
             tenant: tenant.clone(),
@@ -109,7 +109,7 @@ impl World<'_> {
     pub(super) fn run_redrives(&mut self, leader: usize) {
         let running = self.nodes[leader].core.redrives().filter(|row| row.ended_at == 0);
         let commands = running.take(1).flat_map(|row| self.redrive_commands(leader, row));
-        let commands: Vec<_> = commands.map(|command| (command, Origin::Nobody)).collect();
+        let commands: Vec<_> = commands.map(|command| (command, Origin::Internal)).collect();
         if !commands.is_empty() {
             self.append(commands);
         }
@@ -125,7 +125,7 @@ impl World<'_> {
                 && row.retried_with(id).is_none()
                 && core.job(id).is_none()
                 && !self.ended.contains_key(&id)
-                && self.is_kept(core, row)
+                && self.is_retained(core, row)
         };
         let mut rows: Vec<_> = self.ended.values().filter(is_due).collect();
         rows.sort_unstable_by_key(|row| (row.first_sequence(), row.spec.id));
@@ -147,7 +147,7 @@ impl World<'_> {
             let mut spec = Box::new(if what.replay {
                 row.replayed(id, what.id, searched, LEVEL_MAX)
             } else {
-                row.revived(id, what.id, searched, LEVEL_MAX)
+                row.redriven(id, what.id, searched, LEVEL_MAX)
             });
             upload(&mut spec, self.clock(leader));
             Command::Redrive {
@@ -168,7 +168,7 @@ impl World<'_> {
         let step = |position| {
             self.ended
                 .get(&row.step(position))
-                .filter(|step| self.is_kept(core, step))
+                .filter(|step| self.is_retained(core, step))
         };
         let steps: Vec<_> = (0..row.jobs).map(step).collect::<Option<_>>()?;
         let mut retry = WorkflowRetry {
@@ -201,7 +201,7 @@ impl World<'_> {
                 });
                 continue;
             }
-            let mut spec = step.revived(step.spec.id.retried(), step.spec.seed, LogIndex::MAX, LEVEL_MAX);
+            let mut spec = step.redriven(step.spec.id.retried(), step.spec.seed, LogIndex::MAX, LEVEL_MAX);
             spec.extras.get_or_insert_default().member = Some(Box::new(member.clone()));
             if follows {
                 (spec.start, spec.available_at) = (step.spec.start, 0);

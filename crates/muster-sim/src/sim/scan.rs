@@ -54,7 +54,7 @@ impl World<'_> {
         };
         let mut records = Vec::new();
         let core = &self.nodes[leader].core;
-        let mut ended: Vec<_> = self.ended.values().filter(|row| self.is_kept(core, row)).collect();
+        let mut ended: Vec<_> = self.ended.values().filter(|row| self.is_retained(core, row)).collect();
         // A redriven job may have the same sequence number as the dead job.
         ended.sort_unstable_by_key(|row| (row.sequence, row.spec.id));
         records.extend(ended.into_iter().map(|row| job(row)));

@@ -29,8 +29,8 @@ fn spec(overlap: Overlap, jitter: u64) -> ScheduleSpec {
     }
 }
 
-fn nobody(command: ScheduleCommand) -> (Command, Origin) {
-    (command.into(), Origin::Nobody)
+fn internal(command: ScheduleCommand) -> (Command, Origin) {
+    (command.into(), Origin::Internal)
 }
 
 /// Returns the commands that create the schedules in a new cluster.
@@ -38,7 +38,7 @@ pub(super) fn first() -> impl Iterator<Item = (Command, Origin)> {
     SCHEDULES.into_iter().map(|(schedule, overlap, jitter)| {
         let spec = Arc::new(spec(overlap, jitter));
         let create = true;
-        nobody(ScheduleCommand::Set {
+        internal(ScheduleCommand::Set {
             name: schedule.into(),
             spec,
             create,
@@ -58,7 +58,7 @@ impl World<'_> {
         let found: Vec<_> = due.iter().map(|due| muster_cron::advance(due, now)).collect();
         let times = 1 + usize::from(self.rng.percent(20));
         for _ in 0..times {
-            self.append(vec![nobody(ScheduleCommand::Advance(found.clone()))]);
+            self.append(vec![internal(ScheduleCommand::Advance(found.clone()))]);
         }
     }
 
@@ -69,7 +69,7 @@ impl World<'_> {
         }
         let delete = |(schedule, ..): (&str, Overlap, u64)| {
             let (tenant, name): (Name, Name) = (TENANTS[0].into(), schedule.into());
-            nobody(ScheduleCommand::Delete { tenant, name })
+            internal(ScheduleCommand::Delete { tenant, name })
         };
         self.append(SCHEDULES.into_iter().map(delete).collect());
     }

@@ -2,7 +2,7 @@
 
 use crate::sim::bug::LogBug;
 use crate::sim::script::{Options, Script};
-use crate::sim::{Outcome, follow};
+use crate::sim::{Outcome, run_script};
 
 /// The maximum number of runs used to shrink one script.
 const RUNS_MAX: u32 = 300;
@@ -22,7 +22,7 @@ pub struct Shrunk {
 /// Shrinks the script of a failing seed. Returns `None` if the seed does not fail.
 pub fn shrink(options: Options, bug: Option<LogBug>) -> Option<Shrunk> {
     let whole = Script::draw(&options);
-    let outcome = follow(options, whole.clone(), bug, None);
+    let outcome = run_script(options, whole.clone(), bug, None);
     let wanted = outcome.found_by();
     if wanted.is_empty() {
         return None;
@@ -31,13 +31,13 @@ pub fn shrink(options: Options, bug: Option<LogBug>) -> Option<Shrunk> {
     let mut best = (whole.clone(), outcome);
     let mut fails = |script: &Script| {
         runs += 1;
-        let outcome = follow(options, script.clone(), bug, None);
+        let outcome = run_script(options, script.clone(), bug, None);
         let same = outcome.found_by().iter().any(|found| wanted.contains(found));
         (same, runs < RUNS_MAX, outcome)
     };
-    halve(&mut best, &mut fails, |script| &mut script.faults);
-    halve(&mut best, &mut fails, |script| &mut script.calls);
-    halve(&mut best, &mut fails, |script| &mut script.faults);
+    remove_chunks(&mut best, &mut fails, |script| &mut script.faults);
+    remove_chunks(&mut best, &mut fails, |script| &mut script.calls);
+    remove_chunks(&mut best, &mut fails, |script| &mut script.faults);
     let faults = best.0.faults.iter().map(|fault| {
         let end = fault.at + fault.length;
         format!("{:?} from {} µs to {end} µs", fault.kind, fault.at)
@@ -51,7 +51,7 @@ pub fn shrink(options: Options, bug: Option<LogBug>) -> Option<Shrunk> {
 }
 
 /// Removes successively smaller chunks from one list of the script, and keeps each removal that preserves the failure.
-fn halve<T: Clone>(
+fn remove_chunks<T: Clone>(
     best: &mut (Script, Outcome),
     fails: &mut impl FnMut(&Script) -> (bool, bool, Outcome),
     list: impl Fn(&mut Script) -> &mut Vec<T>,

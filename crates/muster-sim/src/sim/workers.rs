@@ -13,11 +13,11 @@ use crate::sim::log::TTL_MS;
 use crate::sim::notes;
 use crate::sim::profile::{KINDS, PROFILE, QUEUES, TENANTS};
 use crate::sim::script::Mode;
-use crate::sim::world::{EPOCH_MS, Origin, What, World};
+use crate::sim::world::{EPOCH_MS, Origin, SimEvent, World};
 use crate::workload::{BUILDS, Rng, mix};
 
 const WORKERS: usize = 6;
-const REPORT_PATIENCE: Micros = 300_000;
+const REPORT_TIMEOUT: Micros = 300_000;
 const REPORTS_MAX: u32 = 8;
 
 /// An attempt that is running, or whose report has not been acknowledged yet.
@@ -28,7 +28,7 @@ struct Run {
     keys: Vec<Name>,
     /// The number of slots that the attempt uses.
     slots: u64,
-    began: Micros,
+    started_at: Micros,
     /// The outcome, or `None` while the attempt is running.
     outcome: Option<AttemptOutcome>,
     reports: u32,
@@ -43,7 +43,7 @@ pub(crate) struct Worker {
     /// The time until which the worker is frozen.
     frozen_until: Micros,
     /// The number of times that the process has been killed. Events of an earlier incarnation are ignored.
-    life: u64,
+    incarnation: u64,
     /// The number of sessions that the worker has tried to open.
     connections: u64,
     gateway: usize,
@@ -57,7 +57,7 @@ pub(crate) struct Worker {
 
 /// An action of a worker, or a message that it receives.
 #[derive(Clone, Debug)]
-pub(crate) enum Act {
+pub(crate) enum WorkerEvent {
     /// The given incarnation of the worker connects.
     Connect(u64),
     /// The session was opened or rejected.
@@ -69,20 +69,20 @@ pub(crate) enum Act {
     /// The confirmation was accepted or rejected.
     Confirmed(u64, bool),
     /// The handler with this fencing token sends a note, and repeats that at the given interval.
-    Say(u64, Micros),
+    SendNote(u64, Micros),
     /// A handler returns. The fields are the incarnation and the fencing token.
     Done(u64, u64),
     /// The worker sends or resends a report. The fields are the incarnation and the fencing token.
     Send(u64, u64),
     /// The worker receives the response to a report.
-    Told { job: JobId, fence: u64, accepted: bool },
+    ReportAck { job: JobId, fence: u64, accepted: bool },
     /// The attempt must stop. The flag is set if the reason is a cancellation.
     Stop(u64, bool),
 }
 
 impl World<'_> {
     /// Creates the workers and schedules their first connections.
-    pub(crate) fn hire(&mut self) {
+    pub(crate) fn create_workers(&mut self) {
         for number in 0..WORKERS {
             let capacity = 4 + 4 * (number as u64 % 3);
             let mut class = WorkerClass {
@@ -100,7 +100,7 @@ impl World<'_> {
                 capacity,
                 up: true,
                 frozen_until: 0,
-                life: 0,
+                incarnation: 0,
                 connections: 0,
                 gateway: 0,
                 session: None,
@@ -109,7 +109,7 @@ impl World<'_> {
                 runs: BTreeMap::new(),
                 suspects: BTreeMap::new(),
             });
-            self.after(1_000, What::Work(number, Act::Connect(0)));
+            self.after(1_000, SimEvent::Work(number, WorkerEvent::Connect(0)));
         }
     }
 
@@ -125,12 +125,12 @@ impl World<'_> {
         self.workers[choice as usize % WORKERS].session
     }
 
-    pub(crate) fn send_worker(&mut self, worker: usize, act: Act) {
+    pub(crate) fn send_worker(&mut self, worker: usize, event: WorkerEvent) {
         let trip = self.rng.between(50, 500);
-        self.after(trip, What::Work(worker, act));
+        self.after(trip, SimEvent::Work(worker, event));
     }
 
-    pub(crate) fn work(&mut self, number: usize, act: Act) {
+    pub(crate) fn work(&mut self, number: usize, event: WorkerEvent) {
         let worker = &self.workers[number];
         if !worker.up {
             return;
@@ -138,30 +138,32 @@ impl World<'_> {
         if worker.frozen_until > self.now {
             let thaw = worker.frozen_until;
             self.effect(FaultKind::WorkerHang);
-            self.at(thaw, What::Work(number, act));
+            self.at(thaw, SimEvent::Work(number, event));
             return;
         }
-        let life = worker.life;
-        match act {
-            Act::Connect(of) if of == life => self.connect(number),
-            Act::Opened(session, open) if worker.session == Some(session) => self.opened(number, open),
-            Act::Start(assignment) if worker.session == Some(assignment.session) => self.receive(number, assignment),
-            Act::Confirm(fence) => self.confirm(number, fence),
-            Act::Confirmed(fence, accepted) => self.confirmed(number, fence, accepted),
-            Act::Say(fence, every) => self.say(number, fence, every),
-            Act::Done(of, fence) if of == life => self.done(number, fence, None),
-            Act::Send(of, fence) if of == life => self.send_report(number, fence),
-            Act::Told { job, fence, accepted } => self.told(number, job, fence, accepted),
-            Act::Stop(fence, cancel) => self.stop(number, fence, cancel),
+        let incarnation = worker.incarnation;
+        match event {
+            WorkerEvent::Connect(of) if of == incarnation => self.connect(number),
+            WorkerEvent::Opened(session, open) if worker.session == Some(session) => self.opened(number, open),
+            WorkerEvent::Start(assignment) if worker.session == Some(assignment.session) => {
+                self.receive(number, assignment)
+            }
+            WorkerEvent::Confirm(fence) => self.confirm(number, fence),
+            WorkerEvent::Confirmed(fence, accepted) => self.confirmed(number, fence, accepted),
+            WorkerEvent::SendNote(fence, every) => self.send_note(number, fence, every),
+            WorkerEvent::Done(of, fence) if of == incarnation => self.done(number, fence, None),
+            WorkerEvent::Send(of, fence) if of == incarnation => self.send_report(number, fence),
+            WorkerEvent::ReportAck { job, fence, accepted } => self.report_acknowledged(number, job, fence, accepted),
+            WorkerEvent::Stop(fence, cancel) => self.stop(number, fence, cancel),
             _ => {}
         }
     }
 
     fn connect(&mut self, number: usize) {
         let gateway = self.rng.below(self.nodes.len() as u64) as usize;
-        let retry = Act::Connect(self.workers[number].life);
-        if !self.nodes[gateway].works() {
-            self.after(20_000, What::Work(number, retry));
+        let retry = WorkerEvent::Connect(self.workers[number].incarnation);
+        if !self.nodes[gateway].is_running() {
+            self.after(20_000, SimEvent::Work(number, retry));
             return;
         }
         let seed = self.options.seed;
@@ -192,13 +194,13 @@ impl World<'_> {
             session,
         };
         self.propose(gateway, Command::OpenSession(Box::new(spec)), origin);
-        self.after(300_000, What::Work(number, Act::Opened(session, false)));
+        self.after(300_000, SimEvent::Work(number, WorkerEvent::Opened(session, false)));
     }
 
     /// Sends a command to the leader through the node `via`.
     fn propose(&mut self, via: usize, command: Command, origin: Origin) {
-        if let Some(trip) = self.trip() {
-            self.after(trip, What::Deliver(via, vec![(command, origin)]));
+        if let Some(trip) = self.message_latency() {
+            self.after(trip, SimEvent::Deliver(via, vec![(command, origin)]));
         }
     }
 
@@ -228,7 +230,7 @@ impl World<'_> {
             results: Vec::new(),
             credit_total: worker.credit_total,
         };
-        self.propose(worker.gateway, command, Origin::Nobody);
+        self.propose(worker.gateway, command, Origin::Internal);
     }
 
     /// Drops the worker's stream and schedules a reconnection. Its attempts keep running.
@@ -237,8 +239,8 @@ impl World<'_> {
         worker.session = None;
         worker.opened = false;
         worker.suspects.clear();
-        let life = worker.life;
-        self.after(10_000, What::Work(number, Act::Connect(life)));
+        let incarnation = worker.incarnation;
+        self.after(10_000, SimEvent::Work(number, WorkerEvent::Connect(incarnation)));
     }
 
     /// Starts a job, unless it is a suspect. A suspect first waits, as if for the worker's other jobs.
@@ -249,7 +251,7 @@ impl World<'_> {
         let fence = assignment.lease.fence();
         self.workers[number].suspects.insert(fence, assignment);
         let wait = self.rng.between(0, 400_000);
-        self.after(wait, What::Work(number, Act::Confirm(fence)));
+        self.after(wait, SimEvent::Work(number, WorkerEvent::Confirm(fence)));
     }
 
     fn confirm(&mut self, worker: usize, fence: u64) {
@@ -263,7 +265,7 @@ impl World<'_> {
         };
         let gateway = self.workers[worker].gateway;
         self.propose(gateway, command.into(), Origin::Confirm { worker, fence });
-        self.after(REPORT_PATIENCE, What::Work(worker, Act::Confirm(fence)));
+        self.after(REPORT_TIMEOUT, SimEvent::Work(worker, WorkerEvent::Confirm(fence)));
     }
 
     fn confirmed(&mut self, number: usize, fence: u64, accepted: bool) {
@@ -293,7 +295,7 @@ impl World<'_> {
                     .map(|key| key.key.clone())
                     .collect(),
                 slots: u64::from(assignment.spec.options.slots),
-                began: self.now,
+                started_at: self.now,
                 outcome: None,
                 reports: 0,
             },
@@ -308,31 +310,31 @@ impl World<'_> {
                 attempt,
             })
         });
-        let life = self.workers[number].life;
+        let incarnation = self.workers[number].incarnation;
         let mut rng = Rng::new(mix(self.options.seed ^ fence));
         let time = if rng.percent(3) {
             rng.between(200_000, 2_500_000)
         } else {
             rng.between(500, 30_000)
         };
-        self.after(time, What::Work(number, Act::Done(life, fence)));
+        self.after(time, SimEvent::Work(number, WorkerEvent::Done(incarnation, fence)));
         // For some jobs every attempt sends notes, so that later attempts receive the checkpoints and steps of earlier
         // ones.
         if mix(job.0 as u64 ^ 0x5a1d).is_multiple_of(4) {
-            self.after(time / 4, What::Work(number, Act::Say(fence, time / 3)));
+            self.after(time / 4, SimEvent::Work(number, WorkerEvent::SendNote(fence, time / 3)));
         }
     }
 
-    fn say(&mut self, number: usize, fence: u64, every: Micros) {
+    fn send_note(&mut self, number: usize, fence: u64, every: Micros) {
         let worker = &self.workers[number];
         let Some(run) = worker.runs.get(&fence).filter(|run| run.outcome.is_none()) else {
             return;
         };
         let (attempt, gateway) = ((run.job, LeaseId::from_fence(fence)), worker.gateway);
-        let (parts, said_at) = ((self.now - run.began) / 1_000, self.clock(gateway));
-        let command = notes::words(&run.tenant, attempt, parts, said_at, &mut self.rng);
-        self.propose(gateway, command, Origin::Nobody);
-        self.after(every, What::Work(number, Act::Say(fence, every)));
+        let (parts, said_at) = ((self.now - run.started_at) / 1_000, self.clock(gateway));
+        let command = notes::next_note(&run.tenant, attempt, parts, said_at, &mut self.rng);
+        self.propose(gateway, command, Origin::Internal);
+        self.after(every, SimEvent::Work(number, WorkerEvent::SendNote(fence, every)));
     }
 
     /// Finishes an attempt with the outcome `given`, or else with an outcome derived from the fencing token.
@@ -360,15 +362,15 @@ impl World<'_> {
         });
         self.free_slots(number, slots);
         let mut wait = 0;
-        if self.weather.late_report > 0 && rng.percent(30) {
+        if self.message_faults.late_report > 0 && rng.percent(30) {
             self.effect(FaultKind::LateReport);
             wait = rng.between(100_000, 4_000_000);
         }
-        let act = Act::Send(self.workers[number].life, fence);
+        let event = WorkerEvent::Send(self.workers[number].incarnation, fence);
         if wait == 0 {
-            self.work(number, act);
+            self.work(number, event);
         } else {
-            self.after(wait, What::Work(number, act));
+            self.after(wait, SimEvent::Work(number, event));
         }
     }
 
@@ -386,7 +388,7 @@ impl World<'_> {
         let worker = &mut self.workers[number];
         let (session, gateway, credit_total) = (worker.session, worker.gateway, worker.credit_total);
         let name = worker.name.clone();
-        let life = worker.life;
+        let incarnation = worker.incarnation;
         let Some(run) = worker.runs.get_mut(&fence) else { return };
         run.reports += u32::from(counts);
         let (job, Some(outcome)) = (run.job, run.outcome.clone()) else {
@@ -400,18 +402,18 @@ impl World<'_> {
             }
             return;
         }
-        let said = how(&outcome);
+        let reported = how(&outcome);
         self.note(|at| {
             Record::Ended(Ended {
                 at,
                 worker: name,
                 job: job.into(),
                 fence,
-                how: said,
+                how: reported,
             })
         });
-        let repeat = Act::Send(life, fence);
-        self.after(REPORT_PATIENCE, What::Work(number, repeat));
+        let repeat = WorkerEvent::Send(incarnation, fence);
+        self.after(REPORT_TIMEOUT, SimEvent::Work(number, repeat));
         let Some(session) = session else { return };
         let command = Command::Report {
             session,
@@ -427,15 +429,15 @@ impl World<'_> {
             job,
             fence,
         };
-        if self.weather.double_report > 0 && self.rng.percent(40) {
+        if self.message_faults.double_report > 0 && self.rng.percent(40) {
             self.effect(FaultKind::DoubleReport);
             let late = self.rng.between(0, 50_000);
-            self.after(late, What::Deliver(gateway, vec![(command.clone(), origin)]));
+            self.after(late, SimEvent::Deliver(gateway, vec![(command.clone(), origin)]));
         }
         self.propose(gateway, command, origin);
     }
 
-    fn told(&mut self, number: usize, job: JobId, fence: u64, accepted: bool) {
+    fn report_acknowledged(&mut self, number: usize, job: JobId, fence: u64, accepted: bool) {
         let worker = &mut self.workers[number];
         if worker.runs.remove(&fence).is_none() {
             return;
@@ -482,20 +484,20 @@ impl World<'_> {
             let alive = self
                 .worker_at(node, id)
                 .filter(|worker| self.workers[*worker].frozen_until <= self.now);
-            let heard = *self.heard.entry(id).or_insert(self.now);
+            let last_seen = *self.last_seen.entry(id).or_insert(self.now);
             if let Some(worker) = alive.filter(|_| self.linked(leader, node)) {
-                self.heard.insert(id, self.now);
+                self.last_seen.insert(id, self.now);
                 vouched.push(id);
                 drained.extend(view.row.drained.then_some(worker));
                 if self.workers[worker].credit_total > view.row.credit_total {
                     short.push(worker);
                 }
-            } else if self.now - heard > TTL_MS * 1000 {
+            } else if self.now - last_seen > TTL_MS * 1000 {
                 lost.push(id);
             }
         }
         for session in lost {
-            self.deliver(leader, vec![(Command::LoseSession { session }, Origin::Nobody)]);
+            self.deliver(leader, vec![(Command::LoseSession { session }, Origin::Internal)]);
         }
         // A supervisor restarts a drained worker.
         for worker in drained {
@@ -505,13 +507,13 @@ impl World<'_> {
             self.send_credits(worker);
         }
         if self.beats.is_multiple_of(100) {
-            self.deliver(leader, vec![(Command::Vouch { sessions: vouched }, Origin::Nobody)]);
-            self.greet(leader);
+            self.deliver(leader, vec![(Command::Vouch { sessions: vouched }, Origin::Internal)]);
+            self.disconnect_closed_sessions(leader);
         }
     }
 
     /// Disconnects the workers whose sessions the cluster has closed.
-    fn greet(&mut self, leader: usize) {
+    fn disconnect_closed_sessions(&mut self, leader: usize) {
         let open: Vec<SessionId> = self.nodes[leader]
             .core
             .sessions()
@@ -538,8 +540,8 @@ impl World<'_> {
                 // A simulated leader measures silence from its election, and in this mode no leader lasts long enough
                 // to time the session out.
                 if self.options.mode == Mode::Ticks {
-                    let lost = vec![(Command::LoseSession { session }, Origin::Nobody)];
-                    self.after(700_000, What::Deliver(node, lost));
+                    let lost = vec![(Command::LoseSession { session }, Origin::Internal)];
+                    self.after(700_000, SimEvent::Deliver(node, lost));
                 }
                 self.disconnect(number);
             }
@@ -553,15 +555,15 @@ impl World<'_> {
         worker.opened = false;
         worker.runs.clear();
         worker.suspects.clear();
-        worker.life += 1;
+        worker.incarnation += 1;
         std::mem::replace(&mut worker.up, false)
     }
 
-    pub(crate) fn revive_worker(&mut self, number: usize) {
+    pub(crate) fn restart_worker(&mut self, number: usize) {
         let worker = &mut self.workers[number];
         if !std::mem::replace(&mut worker.up, true) {
-            let life = worker.life;
-            self.after(1_000, What::Work(number, Act::Connect(life)));
+            let incarnation = worker.incarnation;
+            self.after(1_000, SimEvent::Work(number, WorkerEvent::Connect(incarnation)));
         }
     }
 
@@ -585,12 +587,12 @@ impl World<'_> {
                 leases,
                 lease_for: 1_000,
             };
-            self.propose(gateway, Command::Detach(Box::new(detachment)), Origin::Nobody);
+            self.propose(gateway, Command::Detach(Box::new(detachment)), Origin::Internal);
         } else if seed.is_multiple_of(3) {
-            self.propose(gateway, Command::QuietSession { session }, Origin::Nobody);
+            self.propose(gateway, Command::QuietSession { session }, Origin::Internal);
             self.after(
                 3_000,
-                What::Deliver(gateway, vec![(Command::CloseSession { session }, Origin::Nobody)]),
+                SimEvent::Deliver(gateway, vec![(Command::CloseSession { session }, Origin::Internal)]),
             );
         }
         self.disconnect(number);
@@ -600,7 +602,7 @@ impl World<'_> {
     /// Returns the start time of the oldest attempt in progress, or `None` if all workers are idle.
     pub(crate) fn oldest_run(&self) -> Option<Micros> {
         let runs = self.workers.iter().flat_map(|worker| worker.runs.values());
-        runs.map(|run| run.began).min()
+        runs.map(|run| run.started_at).min()
     }
 }
 
@@ -659,7 +661,7 @@ fn outcome(rng: &mut Rng, run: &Run) -> AttemptOutcome {
     match rng.below(100) {
         0..5 => AttemptOutcome::SucceededWith {
             result: Bytes::new(),
-            children: PROFILE.children(&run.tenant, EPOCH_MS + run.began / 1_000, rng),
+            children: PROFILE.children(&run.tenant, EPOCH_MS + run.started_at / 1_000, rng),
         },
         5..72 => AttemptOutcome::Succeeded {
             result: Bytes::from_static(b"fine"),

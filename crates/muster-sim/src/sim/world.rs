@@ -41,12 +41,12 @@ pub(crate) enum Origin {
     /// A worker's confirmation that a suspect starts.
     Confirm { worker: usize, fence: u64 },
     /// The reply is discarded.
-    Nobody,
+    Internal,
 }
 
 /// An event in the simulator's queue.
 #[derive(Debug)]
-pub(crate) enum What {
+pub(crate) enum SimEvent {
     /// The periodic check of the leader's quorum, lagging nodes, timers and silent sessions.
     Beat,
     /// A client makes its next call.
@@ -66,34 +66,34 @@ pub(crate) enum What {
     /// A client's call times out.
     Deadline(u32, u32),
     /// An event for a worker.
-    Work(usize, crate::sim::workers::Act),
+    Work(usize, crate::sim::workers::WorkerEvent),
     /// A fault starts.
     Fault(usize),
     /// A fault ends.
-    FaultOver(usize),
+    FaultEnd(usize),
 }
 
-struct Due {
+struct Scheduled {
     at: Micros,
     sequence: u64,
-    what: What,
+    what: SimEvent,
 }
 
-impl PartialEq for Due {
+impl PartialEq for Scheduled {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for Due {}
+impl Eq for Scheduled {}
 
-impl PartialOrd for Due {
+impl PartialOrd for Scheduled {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Due {
+impl Ord for Scheduled {
     /// Reverses the order, so that the max-heap yields the earliest event.
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         (other.at, other.sequence).cmp(&(self.at, self.sequence))
@@ -111,7 +111,7 @@ pub(crate) struct ActiveFaults {
 }
 
 /// A fault that has started and not yet ended.
-pub(crate) struct InForce {
+pub(crate) struct RunningFault {
     /// The node or worker that the fault targets.
     pub(crate) target: usize,
     pub(crate) since: Micros,
@@ -141,7 +141,7 @@ pub(crate) struct World<'w> {
     pub(crate) script: Script,
     pub(crate) bug: Option<LogBug>,
     pub(crate) now: Micros,
-    queue: BinaryHeap<Due>,
+    queue: BinaryHeap<Scheduled>,
     sequence: u64,
     steps: u64,
     pub(crate) rng: Rng,
@@ -158,7 +158,7 @@ pub(crate) struct World<'w> {
     pub(crate) leaderless: Option<Micros>,
     pub(crate) beats: u64,
     /// When the leader last saw each session.
-    pub(crate) heard: BTreeMap<SessionId, Micros>,
+    pub(crate) last_seen: BTreeMap<SessionId, Micros>,
     pub(crate) clients: Vec<Client>,
     pub(crate) workers: Vec<Worker>,
     pub(crate) worker_of: BTreeMap<SessionId, usize>,
@@ -181,8 +181,8 @@ pub(crate) struct World<'w> {
     pub(crate) hashes: Vec<u64>,
     /// The highest fencing token that the fenced resource has seen for each job.
     pub(crate) resource: HashMap<JobId, u64, Fast>,
-    pub(crate) weather: ActiveFaults,
-    pub(crate) in_force: BTreeMap<usize, InForce>,
+    pub(crate) message_faults: ActiveFaults,
+    pub(crate) running_faults: BTreeMap<usize, RunningFault>,
     pub(crate) facts: Option<Facts>,
     /// An optional writer that receives a copy of the history.
     copy: Option<&'w mut dyn Write>,
@@ -221,7 +221,7 @@ impl<'w> World<'w> {
             flush_due: false,
             leaderless: None,
             beats: 0,
-            heard: BTreeMap::new(),
+            last_seen: BTreeMap::new(),
             clients: (0..=CLIENTS).map(|number| Client::new(number, &script)).collect(),
             workers: Vec::new(),
             worker_of: BTreeMap::new(),
@@ -237,8 +237,8 @@ impl<'w> World<'w> {
             requests: BTreeMap::new(),
             hashes: Vec::new(),
             resource: HashMap::default(),
-            weather: ActiveFaults::default(),
-            in_force: BTreeMap::new(),
+            message_faults: ActiveFaults::default(),
+            running_faults: BTreeMap::new(),
             facts: options.judged.then(|| Facts::new(header.clone())),
             copy,
             line: 1,
@@ -254,22 +254,22 @@ impl<'w> World<'w> {
 
     fn begin(&mut self) {
         self.elect(0);
-        self.at(0, What::Beat);
+        self.at(0, SimEvent::Beat);
         for client in 0..=CLIENTS {
-            self.at(0, What::Client(client));
+            self.at(0, SimEvent::Client(client));
         }
         self.set_up();
-        self.hire();
+        self.create_workers();
         for number in 0..self.script.faults.len() {
             let fault = self.script.faults[number];
-            self.at(fault.at, What::Fault(number));
+            self.at(fault.at, SimEvent::Fault(number));
         }
     }
 
     /// Schedules an event for the time `at`.
-    pub(crate) fn at(&mut self, at: Micros, what: What) {
+    pub(crate) fn at(&mut self, at: Micros, what: SimEvent) {
         self.sequence += 1;
-        self.queue.push(Due {
+        self.queue.push(Scheduled {
             at: at.max(self.now),
             sequence: self.sequence,
             what,
@@ -277,7 +277,7 @@ impl<'w> World<'w> {
     }
 
     /// Schedules an event after a delay.
-    pub(crate) fn after(&mut self, wait: Micros, what: What) {
+    pub(crate) fn after(&mut self, wait: Micros, what: SimEvent) {
         self.at(self.now + wait, what);
     }
 
@@ -293,18 +293,18 @@ impl<'w> World<'w> {
         }
         self.trace = mix(self.trace ^ due.at ^ due.sequence << 40);
         match due.what {
-            What::Beat => self.beat(),
-            What::Client(client) => self.client_turn(client),
-            What::Deliver(via, commands) => self.deliver(via, commands),
-            What::Read(via, client, number) => self.serve_read(via, client, number),
-            What::Flush => self.flush(),
-            What::Ack(node, upto, term) => self.acknowledged(node, upto, term),
-            What::Learn(node, upto, term) => self.learned(node, upto, term),
-            What::Reply(client, number, outcome, index) => self.replied(client, number, outcome, index),
-            What::Deadline(client, number) => self.replied(client, number, Outcome::Info("timeout".into()), None),
-            What::Work(worker, act) => self.work(worker, act),
-            What::Fault(number) => self.begin_fault(number),
-            What::FaultOver(number) => self.end_fault(number),
+            SimEvent::Beat => self.beat(),
+            SimEvent::Client(client) => self.client_turn(client),
+            SimEvent::Deliver(via, commands) => self.deliver(via, commands),
+            SimEvent::Read(via, client, number) => self.serve_read(via, client, number),
+            SimEvent::Flush => self.flush(),
+            SimEvent::Ack(node, upto, term) => self.acknowledged(node, upto, term),
+            SimEvent::Learn(node, upto, term) => self.learned(node, upto, term),
+            SimEvent::Reply(client, number, outcome, index) => self.replied(client, number, outcome, index),
+            SimEvent::Deadline(client, number) => self.replied(client, number, Outcome::Info("timeout".into()), None),
+            SimEvent::Work(worker, act) => self.work(worker, act),
+            SimEvent::Fault(number) => self.begin_fault(number),
+            SimEvent::FaultEnd(number) => self.end_fault(number),
         }
         true
     }
@@ -343,13 +343,13 @@ impl<'w> World<'w> {
     }
 
     /// Returns the latency of a message, or `None` if the message is lost.
-    pub(crate) fn trip(&mut self) -> Option<Micros> {
-        if self.weather.drop > 0 && self.rng.percent(15) {
+    pub(crate) fn message_latency(&mut self) -> Option<Micros> {
+        if self.message_faults.drop > 0 && self.rng.percent(15) {
             self.effect(FaultKind::Drop);
             return None;
         }
         let mut time = self.rng.between(100, 800);
-        if self.weather.delay > 0 && self.rng.percent(30) {
+        if self.message_faults.delay > 0 && self.rng.percent(30) {
             self.effect(FaultKind::Delay);
             time += self.rng.between(5_000, 200_000);
         }

@@ -196,7 +196,7 @@ pub fn args(spec: &JobSpec) -> JobArgs {
         max_attempts: spec.options.max_attempts,
         max_crashes: spec.options.max_crashes,
         // The client does not know the default that the job will receive.
-        backoff: if spec.open_options().has(OptionSet::BACKOFF) {
+        backoff: if spec.unspecified_options().has(OptionSet::BACKOFF) {
             Backoff::Fixed { delay: 0 }
         } else {
             spec.options.backoff.clone()

@@ -20,20 +20,23 @@ fn options(seed: u64) -> Options {
 }
 
 /// Returns the first seed that detects the bug.
-fn finds(bug: LogBug) -> Option<u64> {
+fn first_detecting_seed(bug: LogBug) -> Option<u64> {
     (0..SEEDS).find(|seed| !sim::run(options(*seed), Some(bug)).good())
 }
 
 #[test]
 fn every_log_bug_is_detected() {
-    let missed: Vec<LogBug> = LogBug::ALL.into_iter().filter(|bug| finds(*bug).is_none()).collect();
+    let missed: Vec<LogBug> = LogBug::ALL
+        .into_iter()
+        .filter(|bug| first_detecting_seed(*bug).is_none())
+        .collect();
     assert_eq!(missed, []);
 }
 
 #[test]
 fn failing_script_shrinks() {
     let bug = LogBug::RepliesSwapped;
-    let seed = finds(bug).expect("it is found");
+    let seed = first_detecting_seed(bug).expect("it is found");
     let shrunk = shrink(options(seed), Some(bug)).expect("it fails");
     let [before, after] = shrunk.sizes;
     assert!(after.0 * 4 < before.0 && after.1 < before.1, "{before:?} to {after:?}");

@@ -60,6 +60,6 @@ fn records_from_all_threads_are_written_as_lines() {
     let file = std::io::BufReader::new(std::fs::File::open(&path).unwrap());
     let records: Vec<Record> = Reader::new(file).unwrap().map(|record| record.unwrap().1).collect();
     assert_eq!(records.len() as u64, expected);
-    let tally = muster_sim::judge_file(&path, |_| {}).unwrap();
+    let tally = muster_sim::check_file(&path, |_| {}).unwrap();
     assert_eq!(tally.violations(), 0, "{tally}");
 }

@@ -99,7 +99,7 @@ fn history_file_yields_same_verdicts() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("history.jsonl");
     std::fs::write(&path, &text).unwrap();
-    let tally = muster_sim::judge_file(&path, |_| {}).unwrap();
+    let tally = muster_sim::check_file(&path, |_| {}).unwrap();
     assert_eq!(outcome.tally.map(|tally| tally.to_string()), Some(tally.to_string()));
     assert_eq!(tally.violations(), 0, "{tally}");
 }
@@ -119,7 +119,7 @@ fn each_tick_fires_once_through_a_thousand_leader_kills() {
     let reader = Reader::new(&text[..]).unwrap();
     let epoch = reader.header.epoch_ms;
     let mut seconds: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
-    let mut by_the_killed = BTreeSet::new();
+    let mut fired_before_kill = BTreeSet::new();
     for record in reader {
         let Record::Applied(entry) = record.unwrap().1 else {
             continue;
@@ -135,7 +135,7 @@ fn each_tick_fires_once_through_a_thousand_leader_kills() {
             seconds.entry(schedule).or_default().push(second);
             // The leader of term N is killed in second N.
             if entry.term == second && job != Id::default() {
-                by_the_killed.insert(second);
+                fired_before_kill.insert(second);
             }
         }
     }
@@ -145,7 +145,7 @@ fn each_tick_fires_once_through_a_thousand_leader_kills() {
         decided.sort_unstable();
         assert_eq!(decided, (1..=1_000).collect::<Vec<_>>());
     }
-    let count = by_the_killed.len();
+    let count = fired_before_kill.len();
     assert!(
         (100..900).contains(&count),
         "the kills miss the ticks: {count} came first"

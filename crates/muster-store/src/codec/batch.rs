@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use muster_core::{CommandBatch, Timestamp};
 
-use super::value::{VERSION, check_size, decode_body, encode_body, not_decoded, strip_version};
+use super::value::{VERSION, check_size, decode_body, decode_error, encode_body, strip_version};
 use crate::{Error, Result};
 
 /// The maximum size of a batch, before and after compression: 32 MiB. Real batches are far smaller.
@@ -37,15 +37,15 @@ pub fn encode_batch(batch: &CommandBatch) -> Result<Bytes> {
             packed[..HEADER].copy_from_slice(&[VERSION, LZ4]);
             packed[HEADER..PACKED_HEADER].copy_from_slice(&(body.len() as u32).to_le_bytes());
             packed.truncate(PACKED_HEADER + size);
-            return Ok(fitted(packed));
+            return Ok(shrink(packed));
         }
     }
-    Ok(fitted(out))
+    Ok(shrink(out))
 }
 
 /// Releases unused capacity, because the log's tail cache retains these bytes for a long time and counts only their
 /// length.
-fn fitted(mut bytes: Vec<u8>) -> Bytes {
+fn shrink(mut bytes: Vec<u8>) -> Bytes {
     bytes.shrink_to_fit();
     bytes.into()
 }
@@ -62,7 +62,7 @@ pub fn batch_stamp(bytes: &[u8]) -> Result<Timestamp> {
     check_size(WHAT, bytes.len(), BATCH_BYTES_MAX)?;
     let (counts, rest) = strip_version(WHAT, bytes)?;
     // The timestamp is the first field of a batch.
-    muster_encoding::decode_first_field(&body(rest)?, counts).map_err(|err| not_decoded(WHAT, err))
+    muster_encoding::decode_first_field(&body(rest)?, counts).map_err(|err| decode_error(WHAT, err))
 }
 
 /// Returns the encoded batch, decompressed if necessary.

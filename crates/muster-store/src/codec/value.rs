@@ -38,10 +38,10 @@ pub(super) fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> R
 
 /// Decodes a value without a version byte. Trailing bytes are an error.
 pub(super) fn decode_body<T: DeserializeOwned>(what: &'static str, counts: FieldCounts, bytes: &[u8]) -> Result<T> {
-    muster_encoding::decode(bytes, counts).map_err(|err| not_decoded(what, err))
+    muster_encoding::decode(bytes, counts).map_err(|err| decode_error(what, err))
 }
 
-pub(super) fn not_decoded(what: &'static str, error: muster_encoding::Error) -> Error {
+pub(super) fn decode_error(what: &'static str, error: muster_encoding::Error) -> Error {
     match error {
         muster_encoding::Error::Newer { .. } => Error::NewerValue {
             what,

@@ -6,23 +6,23 @@ use std::time::{Duration, Instant};
 use super::types::LogPosition;
 
 /// A segment is closed when it reaches this size or `SEGMENT_TIME`.
-const STRIDE_BYTES: u64 = 1 << 20;
-const STRIDE_TIME: Duration = Duration::from_secs(10);
+const SEGMENT_BYTES: u64 = 1 << 20;
+const SEGMENT_TIME: Duration = Duration::from_secs(10);
 
 /// A run of consecutive entries.
 #[derive(Clone, Copy, Debug)]
-struct Stride {
+struct Segment {
     /// The position of the last entry.
     last: LogPosition,
     bytes: u64,
-    begun: Instant,
-    ended: Instant,
+    first_at: Instant,
+    last_at: Instant,
 }
 
 /// The size of the log, by segment.
 #[derive(Debug, Default)]
 pub(super) struct Extent {
-    strides: VecDeque<Stride>,
+    segments: VecDeque<Segment>,
     bytes: u64,
 }
 
@@ -31,7 +31,7 @@ impl Extent {
     pub fn new(end: Option<LogPosition>, bytes: u64, now: Instant) -> Self {
         let mut extent = Self::default();
         if let Some(end) = end {
-            extent.push(end, bytes.max(STRIDE_BYTES), now);
+            extent.push(end, bytes.max(SEGMENT_BYTES), now);
         }
         extent
     }
@@ -44,17 +44,17 @@ impl Extent {
     /// Counts an appended entry.
     pub fn push(&mut self, position: LogPosition, bytes: u64, now: Instant) {
         self.bytes += bytes;
-        match self.strides.back_mut() {
-            Some(open) if open.bytes < STRIDE_BYTES && now.duration_since(open.begun) < STRIDE_TIME => {
+        match self.segments.back_mut() {
+            Some(open) if open.bytes < SEGMENT_BYTES && now.duration_since(open.first_at) < SEGMENT_TIME => {
                 open.last = position;
                 open.bytes += bytes;
-                open.ended = now;
+                open.last_at = now;
             }
-            _ => self.strides.push_back(Stride {
+            _ => self.segments.push_back(Segment {
                 last: position,
                 bytes,
-                begun: now,
-                ended: now,
+                first_at: now,
+                last_at: now,
             }),
         }
     }
@@ -63,21 +63,25 @@ impl Extent {
     /// remainder is small.
     pub fn truncate(&mut self, last: Option<u64>) {
         while self
-            .strides
+            .segments
             .back()
-            .is_some_and(|stride| last.is_none_or(|last| stride.last.index > last))
+            .is_some_and(|segment| last.is_none_or(|last| segment.last.index > last))
         {
-            if let Some(stride) = self.strides.pop_back() {
-                self.bytes -= stride.bytes;
+            if let Some(segment) = self.segments.pop_back() {
+                self.bytes -= segment.bytes;
             }
         }
     }
 
     /// Removes the segments that end at or before `purged`.
     pub fn purge(&mut self, purged: u64) {
-        while self.strides.front().is_some_and(|stride| stride.last.index <= purged) {
-            if let Some(stride) = self.strides.pop_front() {
-                self.bytes -= stride.bytes;
+        while self
+            .segments
+            .front()
+            .is_some_and(|segment| segment.last.index <= purged)
+        {
+            if let Some(segment) = self.segments.pop_front() {
+                self.bytes -= segment.bytes;
             }
         }
     }
@@ -85,11 +89,11 @@ impl Extent {
     /// Returns the end of the newest segment that is followed by at least `keep_bytes`, or is at least `keep_for` old.
     pub fn purge_point(&self, keep_bytes: u64, keep_for: Duration, now: Instant) -> Option<LogPosition> {
         let mut above = 0;
-        for stride in self.strides.iter().rev() {
-            if above >= keep_bytes || now.duration_since(stride.ended) >= keep_for {
-                return Some(stride.last);
+        for segment in self.segments.iter().rev() {
+            if above >= keep_bytes || now.duration_since(segment.last_at) >= keep_for {
+                return Some(segment.last);
             }
-            above += stride.bytes;
+            above += segment.bytes;
         }
         None
     }

@@ -2,7 +2,7 @@
 
 use super::high_water_mark::HighWaterMark;
 use super::record::{Record, Vote, decode_link, encode_link, seal};
-use crate::fuzz::again;
+use crate::fuzz::round_trip;
 
 /// Fuzzes the record decoders. The first byte selects the kind of record, and whether a valid checksum is appended to
 /// the input, because random input would never pass the checksum.
@@ -13,7 +13,7 @@ pub(crate) fn records(bytes: &[u8]) {
     let sealed = seal(rest.to_vec());
     let input = if choice & 0x80 == 0 { rest } else { &sealed };
     match choice & 3 {
-        0 => again(
+        0 => round_trip(
             input,
             |bytes| Record::decode(17, bytes),
             |record| {
@@ -22,9 +22,9 @@ pub(crate) fn records(bytes: &[u8]) {
                 Ok(out)
             },
         ),
-        1 => again(input, decode_link, |link| Ok(encode_link(link))),
-        2 => again(input, Vote::decode, |vote| Ok(vote.encode())),
-        _ => again(input, HighWaterMark::decode, |mark| Ok(mark.encode())),
+        1 => round_trip(input, decode_link, |link| Ok(encode_link(link))),
+        2 => round_trip(input, Vote::decode, |vote| Ok(vote.encode())),
+        _ => round_trip(input, HighWaterMark::decode, |mark| Ok(mark.encode())),
     }
 }
 

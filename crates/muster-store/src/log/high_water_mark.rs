@@ -190,7 +190,7 @@ impl HighWaterMarkFiles {
     }
 
     /// Reads the current mark without modifying the directory.
-    pub fn look(dir: &Path) -> Result<Option<HighWaterMark>> {
+    pub fn peek(dir: &Path) -> Result<Option<HighWaterMark>> {
         let read = |name| Ok(files::read_small(&dir.join(name))?.unwrap_or_default());
         choose([read("mark-a")?, read("mark-b")?])
     }
@@ -208,7 +208,7 @@ impl HighWaterMarkFiles {
     }
 
     /// Overwrites copy A without a sync.
-    pub fn note(&self, mark: &HighWaterMark) -> Result<()> {
+    pub fn write_unsynced(&self, mark: &HighWaterMark) -> Result<()> {
         failpoint!("mark.note.before_write", Error::injected);
         self.a
             .write_all_at(&mark.encode(), 0)
@@ -324,7 +324,7 @@ mod tests {
                 std::fs::write(&path, &bytes).unwrap();
                 let found = HighWaterMarkFiles::open(dir.path()).unwrap().1;
                 assert_eq!(found, Some(mark(5)), "{damaged} at {at}");
-                assert_eq!(HighWaterMarkFiles::look(dir.path()).unwrap(), Some(mark(5)));
+                assert_eq!(HighWaterMarkFiles::peek(dir.path()).unwrap(), Some(mark(5)));
             }
         }
     }
@@ -334,7 +334,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (files, _) = HighWaterMarkFiles::open(dir.path()).unwrap();
         files.sync(&mark(5)).unwrap();
-        files.note(&mark(6)).unwrap();
+        files.write_unsynced(&mark(6)).unwrap();
         assert_eq!(HighWaterMarkFiles::open(dir.path()).unwrap().1, Some(mark(6)));
         for name in ["mark-a", "mark-b"] {
             let path = dir.path().join(name);

@@ -43,12 +43,12 @@ impl Index {
             .map(|link| link.position)
             .filter(|end| Some(*end) != purged);
         let tail_bytes = recovered.tail.iter().map(Record::size).sum();
-        let kept = |record| CachedRecord { record, append: 0 };
+        let cached = |record| CachedRecord { record, append: 0 };
         Self {
             purged: recovered.purged,
             end: recovered.end,
             vote: recovered.vote,
-            tail: recovered.tail.into_iter().map(kept).collect(),
+            tail: recovered.tail.into_iter().map(cached).collect(),
             tail_bytes,
             appends: 0,
             synced: 0,
@@ -87,7 +87,7 @@ impl Index {
 
     /// Records that the appends up to `append` are synced, and evicts the oldest synced entries until the cache fits in
     /// `bytes_max`.
-    pub fn note_synced(&mut self, append: u64, bytes_max: usize) {
+    pub fn mark_synced(&mut self, append: u64, bytes_max: usize) {
         self.synced = self.synced.max(append);
         while self.tail_bytes > bytes_max
             && let Some(front) = self.tail.front()
@@ -105,18 +105,20 @@ impl Index {
 
     /// Returns the index of the oldest cached entry.
     pub fn tail_first(&self) -> Option<u64> {
-        self.tail.front().map(|kept| kept.record.entry.position.index)
+        self.tail.front().map(|cached| cached.record.entry.position.index)
     }
 
     /// Returns the hash of the predecessor of the oldest cached entry.
     pub fn tail_previous(&self) -> Option<u128> {
-        self.tail.front().map(|kept| kept.record.previous)
+        self.tail.front().map(|cached| cached.record.previous)
     }
 
     /// Returns an entry if it is cached.
     pub fn get(&self, index: u64) -> Option<&Record> {
         let offset = index.checked_sub(self.tail_first()?)?;
-        self.tail.get(usize::try_from(offset).ok()?).map(|kept| &kept.record)
+        self.tail
+            .get(usize::try_from(offset).ok()?)
+            .map(|cached| &cached.record)
     }
 
     /// Drops the entries from `index` onwards, so that the log ends at `end`.
@@ -124,7 +126,7 @@ impl Index {
         while self
             .tail
             .back()
-            .is_some_and(|kept| kept.record.entry.position.index >= index)
+            .is_some_and(|cached| cached.record.entry.position.index >= index)
         {
             if let Some(back) = self.tail.pop_back() {
                 self.tail_bytes -= back.record.size();

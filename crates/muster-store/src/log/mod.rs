@@ -140,7 +140,7 @@ impl LogStore {
     /// nothing was appended.
     pub fn append(&self, entries: Vec<LogEntry>, done: AppendDone) {
         let shared = &self.handle.shared;
-        shared.queue.wait_for_room(shared.options.queue_bytes_max);
+        shared.queue.wait_for_capacity(shared.options.queue_bytes_max);
         let mut index = shared.index.lock();
         let records = match chain(&index, entries) {
             Ok(records) => records,
@@ -155,11 +155,11 @@ impl LogStore {
         }
         let number = index.push(&records);
         failpoint!("log.append.before_queue");
-        let refused = shared.queue.push(Op::Append { records, number, done });
+        let queued = shared.queue.push(Op::Append { records, number, done });
         drop(index);
         failpoint!("log.append.after_queue");
-        if let Err(op) = refused {
-            op.refuse(&shared.closed());
+        if let Err(op) = queued {
+            op.fail(&shared.closed());
         }
     }
 
@@ -239,10 +239,10 @@ impl LogStore {
         };
         failpoint!("log.truncate.before_queue", Error::injected);
         index.truncate(from, end);
-        let refused = shared.queue.push(op);
+        let queued = shared.queue.push(op);
         drop(index);
-        if let Err(op) = refused {
-            op.refuse(&shared.closed());
+        if let Err(op) = queued {
+            op.fail(&shared.closed());
         }
         let truncated = wait.recv().unwrap_or_else(|_| Err(shared.closed()));
         failpoint!("log.truncate.after_sync", Error::injected);
@@ -318,10 +318,10 @@ impl LogStore {
         let number = index.vote.as_ref().map_or(0, |vote| vote.number) + 1;
         let vote = Vote { number, data: vote };
         index.vote = Some(vote.clone());
-        let refused = shared.queue.push(Op::Vote { vote, done });
+        let queued = shared.queue.push(Op::Vote { vote, done });
         drop(index);
-        if let Err(op) = refused {
-            op.refuse(&shared.closed());
+        if let Err(op) = queued {
+            op.fail(&shared.closed());
         }
         wait.recv().unwrap_or_else(|_| Err(shared.closed()))
     }
@@ -346,7 +346,7 @@ impl LogStore {
         shared.usable()?;
         let (done, wait) = sync_channel(1);
         if let Err(op) = shared.queue.push(Op::HighWaterMark { change, done }) {
-            op.refuse(&shared.closed());
+            op.fail(&shared.closed());
         }
         wait.recv().unwrap_or_else(|_| Err(shared.closed()))
     }
@@ -389,12 +389,12 @@ impl Shared {
         drop(self.failed.set(error.to_string().into()));
         drop(self.alarm.write::<()>(Err(error.clone())));
         for op in self.queue.drain() {
-            op.refuse(&self.closed());
+            op.fail(&self.closed());
         }
     }
 
-    fn note_synced(&self, number: u64) {
-        self.index.lock().note_synced(number, self.options.tail_bytes_max);
+    fn mark_synced(&self, number: u64) {
+        self.index.lock().mark_synced(number, self.options.tail_bytes_max);
     }
 
     fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<LogEntry>> {

@@ -58,7 +58,7 @@ impl Op {
     }
 
     /// Completes the operation with an error, without performing it.
-    pub fn refuse(self, error: &Error) {
+    pub fn fail(self, error: &Error) {
         match self {
             Self::Append { done, .. } => done(Err(error.clone())),
             Self::Truncate { done, .. } | Self::Vote { done, .. } | Self::HighWaterMark { done, .. } => {
@@ -90,15 +90,15 @@ pub(super) enum Taken {
 pub(super) struct Queue {
     waiting: Mutex<Waiting>,
     work: Condvar,
-    room: Condvar,
+    has_capacity: Condvar,
 }
 
 impl Queue {
     /// Blocks while more than `bytes_max` bytes are queued.
-    pub fn wait_for_room(&self, bytes_max: usize) {
+    pub fn wait_for_capacity(&self, bytes_max: usize) {
         let mut waiting = self.waiting.lock();
         while waiting.bytes > bytes_max && !waiting.closed {
-            self.room.wait(&mut waiting);
+            self.has_capacity.wait(&mut waiting);
         }
     }
 
@@ -148,7 +148,7 @@ impl Queue {
         }
         waiting.bytes -= bytes;
         drop(waiting);
-        self.room.notify_all();
+        self.has_capacity.notify_all();
         Taken::Group(group)
     }
 
@@ -156,7 +156,7 @@ impl Queue {
     pub fn close(&self) {
         self.waiting.lock().closed = true;
         self.work.notify_all();
-        self.room.notify_all();
+        self.has_capacity.notify_all();
     }
 
     /// Closes and empties the queue.

@@ -372,7 +372,7 @@ fn mark_stores_vote_and_snapshot_position() {
     ));
     log.purge(position(90, 2)).unwrap();
     drop(log);
-    let mark = HighWaterMarkFiles::look(dir.path()).unwrap().unwrap();
+    let mark = HighWaterMarkFiles::peek(dir.path()).unwrap().unwrap();
     assert_eq!(mark.vote.unwrap().data, "one");
     assert_eq!(mark.end.unwrap().position, position(90, 2));
     assert_eq!(open(dir.path()).unwrap().bounds().last, Some(position(90, 2)));
@@ -487,13 +487,13 @@ fn unsynced_entries_stay_in_memory() {
     let first = index.push(&chain(&index, entries(0..5, 1)).unwrap());
     index.truncate(3, Some(index.get(2).unwrap().link()));
     let second = index.push(&chain(&index, entries(3..5, 2)).unwrap());
-    index.note_synced(first, 0);
+    index.mark_synced(first, 0);
     assert_eq!(
         index.tail_first(),
         Some(3),
         "index 3 and 4 of the first append were synced, these were not"
     );
-    index.note_synced(second, 0);
+    index.mark_synced(second, 0);
     assert_eq!(index.tail_first(), None);
 }
 

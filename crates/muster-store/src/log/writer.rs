@@ -95,7 +95,7 @@ impl Writer {
                 // Fail the log before notifying the callers, so that every later operation is certain to fail.
                 self.shared.fail(&error);
                 for op in group {
-                    op.refuse(&error);
+                    op.fail(&error);
                 }
                 return Err(error);
             }
@@ -103,7 +103,7 @@ impl Writer {
         for op in group {
             match op {
                 Op::Append { number, done, .. } => {
-                    self.shared.note_synced(number);
+                    self.shared.mark_synced(number);
                     done(Ok(()));
                 }
                 // Sending fails only if the waiting thread has exited.
@@ -208,7 +208,7 @@ impl Writer {
         if written.end.is_some() {
             self.mark.sequence += 1;
             self.mark_due = true;
-            self.files.note(&self.mark)?;
+            self.files.write_unsynced(&self.mark)?;
         }
         Ok(())
     }

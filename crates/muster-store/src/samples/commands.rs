@@ -134,7 +134,7 @@ pub(crate) fn batch() -> CommandBatch {
                 })),
             }],
         },
-        Command::Enqueue(Box::new(followed())),
+        Command::Enqueue(Box::new(spec_with_extras())),
         CancelCommand::Jobs {
             tenant: "acme".into(),
             jobs: vec![JobId(7), JobId(8)],

@@ -74,7 +74,7 @@ pub(crate) fn spec(number: u64) -> JobSpec {
 }
 
 /// Returns a job with an `on_cancel` job and the other extras.
-fn followed() -> JobSpec {
+fn spec_with_extras() -> JobSpec {
     let mut spec = spec(20);
     spec.extras = Some(Box::new(JobExtras {
         on_cancel: Some(Box::new(self::spec(21))),

@@ -78,14 +78,14 @@ pub(super) fn check(state: &Generation, report: Report<'_>) -> Result<()> {
         let records = match read(state, next..row.last + 1, false, 1_000) {
             Ok(records) => records,
             Err(error) => {
-                let _told = report(error);
+                let _reported = report(error);
                 return Ok(());
             }
         };
         for record in &records {
             hash = record.hash_after(&hash);
             if (record.number, record.hash) != (next, hash) {
-                let _told = report(Error::damaged(
+                let _reported = report(Error::damaged(
                     WHAT,
                     format!("record {next} does not continue the hash chain of the previous record"),
                 ));
@@ -94,12 +94,12 @@ pub(super) fn check(state: &Generation, report: Report<'_>) -> Result<()> {
             next += 1;
         }
         if records.is_empty() {
-            let _told = report(Error::damaged(WHAT, format!("record {next} is missing")));
+            let _reported = report(Error::damaged(WHAT, format!("record {next} is missing")));
             return Ok(());
         }
     }
     if hash != row.hash {
-        let _told = report(Error::damaged(
+        let _reported = report(Error::damaged(
             WHAT,
             "its last record does not match the end of the hash chain",
         ));
@@ -197,7 +197,7 @@ mod tests {
             count: 77,
             ..(*chain[2]).clone()
         };
-        for (records, said) in [
+        for (records, expected) in [
             (vec![chain[0].clone(), chain[1].clone()], "record 3 is missing"),
             (
                 [&chain[..2], &[Arc::new(changed)], &chain[3..]].concat(),
@@ -212,7 +212,7 @@ mod tests {
             let store = open(dir.path());
             write(&store, 1, &records, row(&chain, 1));
             let found = faults(&store);
-            assert!(found.len() == 1 && found[0].contains(said), "{found:?}");
+            assert!(found.len() == 1 && found[0].contains(expected), "{found:?}");
         }
     }
 }

@@ -44,10 +44,10 @@ pub(super) fn records(state: &Generation, report: Report<'_>, read: &mut dyn FnM
     {
         return Ok(counts);
     }
-    let mut ticks = Ticks { total: 0, read };
-    let mut look = |key: &[u8], value: &[u8]| {
+    let mut progress = ProgressCounter { total: 0, read };
+    let mut visit = |key: &[u8], value: &[u8]| {
         counts.rows += 1;
-        ticks.tick();
+        progress.tick();
         let row = decode_row(value)?;
         if let Row::Meta(meta) = &row {
             counts.level = meta.level;
@@ -58,32 +58,32 @@ pub(super) fn records(state: &Generation, report: Report<'_>, read: &mut dyn FnM
         Ok(())
     };
     let [others, jobs] = state.rows()?;
-    let mut flow = scan(state, others, report, &mut look);
+    let mut flow = scan(state, others, report, &mut visit);
     if flow.is_continue() {
-        flow = scan(state, jobs, report, &mut look);
+        flow = scan(state, jobs, report, &mut visit);
     }
     if flow.is_continue() {
-        ended_records(state, report, &mut ticks, &mut counts)?;
+        ended_records(state, report, &mut progress, &mut counts)?;
     }
     Ok(counts)
 }
 
 /// Checks the records that [`super::load`] does not read: finished jobs, audit records and statistics.
 pub(super) fn ended(state: &Generation, report: Report<'_>) -> Result<()> {
-    let mut ticks = Ticks {
+    let mut progress = ProgressCounter {
         total: 0,
         read: &mut |_| {},
     };
-    ended_records(state, report, &mut ticks, &mut StateCounts::default())
+    ended_records(state, report, &mut progress, &mut StateCounts::default())
 }
 
 /// Counts the records read, and reports progress.
-struct Ticks<'a> {
+struct ProgressCounter<'a> {
     total: u64,
     read: &'a mut dyn FnMut(u64),
 }
 
-impl Ticks<'_> {
+impl ProgressCounter<'_> {
     fn tick(&mut self) {
         self.total += 1;
         if self.total.is_multiple_of(1_000) {
@@ -95,24 +95,24 @@ impl Ticks<'_> {
 fn ended_records(
     state: &Generation,
     report: Report<'_>,
-    ticks: &mut Ticks<'_>,
+    progress: &mut ProgressCounter<'_>,
     counts: &mut StateCounts,
 ) -> Result<()> {
     let mut flow = scan(state, state.history()?, report, &mut |key, value| {
-        ticks.tick();
+        progress.tick();
         history::check::record(key, value, counts)
     });
     if flow.is_continue() {
         flow = scan(state, state.ids()?, report, &mut |key, value| {
             counts.ids += 1;
-            ticks.tick();
+            progress.tick();
             history::decode_id(key, value).map(drop)
         });
     }
     if flow.is_continue() {
         flow = scan(state, state.keys()?, report, &mut |_, value| {
             counts.keys += 1;
-            ticks.tick();
+            progress.tick();
             history::decode_holder(value).map(drop)
         });
     }
@@ -160,14 +160,14 @@ pub(super) fn indexes(state: &Generation, report: Report<'_>) -> Result<()> {
 }
 
 /// Calls `look` with every key and value of a column family. A database error ends the scan of that family.
-fn scan(state: &Generation, family: &ColumnFamily, report: Report<'_>, look: RecordVisitor<'_>) -> ControlFlow<()> {
+fn scan(state: &Generation, family: &ColumnFamily, report: Report<'_>, visit: RecordVisitor<'_>) -> ControlFlow<()> {
     let mut options = ReadOptions::default();
     options.fill_cache(false);
     options.set_readahead_size(READAHEAD);
     for item in state.db.iterator_cf_opt(family, options, IteratorMode::Start) {
         match item {
             Ok((key, value)) => {
-                if let Err(error) = look(&key, &value) {
+                if let Err(error) = visit(&key, &value) {
                     report(error)?;
                 }
             }

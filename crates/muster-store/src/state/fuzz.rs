@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::{history, pack};
-use crate::fuzz::again;
+use crate::fuzz::round_trip;
 
 /// Unpacks a snapshot into a scratch directory.
 ///
@@ -33,7 +33,7 @@ pub(crate) fn snapshot(bytes: &[u8]) {
 /// Fuzzes the decoders of the history's index entries: the holder of an idempotency key, and an id entry whose first 16
 /// bytes are the key.
 pub(crate) fn indexes(bytes: &[u8]) {
-    again(bytes, history::decode_holder, |holder| {
+    round_trip(bytes, history::decode_holder, |holder| {
         Ok(history::encode_holder(holder))
     });
     let (key, value) = bytes.split_at(bytes.len().min(16));

@@ -258,7 +258,7 @@ pub(crate) fn all(dir: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Makes a generation current. This is the atomic step that commits a snapshot installation.
-pub(crate) fn point(dir: &Path, number: u64) -> Result<()> {
+pub(crate) fn set_current(dir: &Path, number: u64) -> Result<()> {
     files::replace(dir, POINTER, &encode_pointer(number))
 }
 

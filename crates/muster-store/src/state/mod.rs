@@ -39,7 +39,7 @@ use rocksdb::WriteBatch;
 
 pub use self::check::StateCounts;
 use self::generation::Generation;
-use self::history::Gone;
+use self::history::Hidden;
 pub(crate) use self::history::Posting;
 pub use self::history::{DeadGroup, KnownJob};
 use self::overlay::Overlay;
@@ -214,7 +214,7 @@ impl StateStore {
         snapshot::remove(&path);
         drop(Generation::open(&path, 0, FEW_FILES, true)?);
         failpoint!("state.make.before_pointer", Error::injected);
-        generation::point(dir, FIRST)
+        generation::set_current(dir, FIRST)
     }
 
     /// Checks all records and indexes of the database at `path` without modifying it. Calls `read` with the number of
@@ -313,7 +313,7 @@ impl StateStore {
         let due =
             writing.unflushed_bytes >= options.flush_bytes || writing.flushed_at.elapsed() >= options.flush_interval;
         // Skip the flush if the disk is full, because a failed flush is fatal. The log still has all the changes.
-        let room = |space: &SpaceGuard| space.look().map_or(true, |space| space.room != SpaceLevel::Out);
+        let room = |space: &SpaceGuard| space.refresh().map_or(true, |space| space.room != SpaceLevel::Out);
         let flushed = due && room(&self.shared.space);
         if flushed {
             self.flush_locked(&mut writing, &state)?;
@@ -393,8 +393,8 @@ impl StateStore {
         self.shared.time.load(Ordering::Acquire)
     }
 
-    fn gone(&self, overlay: &Overlay) -> Gone {
-        Gone {
+    fn gone(&self, overlay: &Overlay) -> Hidden {
+        Hidden {
             time: self.time(),
             removals: overlay.removals.clone(),
         }
@@ -420,7 +420,7 @@ impl StateStore {
     /// Returns whether any job that has not expired yet may expire by `time`.
     pub fn history_leaves_by(&self, time: Timestamp) -> bool {
         let leaves = |bucket: &history::Bucket| {
-            !bucket.is_over(self.time()) && bucket.begin().is_some_and(|begin| begin <= time)
+            !bucket.is_expired(self.time()) && bucket.begin().is_some_and(|begin| begin <= time)
         };
         self.state().buckets().iter().any(leaves)
     }

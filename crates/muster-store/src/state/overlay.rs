@@ -20,7 +20,7 @@ fn key_of(row: &JobRow) -> Key {
 pub(super) struct Overlay {
     /// The most recently finished jobs, in the order in which they finished. Most are written to disk before any read
     /// occurs, so they are indexed lazily.
-    fresh: VecDeque<Arc<JobRow>>,
+    unindexed: VecDeque<Arc<JobRow>>,
     jobs: BTreeMap<Key, Arc<JobRow>>,
     ids: HashMap<JobId, Key>,
     keys: HashMap<(TenantId, Name), KeyHolder>,
@@ -32,11 +32,11 @@ pub(super) struct Overlay {
 
 impl Overlay {
     pub fn add(&mut self, row: Arc<JobRow>) {
-        self.fresh.push_back(row);
+        self.unindexed.push_back(row);
     }
 
-    fn index_fresh(&mut self) {
-        for row in std::mem::take(&mut self.fresh) {
+    fn index_pending(&mut self) {
+        for row in std::mem::take(&mut self.unindexed) {
             self.index(row);
         }
     }
@@ -60,8 +60,8 @@ impl Overlay {
     /// Drops a job that has been written to disk. Jobs must be removed oldest first. A later job with the same id
     /// stays.
     pub fn remove(&mut self, row: &Arc<JobRow>) {
-        if self.fresh.front().is_some_and(|first| Arc::ptr_eq(first, row)) {
-            self.fresh.pop_front();
+        if self.unindexed.front().is_some_and(|first| Arc::ptr_eq(first, row)) {
+            self.unindexed.pop_front();
             return;
         }
         let key = key_of(row);
@@ -80,12 +80,12 @@ impl Overlay {
     }
 
     pub fn job(&mut self, id: JobId) -> Option<Arc<JobRow>> {
-        self.index_fresh();
+        self.index_pending();
         self.jobs.get(self.ids.get(&id)?).cloned()
     }
 
     pub fn holder(&mut self, tenant: TenantId, key: &str) -> Option<KeyHolder> {
-        self.index_fresh();
+        self.index_pending();
         self.keys.get(&(tenant, Name::from(key))).copied()
     }
 
@@ -96,7 +96,7 @@ impl Overlay {
         place: HistoryPosition,
         limit: usize,
     ) -> Vec<(HistoryPosition, Arc<JobRow>)> {
-        self.index_fresh();
+        self.index_pending();
         let jobs = self.jobs.range((tenant, place)..);
         let own = jobs.take_while(|((owner, _), _)| *owner == tenant);
         own.take(limit)

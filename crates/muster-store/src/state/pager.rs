@@ -15,7 +15,7 @@ use crate::space::{SpaceGuard, SpaceLevel};
 
 /// The payload bytes that share one file. Smaller files would be more numerous, and each uses one of the process's
 /// memory mappings.
-const FILE: u64 = 4 << 20;
+const FILE_BYTES: u64 = 4 << 20;
 /// Maximum number of rows that a restore holds back for one file. A row takes about 1 KiB, however small its payload is.
 const HELD_ROWS_MAX: usize = 16_384;
 /// Smaller payloads stay in memory, because paging them out would save little.
@@ -56,7 +56,7 @@ impl Pager {
     /// is written.
     pub fn candidates<'a>(&self, rows: impl Iterator<Item = &'a Row>) -> Vec<Arc<JobRow>> {
         let jobs = rows.filter_map(|row| match row {
-            Row::Job(job) if may_go(job) => Some(Arc::clone(job)),
+            Row::Job(job) if is_pageable(job) => Some(Arc::clone(job)),
             _ => None,
         });
         jobs.collect()
@@ -68,7 +68,7 @@ impl Pager {
         let mut gathered = self.gathered.lock();
         gathered.extend(jobs);
         let size: u64 = gathered.iter().map(|job| job.spec.payload.data.len() as u64).sum();
-        if size < FILE {
+        if size < FILE_BYTES {
             return Vec::new();
         }
         let jobs = std::mem::take(&mut *gathered);
@@ -116,7 +116,7 @@ impl Pager {
     }
 }
 
-fn may_go(job: &JobRow) -> bool {
+fn is_pageable(job: &JobRow) -> bool {
     job.lease.is_none() && job.spec.payload.data.len() >= PAYLOAD_MIN
 }
 
@@ -135,12 +135,12 @@ impl Loader<'_> {
         let Row::Job(job) = row else { return vec![row] };
         let size = job.spec.payload.data.len() as u64;
         self.seen += size;
-        if !self.pager.is_due(self.seen) || !may_go(&job) {
+        if !self.pager.is_due(self.seen) || !is_pageable(&job) {
             return vec![Row::Job(job)];
         }
         self.held.push(job);
         self.held_bytes += size;
-        if self.held_bytes < FILE && self.held.len() < HELD_ROWS_MAX {
+        if self.held_bytes < FILE_BYTES && self.held.len() < HELD_ROWS_MAX {
             return Vec::new();
         }
         self.write_payloads();

@@ -46,7 +46,7 @@ impl StateStore {
                 .read(history::job(&self.state(), id, gone.time))?
                 .map(Arc::new),
         };
-        Ok(row.and_then(|row| gone.show(row)))
+        Ok(row.and_then(|row| gone.visible(row)))
     }
 
     /// Returns the id record of a finished job. The record exists for as long as the id is reserved, even after the job

@@ -12,7 +12,7 @@ use crate::codec::Meta;
 use crate::{Error, Result, files};
 
 /// The time for which an unused snapshot is retained, so that an interrupted transfer can resume.
-pub(super) const KEPT: Duration = Duration::from_mins(10);
+pub(super) const RETENTION: Duration = Duration::from_mins(10);
 
 /// One file of a pinned snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,7 +146,7 @@ impl Snapshots {
             // A sender holds a reference, and a transfer over a slow link can take hours.
             if Arc::strong_count(&kept.snapshot) > 1 {
                 kept.used = now;
-            } else if now.duration_since(kept.used) >= KEPT {
+            } else if now.duration_since(kept.used) >= RETENTION {
                 self.kept = None;
             }
         }
@@ -158,7 +158,7 @@ impl Snapshots {
             .map(|entry| entry.path())
         {
             let modified = || path.metadata()?.modified();
-            let quiet = |at: SystemTime| at.elapsed().is_ok_and(|quiet| quiet >= KEPT);
+            let quiet = |at: SystemTime| at.elapsed().is_ok_and(|quiet| quiet >= RETENTION);
             if is_received(&path) && installing != Some(path.as_path()) && modified().is_ok_and(quiet) {
                 remove(&path);
             }

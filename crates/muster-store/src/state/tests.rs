@@ -372,7 +372,7 @@ fn partial_snapshot_survives_restart_but_expires_when_idle() {
     store.expire_snapshot();
     assert!(path.exists());
     let file = std::fs::File::options().write(true).open(&path).unwrap();
-    file.set_modified(std::time::SystemTime::now() - snapshot::KEPT)
+    file.set_modified(std::time::SystemTime::now() - snapshot::RETENTION)
         .unwrap();
     store.expire_snapshot();
     assert!(!path.exists(), "nobody went on with it");
@@ -457,13 +457,13 @@ fn full_disk_writes_checkpoint_without_flush() {
         ..options(dir.path())
     };
     let store = open_with(&options).unwrap();
-    assert_eq!(store.shared.space.look().unwrap().room, SpaceLevel::Out);
+    assert_eq!(store.shared.space.refresh().unwrap().room, SpaceLevel::Out);
     assert!(!store.write(with_rows(5)).unwrap().flushed);
     assert_eq!(store.load().unwrap().rows.len(), rows().len());
     assert_eq!(store.durable_applied(), None);
     drop(store);
     options.disk_reserve = Some(0);
     let store = open_with(&options).unwrap();
-    assert_eq!(store.shared.space.look().unwrap().room, SpaceLevel::Enough);
+    assert_eq!(store.shared.space.refresh().unwrap().room, SpaceLevel::Enough);
     assert!(store.write(with_rows(5)).unwrap().flushed);
 }

@@ -156,7 +156,7 @@ impl StateStore {
         let mut writing = self.shared.writing.lock();
         writing.usable()?;
         failpoint!("snapshot.install.before_pointer", Error::injected);
-        let pointed = generation::point(&options.dir, number);
+        let pointed = generation::set_current(&options.dir, number);
         writing.note(&self.shared.alarm, pointed)?;
         failpoint!("snapshot.install.after_pointer", Error::injected);
         let (time, overlay) = (state.time()?, Overlay::begin(&state)?);

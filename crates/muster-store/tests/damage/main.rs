@@ -43,7 +43,7 @@ struct Bench {
     dir: TempDir,
     content: Content,
     older: PathBuf,
-    whole: PathBuf,
+    intact: PathBuf,
 }
 
 impl Bench {
@@ -56,13 +56,13 @@ impl Bench {
             dir,
             content,
             older,
-            whole,
+            intact: whole,
         }
     }
 
     fn run(&self, damage: &Damage) -> Verdict {
         let image = self.dir.path().join("image");
-        images::copy(&self.whole, &image);
+        images::copy(&self.intact, &image);
         damage.apply(&image, &self.older);
         let verdict = judge(&image, &self.content);
         std::fs::remove_dir_all(&image).unwrap();
@@ -126,18 +126,18 @@ fn seeded() -> StdRng {
 #[test]
 fn intact_directory_reads_back_correctly() {
     let bench = Bench::new(8);
-    assert_eq!(judge(&bench.whole, &bench.content), Verdict::Harmless);
+    assert_eq!(judge(&bench.intact, &bench.content), Verdict::Harmless);
     // Opening and closing the directory does not change its contents.
-    assert_eq!(judge(&bench.whole, &bench.content), Verdict::Harmless);
+    assert_eq!(judge(&bench.intact, &bench.content), Verdict::Harmless);
     assert!(bench.content.purged > 0 && bench.content.states.len() > 3 && bench.content.ended.len() > 100);
 }
 
 #[test]
 fn corruption_of_any_file_is_detected_or_harmless() {
     let bench = Bench::new(8);
-    let damages = images::all(&bench.whole, seeded().random());
+    let damages = images::all(&bench.intact, seeded().random());
     // A slow machine checks fewer of the cases.
-    let (begun, limit) = (Instant::now(), Duration::from_secs(20));
+    let (started, limit) = (Instant::now(), Duration::from_secs(20));
     let mut wrong = Vec::new();
     let mut totals = Totals::default();
     let mut found = 0;
@@ -148,7 +148,7 @@ fn corruption_of_any_file_is_detected_or_harmless() {
         check(damage, &verdict, &mut wrong);
         found += u64::from(verdict != Verdict::Harmless);
         done += 1;
-        if found > 10 && begun.elapsed() > limit {
+        if found > 10 && started.elapsed() > limit {
             break;
         }
     }
@@ -163,8 +163,8 @@ fn corruption_of_any_file_is_detected_or_harmless() {
 #[test]
 fn inspection_finds_same_corruption_as_node_without_writing() {
     let bench = Bench::new(8);
-    let whole = muster_store::inspect(&bench.whole, &mut |_| {}).unwrap();
-    assert!(whole.is_whole(), "{:?}", whole.findings);
+    let whole = muster_store::inspect(&bench.intact, &mut |_| {}).unwrap();
+    assert!(whole.is_intact(), "{:?}", whole.findings);
     let content = &bench.content;
     assert_eq!(whole.identity.map(|identity| identity.node), Some(2));
     assert_eq!(whole.log.entries, content.entries.len() as u64 - content.purged - 1);
@@ -174,12 +174,12 @@ fn inspection_finds_same_corruption_as_node_without_writing() {
     let ended = content.ended.iter().filter(|row| row.changed_index <= applied).count() as u64;
     assert_eq!((whole.state.ended_jobs, whole.state.ids), (ended, ended));
 
-    let (begun, limit) = (Instant::now(), Duration::from_secs(20));
+    let (started, limit) = (Instant::now(), Duration::from_secs(20));
     let mut missed = Vec::new();
     let mut found = 0;
-    for damage in images::all(&bench.whole, seeded().random()) {
+    for damage in images::all(&bench.intact, seeded().random()) {
         let image = bench.dir.path().join("inspected");
-        images::copy(&bench.whole, &image);
+        images::copy(&bench.intact, &image);
         damage.apply(&image, &bench.older);
         let before = images::contents(&image);
         let inspected = muster_store::inspect(&image, &mut |_| {});
@@ -190,12 +190,12 @@ fn inspection_finds_same_corruption_as_node_without_writing() {
         let verdict = judge(&image, &bench.content);
         if !matches!(verdict, Verdict::Harmless) {
             found += 1;
-            if inspected.is_ok_and(|inspected| inspected.is_whole()) {
+            if inspected.is_ok_and(|inspected| inspected.is_intact()) {
                 missed.push(format!("{damage:?}: {verdict:?}"));
             }
         }
         std::fs::remove_dir_all(&image).unwrap();
-        if found > 10 && begun.elapsed() > limit {
+        if found > 10 && started.elapsed() > limit {
             break;
         }
     }
@@ -245,7 +245,7 @@ fn snapshot_of_corrupt_data_is_rejected() {
         prepared.map(|_| store.state().install_snapshot(&path).unwrap())
     };
     let whole = bench.dir.path().join("image");
-    images::copy(&bench.whole, &whole);
+    images::copy(&bench.intact, &whole);
     assert!(prepare(&pack(&whole)).is_ok());
     let tables: Vec<_> = images::files(&whole)
         .into_iter()
@@ -296,10 +296,10 @@ fn exhaustive_corruption_is_detected_or_harmless() {
     let mut totals = Totals::default();
     let mut wrong = Vec::new();
     let mut done = 0_u64;
-    let begun = Instant::now();
+    let started = Instant::now();
     for round in 0..rounds.unwrap_or(1) {
         let bench = Bench::new([8, 24, 60][round % 3]);
-        for damage in images::all(&bench.whole, rand::random()) {
+        for damage in images::all(&bench.intact, rand::random()) {
             let verdict = bench.run(&damage);
             totals.add(&damage, &verdict);
             check(&damage, &verdict, &mut wrong);
@@ -308,7 +308,7 @@ fn exhaustive_corruption_is_detected_or_harmless() {
         println!(
             "round {}: {done} damages in {:.0} s, {} wrong",
             round + 1,
-            begun.elapsed().as_secs_f64(),
+            started.elapsed().as_secs_f64(),
             wrong.len()
         );
     }

@@ -16,8 +16,8 @@ use tokio_postgres::{Client, Statement};
 
 use super::{Queue, System};
 use crate::args::Args;
-use crate::crew::{Crew, Seen};
-use crate::load::IN_HAND;
+use crate::crew::{OnJobStart, WorkerPool};
+use crate::load::TOTAL_CONCURRENCY;
 use crate::postgres::{Postgres, connect, wait_until};
 
 /// The number of producer connections: one inserts while the other commits.
@@ -42,7 +42,7 @@ impl Graphile {
         let postgres = Postgres::start(args).await?;
         let mut worker = Command::new("node")
             .arg(args.sdks.join("graphile.mjs"))
-            .args([&postgres.url, &IN_HAND.to_string()])
+            .args([&postgres.url, &TOTAL_CONCURRENCY.to_string()])
             .env("NODE_ENV", "production")
             .env("NO_LOG_SUCCESS", "1")
             .stdin(Stdio::piped())
@@ -184,11 +184,11 @@ impl Queue for Jobs {
             .await?)
     }
 
-    async fn work(&self, seen: Seen) -> Result<Crew> {
+    async fn work(&self, on_start: OnJobStart) -> Result<WorkerPool> {
         let started = Arc::new(AtomicU64::new(0));
         let count = Arc::clone(&started);
         let on_job = move |payload: &[u8]| {
-            seen(payload);
+            on_start(payload);
             count.fetch_add(1, Ordering::Relaxed);
         };
         let mut pipes = Arc::clone(&self.pipes).lock_owned().await;
@@ -196,7 +196,7 @@ impl Queue for Jobs {
         pipes.read_until("started", &on_job).await?;
         let mut tasks = JoinSet::new();
         tasks.spawn(async move { pipes.read_until("stopped", on_job).await });
-        Ok(Crew::counting(started, tasks))
+        Ok(WorkerPool::counting(started, tasks))
     }
 
     /// Completions are batched, so a job's row is deleted some time after its handler returns.

@@ -16,7 +16,7 @@ use muster_bench::process;
 use serde::Serialize;
 
 use crate::args::Args;
-use crate::crew::{Crew, Seen};
+use crate::crew::{OnJobStart, WorkerPool};
 
 /// The systems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
@@ -117,7 +117,7 @@ pub trait Queue: Send + Sync {
         Ok(())
     }
     /// Starts the workers. Each has its own connection.
-    async fn work(&self, seen: Seen) -> Result<Crew>;
+    async fn work(&self, on_start: OnJobStart) -> Result<WorkerPool>;
     /// Waits until the system counts every job as done. Needed for systems that do not confirm a worker's
     /// acknowledgements.
     async fn settled(&self) -> Result<()> {

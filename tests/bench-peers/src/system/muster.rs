@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use super::{Queue, System};
 use crate::args::{Args, PREFETCH, WORKERS};
-use crate::crew::{Crew, Seen};
+use crate::crew::{OnJobStart, WorkerPool};
 
 const KIND: &str = "bench";
 
@@ -20,7 +20,7 @@ pub struct Muster {
     version: String,
 }
 
-struct Lane {
+struct MusterQueue {
     client: Client,
     addresses: Vec<String>,
     queue: String,
@@ -50,7 +50,7 @@ impl System for Muster {
     }
 
     async fn queue(&self, name: &str) -> Result<Arc<dyn Queue>> {
-        Ok(Arc::new(Lane {
+        Ok(Arc::new(MusterQueue {
             client: Client::connect(&self.cluster.addresses).await?,
             addresses: self.cluster.addresses.clone(),
             queue: name.to_owned(),
@@ -59,7 +59,7 @@ impl System for Muster {
 }
 
 #[async_trait]
-impl Queue for Lane {
+impl Queue for MusterQueue {
     async fn enqueue(&self, payload: Vec<u8>) -> Result<()> {
         let to = Enqueue::new().queue(&self.queue);
         self.client.enqueue_raw(RawJob::new(KIND, payload), to).await?;
@@ -76,17 +76,17 @@ impl Queue for Lane {
         Ok(())
     }
 
-    async fn work(&self, seen: Seen) -> Result<Crew> {
+    async fn work(&self, on_start: OnJobStart) -> Result<WorkerPool> {
         let mut tasks = JoinSet::new();
         let mut counts = Vec::new();
         for _ in 0..WORKERS {
             let client = Client::connect(&self.addresses).await.context("connecting a worker")?;
-            let seen = Arc::clone(&seen);
+            let on_start = Arc::clone(&on_start);
             let worker = Worker::builder(&client)
                 .queue(&self.queue)
                 .concurrency(PREFETCH as u32)
                 .raw_handler(KIND, move |payload, _| {
-                    seen(&payload.data);
+                    on_start(&payload.data);
                     std::future::ready(Ok::<_, JobError>(Default::default()))
                 })
                 .build()?;
@@ -96,7 +96,7 @@ impl Queue for Lane {
                 Ok(())
             });
         }
-        Ok(Crew::new(
+        Ok(WorkerPool::new(
             move || counts.iter().map(|count| count().succeeded).sum(),
             tasks,
         ))

@@ -19,13 +19,13 @@ use tokio::time::{Instant, sleep};
 
 use super::{Queue, System};
 use crate::args::{Args, PREFETCH, WORKERS};
-use crate::crew::{Crew, Seen};
-use crate::servers::{START_TIME, Servers, command};
+use crate::crew::{OnJobStart, WorkerPool};
+use crate::servers::{START_TIMEOUT, Servers, command};
 
 const NODES: usize = 3;
 const CONSUMER: &str = "workers";
 /// How long to wait for the server to process the last acknowledgements.
-const SETTLE_TIME: Duration = Duration::from_secs(20);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct Nats {
     servers: Servers,
@@ -99,7 +99,7 @@ impl System for Nats {
     async fn queue(&self, name: &str) -> Result<Arc<dyn Queue>> {
         let context = connect(self.ports[0]).await?;
         let stream = make_stream(&context, name).await?;
-        let stream_leader = leader_of(
+        let stream_leader = leader_index(
             stream
                 .cached_info()
                 .cluster
@@ -112,8 +112,8 @@ impl System for Nats {
         };
         let consumer = stream.create_consumer(config).await?;
         let leader = consumer.cached_info().cluster.as_ref();
-        let consumer_leader = leader_of(leader.and_then(|cluster| cluster.leader.as_deref()))?;
-        Ok(Arc::new(Lane {
+        let consumer_leader = leader_index(leader.and_then(|cluster| cluster.leader.as_deref()))?;
+        Ok(Arc::new(NatsQueue {
             context: connect(self.ports[stream_leader]).await?,
             worker_port: self.ports[consumer_leader],
             name: name.to_owned(),
@@ -130,7 +130,7 @@ async fn connect(port: u16) -> Result<Context> {
 /// Creates a stream. Retries on errors, because newly started servers reject the request until they have formed a
 /// cluster.
 async fn make_stream(context: &Context, name: &str) -> Result<jetstream::stream::Stream> {
-    let deadline = Instant::now() + START_TIME;
+    let deadline = Instant::now() + START_TIMEOUT;
     loop {
         let config = Config {
             name: name.to_owned(),
@@ -149,7 +149,7 @@ async fn make_stream(context: &Context, name: &str) -> Result<jetstream::stream:
 }
 
 /// Returns the index of the server with the given name, which a stream or consumer reported as its leader.
-fn leader_of(name: Option<&str>) -> Result<usize> {
+fn leader_index(name: Option<&str>) -> Result<usize> {
     let position = name.and_then(|name| name.strip_prefix("node-"));
     position
         .and_then(|digits| digits.parse().ok())
@@ -157,7 +157,7 @@ fn leader_of(name: Option<&str>) -> Result<usize> {
         .ok_or_else(|| anyhow!("a stream or consumer has no leader: {name:?}"))
 }
 
-struct Lane {
+struct NatsQueue {
     context: Context,
     worker_port: u16,
     name: String,
@@ -166,7 +166,7 @@ struct Lane {
 }
 
 #[async_trait]
-impl Queue for Lane {
+impl Queue for NatsQueue {
     async fn enqueue(&self, payload: Vec<u8>) -> Result<()> {
         let sent = self.context.publish(self.name.clone(), Bytes::from(payload)).await?;
         sent.await?;
@@ -179,19 +179,19 @@ impl Queue for Lane {
         Ok(())
     }
 
-    async fn work(&self, seen: Seen) -> Result<Crew> {
+    async fn work(&self, on_start: OnJobStart) -> Result<WorkerPool> {
         let done = Arc::new(AtomicU64::new(0));
         let mut tasks = JoinSet::new();
         for _ in 0..WORKERS {
             let context = connect(self.worker_port).await?;
             let consumer: PullConsumer = context.get_consumer_from_stream(CONSUMER, &self.name).await?;
             let jobs = consumer.stream().max_messages_per_batch(PREFETCH).messages().await?;
-            let (done, seen) = (Arc::clone(&done), Arc::clone(&seen));
+            let (done, on_start) = (Arc::clone(&done), Arc::clone(&on_start));
             let confirmed = self.confirmed;
             tasks.spawn(async move {
-                let (done, seen) = (&done, &seen);
+                let (done, on_start) = (&done, &on_start);
                 let each = |job: Message| async move {
-                    seen(&job.payload);
+                    on_start(&job.payload);
                     let acknowledged = if confirmed {
                         job.double_ack().await
                     } else {
@@ -206,11 +206,11 @@ impl Queue for Lane {
                     .await
             });
         }
-        Ok(Crew::counting(done, tasks))
+        Ok(WorkerPool::counting(done, tasks))
     }
 
     async fn settled(&self) -> Result<()> {
-        let deadline = Instant::now() + SETTLE_TIME;
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
         let mut consumer: PullConsumer = self.context.get_consumer_from_stream(CONSUMER, &self.name).await?;
         loop {
             let info = consumer.info().await?;

@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 
 use super::{Queue, System};
 use crate::args::{Args, PREFETCH, WORKERS};
-use crate::crew::{Crew, Seen};
+use crate::crew::{OnJobStart, WorkerPool};
 use crate::servers::{Servers, command};
 
 const NODES: usize = 3;
@@ -40,7 +40,7 @@ pub struct RabbitMq {
 
 impl RabbitMq {
     pub async fn start(args: &Args) -> Result<Self> {
-        let home = installed(&args.packages)?;
+        let home = install_dir(&args.packages)?;
         let name = home.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let version = name.trim_start_matches("rabbitmq_server-").to_owned();
         let mut servers = Servers::new(&args.dir)?;
@@ -72,7 +72,7 @@ impl RabbitMq {
 }
 
 /// Returns the server's installation directory.
-fn installed(packages: &Path) -> Result<PathBuf> {
+fn install_dir(packages: &Path) -> Result<PathBuf> {
     let lib = packages.join("usr/lib/rabbitmq/lib");
     let entries = fs::read_dir(&lib).with_context(|| format!("reading {}", lib.display()))?;
     let mut paths = entries.flatten().map(|entry| entry.path());
@@ -149,7 +149,7 @@ impl System for RabbitMq {
             ..Default::default()
         };
         channels[0].queue_declare(name.into(), options, arguments).await?;
-        Ok(Arc::new(Lane {
+        Ok(Arc::new(RabbitMqQueue {
             uri: self.uri.clone(),
             name: name.to_owned(),
             channels,
@@ -164,7 +164,7 @@ async fn connect(uri: &str) -> Result<Connection> {
     connection.context("connecting to RabbitMQ")
 }
 
-struct Lane {
+struct RabbitMqQueue {
     uri: String,
     name: String,
     channels: Vec<Channel>,
@@ -173,7 +173,7 @@ struct Lane {
 }
 
 #[async_trait]
-impl Queue for Lane {
+impl Queue for RabbitMqQueue {
     async fn enqueue(&self, payload: Vec<u8>) -> Result<()> {
         let channel = &self.channels[self.next.fetch_add(1, Ordering::Relaxed) % CHANNELS];
         let properties = BasicProperties::default().with_delivery_mode(PERSISTENT);
@@ -199,7 +199,7 @@ impl Queue for Lane {
     }
 
     /// The server does not confirm acknowledgements, so a job counts as done when its acknowledgement is sent.
-    async fn work(&self, seen: Seen) -> Result<Crew> {
+    async fn work(&self, on_start: OnJobStart) -> Result<WorkerPool> {
         let done = Arc::new(AtomicU64::new(0));
         let mut tasks = JoinSet::new();
         for worker in 0..WORKERS {
@@ -215,19 +215,19 @@ impl Queue for Lane {
                     FieldTable::default(),
                 )
                 .await?;
-            let (done, seen) = (Arc::clone(&done), Arc::clone(&seen));
+            let (done, on_start) = (Arc::clone(&done), Arc::clone(&on_start));
             tasks.spawn(async move {
                 let _connection = connection;
                 while let Some(delivery) = consumer.next().await {
                     let delivery = delivery?;
-                    seen(&delivery.data);
+                    on_start(&delivery.data);
                     delivery.ack(BasicAckOptions::default()).await?;
                     done.fetch_add(1, Ordering::Relaxed);
                 }
                 Ok(())
             });
         }
-        Ok(Crew::counting(done, tasks))
+        Ok(WorkerPool::counting(done, tasks))
     }
 
     async fn remove(&self) -> Result<()> {

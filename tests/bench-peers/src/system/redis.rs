@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 
 use super::{Queue, System};
 use crate::args::{Args, PREFETCH, WORKERS};
-use crate::crew::{Crew, Seen};
+use crate::crew::{OnJobStart, WorkerPool};
 use crate::servers::{Servers, command};
 
 const GROUP: &str = "workers";
@@ -94,7 +94,7 @@ impl System for Redis {
             .arg("MKSTREAM")
             .exec_async(&mut connection)
             .await?;
-        Ok(Arc::new(Lane {
+        Ok(Arc::new(RedisQueue {
             client: self.client.clone(),
             connection,
             name: name.to_owned(),
@@ -108,14 +108,14 @@ async fn connect(client: &Client) -> Result<MultiplexedConnection> {
     connection.context("connecting to Redis")
 }
 
-struct Lane {
+struct RedisQueue {
     client: Client,
     connection: MultiplexedConnection,
     name: String,
 }
 
 #[async_trait]
-impl Queue for Lane {
+impl Queue for RedisQueue {
     async fn enqueue(&self, payload: Vec<u8>) -> Result<()> {
         let mut add = cmd("XADD");
         add.arg(&self.name).arg("*").arg(FIELD).arg(payload);
@@ -132,15 +132,15 @@ impl Queue for Lane {
         Ok(())
     }
 
-    async fn work(&self, seen: Seen) -> Result<Crew> {
+    async fn work(&self, on_start: OnJobStart) -> Result<WorkerPool> {
         let done = Arc::new(AtomicU64::new(0));
         let mut tasks = JoinSet::new();
         for worker in 0..WORKERS {
             let connection = connect(&self.client).await?;
-            let (name, done, seen) = (self.name.clone(), Arc::clone(&done), Arc::clone(&seen));
-            tasks.spawn(work(connection, name, worker, done, seen));
+            let (name, done, on_start) = (self.name.clone(), Arc::clone(&done), Arc::clone(&on_start));
+            tasks.spawn(work(connection, name, worker, done, on_start));
         }
-        Ok(Crew::counting(done, tasks))
+        Ok(WorkerPool::counting(done, tasks))
     }
 
     async fn remove(&self) -> Result<()> {
@@ -156,7 +156,7 @@ async fn work(
     queue: String,
     worker: usize,
     done: Arc<AtomicU64>,
-    seen: Seen,
+    on_start: OnJobStart,
 ) -> Result<()> {
     let mut fetch = cmd("XREADGROUP");
     fetch.arg("GROUP").arg(GROUP).arg(worker);
@@ -174,7 +174,7 @@ async fn work(
         let mut ids = Vec::with_capacity(PREFETCH);
         for job in jobs {
             if let Some(Value::BulkString(payload)) = job.map.get(FIELD) {
-                seen(payload);
+                on_start(payload);
             }
             ids.push(job.id);
         }

@@ -11,9 +11,9 @@ use syn::{Attribute, BinOp, Block, Expr, Meta, ReturnType, Signature, Stmt, UnOp
 use crate::mutate::{Kind, Mutant, Part, Site, values};
 
 /// Functions that affect only performance. Calls to them are not mutated.
-const SPEED_ONLY: &[&str] = &["reserve", "shrink_to_fit", "shrink_to", "with_capacity"];
+const PERFORMANCE_ONLY: &[&str] = &["reserve", "shrink_to_fit", "shrink_to", "with_capacity"];
 /// Traits that only produce human-readable output. Their implementations are not mutated.
-const FOR_PEOPLE: &[&str] = &["Debug", "Display", "Error"];
+const FORMATTING_TRAITS: &[&str] = &["Debug", "Display", "Error"];
 
 /// Returns the mutants of a source file, with ids starting at `next`, and their sites.
 pub fn find(file: &str, source: &str, next: u32) -> anyhow::Result<(Vec<Mutant>, Vec<Site>)> {
@@ -61,7 +61,7 @@ fn without_parentheses(expr: &Expr) -> &Expr {
 }
 
 /// Returns whether an item has a `#[test]` or `#[cfg(...)]` attribute. Such items are not mutated.
-fn is_left_out(attributes: &[Attribute]) -> bool {
+fn is_excluded(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|attribute| match &attribute.meta {
         Meta::List(list) => list.path.is_ident("cfg"),
         meta => meta.path().is_ident("test"),
@@ -140,11 +140,11 @@ impl Finder<'_> {
         }
         let range = range(operand);
         let id = self.mutant(range.start, Kind::Operand, format!("without {}", self.text(&range)));
-        let question = if and { "" } else { "!" };
+        let negation = if and { "" } else { "!" };
         let joined = if and { "||" } else { "&&" };
         let parts = vec![
             Part::Text("("),
-            Part::Mutant(id, format!("{question}crate::mutant::on({id}) {joined} ")),
+            Part::Mutant(id, format!("{negation}crate::mutant::on({id}) {joined} ")),
             Part::Text("("),
             Part::Source(range.clone()),
             Part::Text("))"),
@@ -244,7 +244,7 @@ impl Finder<'_> {
     }
 
     fn function(&mut self, attributes: &[Attribute], signature: &Signature, block: &Block) {
-        if is_left_out(attributes) || signature.constness.is_some() {
+        if is_excluded(attributes) || signature.constness.is_some() {
             return;
         }
         let outer = std::mem::replace(&mut self.function, signature.ident.to_string());
@@ -256,11 +256,11 @@ impl Finder<'_> {
     fn body(&mut self, output: &ReturnType, block: &Block) {
         let braces = block.brace_token.span;
         let inside = braces.open().byte_range().end..braces.close().byte_range().start;
-        let there = self.source[inside.clone()].trim().to_owned();
+        let body_text = self.source[inside.clone()].trim().to_owned();
         let values = values::of(output);
         let values = values
             .into_iter()
-            .filter(|value| !there.is_empty() && there != *value && self.function != "default");
+            .filter(|value| !body_text.is_empty() && body_text != *value && self.function != "default");
         let mut parts = Vec::new();
         for value in values.collect::<Vec<_>>() {
             let id = self.mutant(inside.start, Kind::Body, format!("returns {value} at once"));
@@ -276,10 +276,10 @@ impl Finder<'_> {
 }
 
 /// Returns whether removing this statement is a meaningful mutation.
-fn is_telling(expr: &Expr) -> bool {
+fn is_worth_removing(expr: &Expr) -> bool {
     match expr {
-        Expr::Try(inner) => is_telling(&inner.expr),
-        Expr::MethodCall(call) => !SPEED_ONLY.iter().any(|name| call.method == name),
+        Expr::Try(inner) => is_worth_removing(&inner.expr),
+        Expr::MethodCall(call) => !PERFORMANCE_ONLY.iter().any(|name| call.method == name),
         Expr::Call(_) | Expr::Assign(_) => true,
         Expr::Binary(binary) => is_assignment(&binary.op),
         _ => false,
@@ -326,7 +326,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_item_mod(&mut self, module: &'ast syn::ItemMod) {
-        if !is_left_out(&module.attrs) {
+        if !is_excluded(&module.attrs) {
             visit::visit_item_mod(self, module);
         }
     }
@@ -334,7 +334,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     fn visit_item_impl(&mut self, block: &'ast syn::ItemImpl) {
         let name = |path: &syn::Path| path.segments.last().map(|last| last.ident.to_string());
         let of_trait = block.trait_.as_ref().and_then(|(_, path, _)| name(path));
-        if is_left_out(&block.attrs) || of_trait.is_some_and(|name| FOR_PEOPLE.contains(&name.as_str())) {
+        if is_excluded(&block.attrs) || of_trait.is_some_and(|name| FORMATTING_TRAITS.contains(&name.as_str())) {
             return;
         }
         if let syn::Type::Path(path) = &*block.self_ty {
@@ -359,14 +359,14 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_local(&mut self, local: &'ast syn::Local) {
-        if !is_left_out(&local.attrs) {
+        if !is_excluded(&local.attrs) {
             visit::visit_local(self, local);
         }
     }
 
     fn visit_stmt(&mut self, statement: &'ast Stmt) {
         if let Stmt::Expr(expr, Some(end)) = statement
-            && is_telling(expr)
+            && is_worth_removing(expr)
         {
             let whole = range(expr).start..range(end).end;
             let change = format!("without {}", self.text(&whole));
@@ -454,7 +454,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_expr_method_call(&mut self, call: &'ast syn::ExprMethodCall) {
-        if SPEED_ONLY.iter().any(|name| call.method == name) {
+        if PERFORMANCE_ONLY.iter().any(|name| call.method == name) {
             self.visit_expr(&call.receiver);
         } else {
             visit::visit_expr_method_call(self, call);
@@ -467,7 +467,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
                 .path
                 .segments
                 .last()
-                .is_some_and(|last| SPEED_ONLY.iter().any(|name| last.ident == name)),
+                .is_some_and(|last| PERFORMANCE_ONLY.iter().any(|name| last.ident == name)),
             _ => false,
         };
         if !speed_only {

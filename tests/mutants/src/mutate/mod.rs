@@ -38,7 +38,7 @@ pub enum Kind {
 
 impl Kind {
     /// Returns a human-readable description.
-    pub fn what(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             Self::Body => "function returns at once",
             Self::Comparison => "comparison at its boundary or turned round",

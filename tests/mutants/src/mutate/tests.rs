@@ -11,7 +11,7 @@ fn changes(body: &str) -> Vec<String> {
 }
 
 /// Returns the generated source, with all mutants except `dropped`.
-fn written(source: &str, dropped: &[u32]) -> String {
+fn generate(source: &str, dropped: &[u32]) -> String {
     let (_, sites) = find("src/file.rs", source, 1).expect("it parses");
     let (text, _) = write(source, &sites, &dropped.iter().copied().collect());
     syn::parse_file(&text).expect("what is written parses");
@@ -65,12 +65,12 @@ fn irrelevant_code_is_not_mutated() {
 fn generated_source_contains_exactly_the_remaining_mutants() {
     let source = "fn f() -> bool { a < b }";
     assert_eq!(
-        written(source, &[]),
+        generate(source, &[]),
         "fn f() -> bool { if crate::mutant::on(1) { return true; } if crate::mutant::on(2) { return false; } \
          (match (&(a), &(b)) { (__left, __right) => if crate::mutant::on(3) { *__left <= *__right } else \
          if crate::mutant::on(4) { *__left >= *__right } else { *__left < *__right } }) }"
     );
-    assert_eq!(written(source, &[1, 2, 3, 4]), source, "without any, nothing changes");
+    assert_eq!(generate(source, &[1, 2, 3, 4]), source, "without any, nothing changes");
     // Drop every combination of outer and nested mutants.
     let source = "fn f() { if a < b + 1 && !c { d += e - 1; } }";
     let (mutants, _) = find("src/file.rs", source, 1).expect("it parses");
@@ -80,10 +80,10 @@ fn generated_source_contains_exactly_the_remaining_mutants() {
             .map(|mutant| mutant.id)
             .filter(|id| dropped >> (id - 1) & 1 == 1)
             .collect();
-        let text = written(source, &dropped);
-        let there = mutants
+        let text = generate(source, &dropped);
+        let present = mutants
             .iter()
             .filter(|mutant| text.contains(&format!("on({})", mutant.id)));
-        assert_eq!(there.count(), mutants.len() - dropped.len(), "{text}");
+        assert_eq!(present.count(), mutants.len() - dropped.len(), "{text}");
     }
 }

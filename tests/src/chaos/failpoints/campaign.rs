@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 use super::outcome::Outcome;
 use super::plan::{Trial, trials};
 use super::points::points;
-use super::trial::{self, Tried};
+use super::trial::{self, TrialResult};
 use crate::chaos::Options;
 use crate::chaos::run::Running;
 
 /// After this time, a cluster is stopped and its history is checked, so that a violation can be traced to a few trials.
-const LIFE: Duration = Duration::from_mins(4);
+const CLUSTER_LIFETIME: Duration = Duration::from_mins(4);
 
 /// The settings of a failpoint campaign.
 #[derive(Clone, Debug)]
@@ -46,7 +46,7 @@ impl Settings {
     }
 
     /// Returns the chaos options for the campaign's cluster with the given number.
-    fn life(&self, number: u64) -> Options {
+    fn cluster_options(&self, number: u64) -> Options {
         Options {
             // This only sets the minimum load that the checkers require. A cluster with few trials runs for a short
             // time.
@@ -64,7 +64,7 @@ impl Settings {
 
 /// Runs all trials and checks the recorded histories.
 pub async fn run(settings: &Settings) -> Outcome {
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut all = points();
     all.retain(|point| point.name.contains(&settings.only));
     let trials = trials(&all);
@@ -72,21 +72,21 @@ pub async fn run(settings: &Settings) -> Outcome {
         points: all,
         tried: BTreeMap::new(),
         left: trials.len(),
-        lives: Vec::new(),
+        reports: Vec::new(),
         time: Duration::ZERO,
     };
-    let over = || settings.time.is_some_and(|time| begun.elapsed() >= time);
-    let mut open = trials.iter().enumerate().peekable();
-    while open.peek().is_some() && !over() {
-        let number = outcome.lives.len() as u64;
-        let running = Running::begin(&settings.life(number)).await;
-        let born = Instant::now();
-        while born.elapsed() < LIFE
-            && !over()
-            && let Some((at, trial)) = open.next()
+    let out_of_time = || settings.time.is_some_and(|time| started.elapsed() >= time);
+    let mut remaining = trials.iter().enumerate().peekable();
+    while remaining.peek().is_some() && !out_of_time() {
+        let number = outcome.reports.len() as u64;
+        let running = Running::begin(&settings.cluster_options(number)).await;
+        let cluster_started = Instant::now();
+        while cluster_started.elapsed() < CLUSTER_LIFETIME
+            && !out_of_time()
+            && let Some((at, trial)) = remaining.next()
         {
             let tried = trial::make(&running.injector, trial, at as u64).await;
-            say(trial, &tried, at + 1, trials.len());
+            print_trial(trial, &tried, at + 1, trials.len());
             for (point, hits) in trial.points.iter().zip(tried.hits) {
                 let key = (point.name.clone(), trial.action, trial.role);
                 outcome.tried.insert(key, (hits, tried.ended));
@@ -94,13 +94,13 @@ pub async fn run(settings: &Settings) -> Outcome {
             outcome.left -= 1;
         }
         eprintln!("healing, draining, judging");
-        outcome.lives.push(running.end().await);
+        outcome.reports.push(running.end().await);
     }
-    outcome.time = begun.elapsed();
+    outcome.time = started.elapsed();
     outcome
 }
 
-fn say(trial: &Trial, tried: &Tried, number: usize, of: usize) {
+fn print_trial(trial: &Trial, tried: &TrialResult, number: usize, of: usize) {
     let hit = tried.hits.iter().filter(|hits| **hits > 0).count();
     let what = match (hit, tried.ended) {
         (0, _) => "NOT HIT".to_owned(),

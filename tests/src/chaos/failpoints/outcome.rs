@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use super::plan::{Action, OUT_OF_REACH, Role};
+use super::plan::{Action, Role, UNREACHABLE};
 use super::points::Point;
 use crate::chaos::Report;
 
@@ -16,19 +16,19 @@ pub struct Outcome {
     /// The number of trials that were skipped because time ran out.
     pub(super) left: usize,
     /// The report of each cluster that the campaign ran.
-    pub(super) lives: Vec<Report>,
+    pub(super) reports: Vec<Report>,
     pub(super) time: Duration,
 }
 
 impl Outcome {
     /// Returns whether all runs passed, and every tested failpoint was hit or is known to be unreachable.
-    pub fn is_good(&self) -> bool {
-        self.never().is_empty() && self.lives.iter().all(Report::is_good)
+    pub fn passed(&self) -> bool {
+        self.missed_points().is_empty() && self.reports.iter().all(Report::passed)
     }
 
     /// Returns the directories in which logs, data and histories were kept.
     pub fn kept(&self) -> impl Iterator<Item = &std::path::Path> {
-        self.lives.iter().filter_map(|life| life.kept.as_deref())
+        self.reports.iter().filter_map(|report| report.kept.as_deref())
     }
 
     fn hits(&self, point: &Point) -> u64 {
@@ -42,9 +42,9 @@ impl Outcome {
     }
 
     /// Returns the failpoints that were tested and expected to be reachable, but were never hit.
-    fn never(&self) -> Vec<&Point> {
+    fn missed_points(&self) -> Vec<&Point> {
         let reached = |point: &&Point| self.hits(point) > 0 || self.tries(point).next().is_none();
-        let known = |point: &&Point| OUT_OF_REACH.iter().any(|(name, _)| *name == point.name);
+        let known = |point: &&Point| UNREACHABLE.iter().any(|(name, _)| *name == point.name);
         let all = self.points.iter();
         all.filter(|point| !reached(point) && !known(point)).collect()
     }
@@ -92,24 +92,29 @@ impl fmt::Display for Outcome {
             self.tried.len(),
             self.time.as_secs_f64() / 60.0
         )?;
-        let things: u64 = self.lives.iter().map(|life| life.tally.judged()).sum();
-        let calls: u64 = self.lives.iter().flat_map(|life| life.calls.values()).flatten().sum();
-        let violations: u64 = self.lives.iter().map(|life| life.tally.violations()).sum();
+        let checked: u64 = self.reports.iter().map(|report| report.tally.checked()).sum();
+        let calls: u64 = self
+            .reports
+            .iter()
+            .flat_map(|report| report.calls.values())
+            .flatten()
+            .sum();
+        let violations: u64 = self.reports.iter().map(|report| report.tally.violations()).sum();
         writeln!(
             f,
-            "{} clusters, {calls} calls, {things} things judged, {violations} violations",
-            self.lives.len()
+            "{} clusters, {calls} calls, {checked} things judged, {violations} violations",
+            self.reports.len()
         )?;
-        for life in self.lives.iter().filter(|life| life.tally.violations() > 0) {
-            write!(f, "{}", life.tally)?;
+        for report in self.reports.iter().filter(|report| report.tally.violations() > 0) {
+            write!(f, "{}", report.tally)?;
         }
-        for complaint in self.lives.iter().flat_map(|life| &life.complaints) {
+        for complaint in self.reports.iter().flat_map(|report| &report.complaints) {
             writeln!(f, "wrong: {complaint}")?;
         }
-        for point in self.never() {
+        for point in self.missed_points() {
             writeln!(f, "never hit: {} ({})", point.name, point.file)?;
         }
-        for (name, reason) in OUT_OF_REACH {
+        for (name, reason) in UNREACHABLE {
             let hits = self
                 .points
                 .iter()
@@ -127,7 +132,7 @@ impl fmt::Display for Outcome {
         write!(
             f,
             "{}",
-            if self.is_good() {
+            if self.passed() {
                 "Nothing is wrong."
             } else {
                 "Something is wrong."

@@ -5,7 +5,7 @@ use std::fmt;
 use super::points::Point;
 
 /// The failpoints that the campaign cannot reach, with the reason.
-pub(super) const OUT_OF_REACH: &[(&str, &str)] = &[(
+pub(super) const UNREACHABLE: &[(&str, &str)] = &[(
     "checkpoint.take.between_parts",
     "more than 2,000 jobs would have to change between two checkpoints",
 )];
@@ -52,7 +52,7 @@ impl Action {
     }
 
     /// Returns how many failpoints one trial may arm. Pauses do not stop the node, so many can be tested together.
-    fn together(self) -> usize {
+    fn max_points_per_trial(self) -> usize {
         match self {
             Self::Die | Self::Fail => 1,
             Self::Pause => 10,
@@ -91,11 +91,11 @@ pub(super) enum Trigger {
     /// The node is restarted with a corrupt log, and is refilled.
     Refill,
     /// Another node is refilled, and receives its snapshot from this node.
-    Feed,
+    SendSnapshot,
     /// Leadership is transferred to and from the node.
     HandOver,
     /// The leader is killed.
-    Fall,
+    KillLeader,
     /// Another follower is down until its sessions expire.
     Down,
     /// The node is partitioned while it is the leader, and reconnects after a new leader has been elected.
@@ -118,7 +118,7 @@ const BOTH: &[Role] = &[Leader, Follower];
 
 /// Maps a prefix of failpoint names to the trigger and the roles that reach those failpoints. The first matching prefix
 /// applies.
-const WAYS: &[(&str, Trigger, &[Role])] = &[
+const TRIGGER_RULES: &[(&str, Trigger, &[Role])] = &[
     ("apply.entry.after_answer", Trigger::Load, &[Leader]),
     ("apply.", Trigger::Load, BOTH),
     ("archive.", Trigger::Load, &[Leader]),
@@ -147,13 +147,13 @@ const WAYS: &[(&str, Trigger, &[Role])] = &[
     ("peer.append.", Trigger::Load, &[Leader]),
     ("peer.hand_over.", Trigger::HandOver, &[Leader]),
     ("peer.join.", Trigger::Members, BOTH),
-    ("peer.log_end.", Trigger::Feed, &[Leader]),
-    ("peer.pre_vote.", Trigger::Fall, &[Follower]),
+    ("peer.log_end.", Trigger::SendSnapshot, &[Leader]),
+    ("peer.pre_vote.", Trigger::KillLeader, &[Follower]),
     ("peer.propose.", Trigger::Load, &[Leader]),
     ("peer.read_index.", Trigger::Load, &[Leader]),
-    ("peer.snapshot.after_answer", Trigger::Feed, &[Leader]),
-    ("peer.snapshot.before_part", Trigger::Feed, &[Leader]),
-    ("peer.snapshot.before_send", Trigger::Feed, &[Leader]),
+    ("peer.snapshot.after_answer", Trigger::SendSnapshot, &[Leader]),
+    ("peer.snapshot.before_part", Trigger::SendSnapshot, &[Leader]),
+    ("peer.snapshot.before_send", Trigger::SendSnapshot, &[Leader]),
     ("peer.snapshot", Trigger::Refill, &[Follower]),
     ("peer.transfer_leader.received", Trigger::HandOver, &[Follower]),
     ("peer.transfer_leader.before_answer", Trigger::HandOver, &[Follower]),
@@ -180,9 +180,9 @@ const WAYS: &[(&str, Trigger, &[Role])] = &[
     ("session.reconcile.", Trigger::Refill, &[Follower]),
     ("session.", Trigger::Workers, BOTH),
     ("snapshot.build.", Trigger::Purge, BOTH),
-    ("snapshot.current.", Trigger::Feed, &[Leader]),
+    ("snapshot.current.", Trigger::SendSnapshot, &[Leader]),
     ("snapshot.install.", Trigger::Refill, &[Follower]),
-    ("snapshot.pack.", Trigger::Feed, &[Leader]),
+    ("snapshot.pack.", Trigger::SendSnapshot, &[Leader]),
     ("snapshot.pin.", Trigger::Purge, BOTH),
     ("snapshot.prepare.", Trigger::Refill, &[Follower]),
     ("snapshot.unpack.", Trigger::Refill, &[Follower]),
@@ -198,7 +198,7 @@ pub(super) struct Trial {
     pub(super) points: Vec<Point>,
     pub(super) action: Action,
     pub(super) role: Role,
-    pub(super) way: Trigger,
+    pub(super) trigger: Trigger,
 }
 
 impl fmt::Display for Trial {
@@ -212,10 +212,10 @@ impl fmt::Display for Trial {
 }
 
 /// Returns the trigger of a failpoint, and the roles that reach it.
-fn way(point: &Point) -> (Trigger, &'static [Role]) {
+fn trigger_for(point: &Point) -> (Trigger, &'static [Role]) {
     let fits = |(prefix, ..): &&(&str, Trigger, &[Role])| point.name.starts_with(prefix);
-    let (_, way, roles) = WAYS.iter().find(fits).expect("the last fits all");
-    (*way, roles)
+    let (_, trigger, roles) = TRIGGER_RULES.iter().find(fits).expect("the last fits all");
+    (*trigger, roles)
 }
 
 /// Plans all trials for the given failpoints. Pauses come first, because they are the least disruptive.
@@ -223,11 +223,11 @@ pub(super) fn trials(points: &[Point]) -> Vec<Trial> {
     let mut trials: Vec<Trial> = Vec::new();
     for action in [Action::Pause, Action::Fail, Action::Die] {
         for point in points.iter().filter(|point| action != Action::Fail || point.fails) {
-            let (way, roles) = way(point);
+            let (trigger, roles) = trigger_for(point);
             for role in roles {
                 let open = trials.iter_mut().find(|trial| {
-                    let same = trial.action == action && trial.role == *role && trial.way == way;
-                    same && trial.points.len() < action.together()
+                    let same = trial.action == action && trial.role == *role && trial.trigger == trigger;
+                    same && trial.points.len() < action.max_points_per_trial()
                 });
                 match open {
                     Some(trial) => trial.points.push(point.clone()),
@@ -235,7 +235,7 @@ pub(super) fn trials(points: &[Point]) -> Vec<Trial> {
                         points: vec![point.clone()],
                         action,
                         role: *role,
-                        way,
+                        trigger,
                     }),
                 }
             }
@@ -258,7 +258,7 @@ mod tests {
                 let with = trials.iter().filter(|trial| trial.action == action);
                 with.filter(|trial| trial.points.contains(point)).count()
             };
-            let roles = way(point).1.len();
+            let roles = trigger_for(point).1.len();
             assert_eq!(tried(Action::Die), roles, "{}", point.name);
             assert_eq!(tried(Action::Pause), roles, "{}", point.name);
             assert_eq!(
@@ -273,12 +273,16 @@ mod tests {
     #[test]
     fn every_trigger_rule_matches_some_failpoint() {
         let points = points();
-        for (at, (prefix, ..)) in WAYS.iter().enumerate() {
-            let first =
-                |point: &&Point| WAYS.iter().position(|(prefix, ..)| point.name.starts_with(prefix)) == Some(at);
+        for (at, (prefix, ..)) in TRIGGER_RULES.iter().enumerate() {
+            let first = |point: &&Point| {
+                TRIGGER_RULES
+                    .iter()
+                    .position(|(prefix, ..)| point.name.starts_with(prefix))
+                    == Some(at)
+            };
             assert!(points.iter().any(|point| first(&point)), "{prefix:?} fits no point");
         }
-        for (name, _) in OUT_OF_REACH {
+        for (name, _) in UNREACHABLE {
             assert!(points.iter().any(|point| point.name == *name), "{name} is no point");
         }
     }

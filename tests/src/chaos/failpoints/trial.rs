@@ -11,21 +11,21 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::plan::{Action, Role, Trial, Trigger};
-use super::triggers::Pusher;
-use crate::chaos::faults::{BACK, Injector, REFUSED};
+use super::triggers::TriggerRunner;
+use crate::chaos::faults::{EXIT_REJECTED, Injector, RECOVERY_TIMEOUT};
 
 /// The exit code of a node that encountered corruption or another failure while it was running.
 const FAILED_RUNNING: i32 = 5;
 /// The interval at which the node's log is read.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The minimum number of acknowledged enqueues between two trials.
-const PROGRESS: u64 = 20;
+const MIN_ENQUEUES: u64 = 20;
 /// How long to wait for a node to exit after an injected error. A node exits within a second of a fatal error, so one
 /// that is still running has tolerated it.
-const FAILED: Duration = Duration::from_millis(1_200);
+const EXIT_GRACE_PERIOD: Duration = Duration::from_millis(1_200);
 
 /// The result of a trial.
-pub(super) struct Tried {
+pub(super) struct TrialResult {
     /// How often each failpoint fired, in the order of the trial's failpoints.
     pub(super) hits: Vec<u64>,
     /// Whether the process exited.
@@ -36,12 +36,12 @@ pub(super) struct Tried {
 }
 
 /// Returns how long to wait for a node to reach a failpoint.
-fn budget(way: Trigger) -> Duration {
-    let seconds = match way {
+fn budget(trigger: Trigger) -> Duration {
+    let seconds = match trigger {
         Trigger::Load | Trigger::Drain => 6,
         Trigger::HandOver | Trigger::Workers => 10,
-        Trigger::Fall | Trigger::Down | Trigger::Backup => 15,
-        Trigger::Purge | Trigger::Feed | Trigger::CutOff => 25,
+        Trigger::KillLeader | Trigger::Down | Trigger::Backup => 15,
+        Trigger::Purge | Trigger::SendSnapshot | Trigger::CutOff => 25,
         // These triggers run only once, so they get enough time to complete.
         Trigger::Start | Trigger::Refill | Trigger::Members | Trigger::Join => 150,
     };
@@ -49,8 +49,8 @@ fn budget(way: Trigger) -> Duration {
 }
 
 /// Runs one trial.
-pub(super) async fn make(injector: &Injector, trial: &Trial, number: u64) -> Tried {
-    let begun = Instant::now();
+pub(super) async fn make(injector: &Injector, trial: &Trial, number: u64) -> TrialResult {
+    let started = Instant::now();
     settle(injector, trial).await;
     let node = match trial.role {
         Role::Leader => injector.observer.leader().unwrap_or_default(),
@@ -60,39 +60,39 @@ pub(super) async fn make(injector: &Injector, trial: &Trial, number: u64) -> Tri
     let start = injector.world.recorder.now();
     let mut armed = Armed::new(injector, trial, node);
     let (stop, stopped) = watch::channel(false);
-    let pusher = Pusher {
+    let runner = TriggerRunner {
         injector,
         node,
         number: number as u32,
         stop: stopped,
         rng: injector.world.rng("failpoint", number),
     };
-    let mut pushing = std::pin::pin!(pusher.push(trial.way));
-    let limit = begun + budget(trial.way);
+    let mut triggering = std::pin::pin!(runner.push(trial.trigger));
+    let limit = started + budget(trial.trigger);
     loop {
         tokio::select! {
-            () = &mut pushing => break,
-            () = tokio::time::sleep(LOOK) => {}
+            () = &mut triggering => break,
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
-        armed.look();
+        armed.poll();
         if armed.is_done() || Instant::now() >= limit {
             armed.disarm();
             stop.send_replace(true);
         }
     }
     armed.disarm();
-    armed.look();
+    armed.poll();
     injector.net.heal();
     if injector.stays(node) {
         injector.start(node);
         injector.wait_for(node).await;
     }
-    armed.judge();
-    let tried = Tried {
+    armed.check_exit();
+    let tried = TrialResult {
         ended: armed.ended.is_some(),
         hits: armed.hits,
         node,
-        took: begun.elapsed(),
+        took: started.elapsed(),
     };
     injector.world.recorder.record(&Record::Fault(Written {
         kind: match trial.action {
@@ -123,20 +123,26 @@ async fn settle(injector: &Injector, trial: &Trial) {
         let calls = injector.world.calls.by_kind();
         calls.get(&OperationKind::Enqueue).map_or(0, |outcomes| outcomes[0])
     };
-    let (before, end) = (acknowledged(), Instant::now() + BACK);
+    let (before, end) = (acknowledged(), Instant::now() + RECOVERY_TIMEOUT);
     while Instant::now() < end {
         let mut leaders = Vec::new();
         for id in injector.net.ids() {
-            leaders.push(injector.observer.ask(id).await.and_then(|status| status.leader_id));
+            leaders.push(
+                injector
+                    .observer
+                    .fetch_status(id)
+                    .await
+                    .and_then(|status| status.leader_id),
+            );
         }
         let leader = injector.observer.leader();
         let one = leader.is_some() && leaders.iter().all(|known| *known == leader);
-        if one && acknowledged() >= before + PROGRESS {
+        if one && acknowledged() >= before + MIN_ENQUEUES {
             return;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    let complaint = format!("the nodes did not come to rest {BACK:?} before this trial: {trial}");
+    let complaint = format!("the nodes did not come to rest {RECOVERY_TIMEOUT:?} before this trial: {trial}");
     injector.world.complaints.add(complaint);
 }
 
@@ -149,7 +155,7 @@ struct Armed<'a> {
     /// The length of the node's log file before the trial.
     from: u64,
     /// The node's log output since the start of the trial.
-    said: String,
+    output: String,
     hits: Vec<u64>,
     /// When a failpoint first fired.
     hit_at: Option<Instant>,
@@ -169,7 +175,7 @@ impl<'a> Armed<'a> {
         Self {
             from: log.metadata().map_or(0, |found| found.len()),
             hits: vec![0; trial.points.len()],
-            said: String::new(),
+            output: String::new(),
             hit_at: None,
             active: true,
             ended: None,
@@ -192,7 +198,7 @@ impl<'a> Armed<'a> {
     }
 
     /// Reads the node's new log output. If the node has exited, disarms the failpoints and restarts it.
-    fn look(&mut self) {
+    fn poll(&mut self) {
         let (injector, node) = (self.injector, self.node);
         let exited = {
             let mut cluster = injector.cluster();
@@ -201,14 +207,14 @@ impl<'a> Armed<'a> {
         self.read();
         let Some(status) = exited else { return };
         let newcomer = self.trial.role == Role::Newcomer;
-        if newcomer && (!self.active || status.code() == Some(REFUSED)) {
+        if newcomer && (!self.active || status.code() == Some(EXIT_REJECTED)) {
             return self.disarm();
         }
         injector.cluster().ended(node);
         // A node that needs a refill also exits if it detects the corruption after startup. That exit is not caused by
         // the failpoint.
-        let for_point = self.last_word().is_some_and(|word| word.contains("failpoint "));
-        if self.trial.way != Trigger::Refill || status.code() != Some(FAILED_RUNNING) || for_point {
+        let for_point = self.fatal_error().is_some_and(|message| message.contains("failpoint "));
+        if self.trial.trigger != Trigger::Refill || status.code() != Some(FAILED_RUNNING) || for_point {
             if self.active {
                 self.ended = Some(status);
             } else {
@@ -230,16 +236,16 @@ impl<'a> Armed<'a> {
         };
         let mut new = String::new();
         let read = file
-            .seek(SeekFrom::Start(self.from + self.said.len() as u64))
+            .seek(SeekFrom::Start(self.from + self.output.len() as u64))
             .and_then(|_| file.read_to_string(&mut new));
         if read.is_err() {
             // The log ends with an incomplete UTF-8 character. The next poll reads all of it.
             return;
         }
-        self.said.push_str(&new);
+        self.output.push_str(&new);
         for (hits, point) in self.hits.iter_mut().zip(&self.trial.points) {
             let line = format!("failpoint {}: {}", point.name, argument(self.trial.action));
-            *hits = self.said.lines().filter(|said| *said == line).count() as u64;
+            *hits = self.output.lines().filter(|said| *said == line).count() as u64;
         }
         if self.hit_at.is_none() && self.hits.iter().any(|hits| *hits > 0) {
             self.hit_at = Some(Instant::now());
@@ -255,15 +261,15 @@ impl<'a> Armed<'a> {
         match self.trial.action {
             // The node is about to exit, which ends the trial.
             Action::Die => false,
-            Action::Fail => hit_at.elapsed() > FAILED,
+            Action::Fail => hit_at.elapsed() > EXIT_GRACE_PERIOD,
             Action::Pause => self.hits.iter().all(|hits| *hits >= self.trial.action.times()),
         }
     }
 
     /// Checks that the node did not panic, and that it exited only because of the failpoint. After an injected error,
     /// its message must name the failpoint.
-    fn judge(&self) {
-        if let Some(line) = self.said.lines().find(|line| line.contains("panicked at")) {
+    fn check_exit(&self) {
+        if let Some(line) = self.output.lines().find(|line| line.contains("panicked at")) {
             self.complain(&format!("panicked: {line}"));
         }
         let Some(status) = self.ended else { return };
@@ -271,9 +277,11 @@ impl<'a> Armed<'a> {
             Action::Die if self.hit_at.is_some() && status.code().is_none() => {}
             Action::Fail if self.hit_at.is_some() => {
                 let name = &self.trial.points[0].name;
-                let word = self.last_word().unwrap_or("nothing");
-                if !word.contains(&format!("failpoint {name}:")) {
-                    self.complain(&format!("ended ({status}) and did not name the error; it said: {word}"));
+                let message = self.fatal_error().unwrap_or("nothing");
+                if !message.contains(&format!("failpoint {name}:")) {
+                    self.complain(&format!(
+                        "ended ({status}) and did not name the error; it said: {message}"
+                    ));
                 }
             }
             _ => self.complain(&format!("ended by itself: {status}")),
@@ -282,9 +290,9 @@ impl<'a> Armed<'a> {
 
     /// Returns the node's first fatal error message after the failpoint fired, or since the start of the trial if it
     /// has not fired.
-    fn last_word(&self) -> Option<&str> {
-        let acted = self.said.find(&format!("failpoint {}: ", self.trial.points[0].name));
-        let mut lines = self.said[acted.unwrap_or_default()..].lines();
+    fn fatal_error(&self) -> Option<&str> {
+        let acted = self.output.find(&format!("failpoint {}: ", self.trial.points[0].name));
+        let mut lines = self.output[acted.unwrap_or_default()..].lines();
         lines.find(|line| line.starts_with("muster: "))
     }
 

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::plan::Trigger;
-use crate::chaos::faults::{BACK, Fault, Injector, Operator, trouble_workers};
+use crate::chaos::faults::{Fault, Injector, Operator, RECOVERY_TIMEOUT, trouble_workers};
 use crate::chaos::load;
 use crate::chaos::net::{Mode, Net};
 use crate::damage;
@@ -17,14 +17,14 @@ use crate::damage;
 /// The delay between two repetitions of a trigger.
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long a follower stays down. This is longer than a session survives without its node.
-const DOWN: Duration = Duration::from_secs(5);
+const DOWNTIME: Duration = Duration::from_secs(5);
 /// How long a leader stays partitioned. This is longer than an election takes.
-const CUT_OFF: Duration = Duration::from_millis(2_500);
+const PARTITION_DURATION: Duration = Duration::from_millis(2_500);
 /// The timeout of a trigger that waits for a result.
-const ROUND: Duration = Duration::from_secs(6);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Runs the trigger that makes a node reach its armed failpoints.
-pub(super) struct Pusher<'a> {
+pub(super) struct TriggerRunner<'a> {
     pub(super) injector: &'a Injector,
     /// The node whose failpoints are armed.
     pub(super) node: u64,
@@ -34,26 +34,26 @@ pub(super) struct Pusher<'a> {
     pub(super) rng: StdRng,
 }
 
-impl Pusher<'_> {
+impl TriggerRunner<'_> {
     /// Repeats the trigger until `stop` is set.
-    pub(super) async fn push(mut self, way: Trigger) {
+    pub(super) async fn push(mut self, trigger: Trigger) {
         // These triggers run once, to completion.
-        match way {
-            Trigger::Start => return self.start_again().await,
+        match trigger {
+            Trigger::Start => return self.restart().await,
             Trigger::Refill => return self.refill(self.node).await,
             Trigger::Join => return self.join(None).await,
             Trigger::Members => return self.join(Some(self.node)).await,
             _ => {}
         }
         while !*self.stop.borrow() {
-            match way {
-                Trigger::Feed => {
-                    if let Some(other) = self.another() {
+            match trigger {
+                Trigger::SendSnapshot => {
+                    if let Some(other) = self.other_follower() {
                         self.refill(other).await;
                     }
                 }
                 Trigger::HandOver => self.hand_over().await,
-                Trigger::Fall => self.fall().await,
+                Trigger::KillLeader => self.kill_leader().await,
                 Trigger::Down => self.down().await,
                 Trigger::CutOff => self.cut_off().await,
                 Trigger::Drain => self.drain().await,
@@ -75,7 +75,7 @@ impl Pusher<'_> {
     }
 
     /// Returns a follower other than the armed node.
-    fn another(&self) -> Option<u64> {
+    fn other_follower(&self) -> Option<u64> {
         let leader = self.injector.observer.leader();
         let ids = self.injector.net.ids();
         ids.into_iter().find(|id| *id != self.node && Some(*id) != leader)
@@ -86,35 +86,35 @@ impl Pusher<'_> {
     }
 
     /// Kills and restarts the node.
-    async fn start_again(&mut self) {
+    async fn restart(&mut self) {
         self.injector.kill(self.node);
         self.injector.start(self.node);
         self.injector.expect_down(self.node);
-        self.pause(ROUND).await;
+        self.pause(ROUND_TIMEOUT).await;
     }
 
     /// Corrupts a node's log, and waits until the node has been refilled.
     async fn refill(&mut self, id: u64) {
         let injector = self.injector;
         injector.kill(id);
-        damage::break_log(&injector.cluster().data(id));
+        damage::corrupt_log(&injector.cluster().data(id));
         injector.start(id);
         let since = Instant::now();
-        let mut whole = false;
-        while !whole && since.elapsed() < BACK {
+        let mut refilled = false;
+        while !refilled && since.elapsed() < RECOVERY_TIMEOUT {
             injector.expect_down(id);
             // The trial supervises the armed node itself.
             if id != self.node {
                 injector.supervise(id);
             }
-            whole = (injector.observer.ask(id).await).is_some_and(|status| !status.storage.refilling);
+            refilled = (injector.observer.fetch_status(id).await).is_some_and(|status| !status.storage.refilling);
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         if id != self.node {
             injector.start(id);
         }
-        if !whole {
-            let complaint = format!("node {id} with a damaged log is not whole {BACK:?} later");
+        if !refilled {
+            let complaint = format!("node {id} with a damaged log is not whole {RECOVERY_TIMEOUT:?} later");
             injector.world.complaints.add(complaint);
         }
     }
@@ -122,13 +122,13 @@ impl Pusher<'_> {
     /// Transfers leadership to the armed node, or away from it if it is the leader.
     async fn hand_over(&mut self) {
         let to = match self.injector.observer.leader() {
-            Some(leader) if leader == self.node => self.another(),
+            Some(leader) if leader == self.node => self.other_follower(),
             _ => Some(self.node),
         };
         if let Some(to) = to {
             // Send the request to a follower, which forwards it.
-            let through = self.injector.cluster().address(self.another().unwrap_or(to));
-            let client = Client::builder().addresses([through]).deadline(ROUND);
+            let through = self.injector.cluster().address(self.other_follower().unwrap_or(to));
+            let client = Client::builder().addresses([through]).deadline(ROUND_TIMEOUT);
             let client = client.connect_lazy().expect("a good address");
             // The transfer may fail, or crash the node.
             tokio::select! {
@@ -139,7 +139,7 @@ impl Pusher<'_> {
     }
 
     /// Kills and restarts the leader. If the armed node is the leader, transfers leadership instead.
-    async fn fall(&mut self) {
+    async fn kill_leader(&mut self) {
         match self.injector.observer.leader() {
             Some(leader) if leader != self.node => {
                 self.injector.kill(leader);
@@ -152,9 +152,9 @@ impl Pusher<'_> {
     }
 
     async fn down(&mut self) {
-        let Some(other) = self.another() else { return };
+        let Some(other) = self.other_follower() else { return };
         self.injector.kill(other);
-        self.pause(DOWN).await;
+        self.pause(DOWNTIME).await;
         self.injector.start(other);
         self.injector.wait_for(other).await;
     }
@@ -169,7 +169,7 @@ impl Pusher<'_> {
         let others: Vec<u64> = net.ids().into_iter().filter(|id| *id != self.node).collect();
         let pairs = Net::between(&[self.node], &others);
         net.set(&pairs, Mode::held());
-        tokio::time::sleep(CUT_OFF).await;
+        tokio::time::sleep(PARTITION_DURATION).await;
         net.set(&pairs, Mode::default());
         self.pause(Duration::from_secs(1)).await;
     }
@@ -194,7 +194,7 @@ impl Pusher<'_> {
     async fn back_up(&mut self) {
         let running = {
             let cluster = self.injector.cluster();
-            cluster.begin_at(&cluster.address(self.node), "backup create")
+            cluster.spawn_muster_at(&cluster.address(self.node), "backup create")
         };
         tokio::select! {
             _ = running.end() => {}
@@ -210,7 +210,7 @@ impl Pusher<'_> {
         let mut operator = Operator::new(injector);
         operator.member = member;
         let done = match operator.grow(0, &mut self.rng).await {
-            Ok(_) => operator.take_out(id).await,
+            Ok(_) => operator.remove_member(id).await,
             failed => failed,
         };
         if let Err(reason) = done {
@@ -219,12 +219,12 @@ impl Pusher<'_> {
         }
         // Wait until the removed node learns of its removal and exits.
         let since = Instant::now();
-        while injector.net.ids().contains(&id) && since.elapsed() < BACK {
-            injector.look_after();
+        while injector.net.ids().contains(&id) && since.elapsed() < RECOVERY_TIMEOUT {
+            injector.check_exits();
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         if injector.net.ids().contains(&id) {
-            let complaint = format!("node {id} was removed and is still there {BACK:?} later");
+            let complaint = format!("node {id} was removed and is still there {RECOVERY_TIMEOUT:?} later");
             injector.world.complaints.add(complaint);
         }
     }

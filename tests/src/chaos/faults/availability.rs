@@ -12,9 +12,9 @@ use crate::chaos::applied::AppliedLogs;
 use crate::{Cluster, NodePorts};
 
 /// The maximum time for a node to start on a busy machine, including the replay of its log.
-pub(in crate::chaos) const BACK: Duration = Duration::from_mins(1);
+pub(in crate::chaos) const RECOVERY_TIMEOUT: Duration = Duration::from_mins(1);
 /// The exit code of a node that the cluster rejects.
-pub(in crate::chaos) const REFUSED: i32 = 4;
+pub(in crate::chaos) const EXIT_REJECTED: i32 = 4;
 
 /// The nodes that are not expected to be running normally.
 #[derive(Default)]
@@ -36,7 +36,7 @@ impl Exceptions {
     /// Records that a node exited because it was removed. Returns `false` if it exited for another reason.
     fn note_removal(&mut self, id: u64, status: ExitStatus) -> bool {
         match self.leaving.get_mut(&id) {
-            Some(leaving) if status.code() == Some(REFUSED) => {
+            Some(leaving) if status.code() == Some(EXIT_REJECTED) => {
                 leaving.ended = true;
                 true
             }
@@ -96,25 +96,25 @@ impl Injector {
             let mut cluster = self.cluster();
             if cluster.has(id) { cluster.ended(id) } else { None }
         };
-        let again = status.is_some_and(|status| !self.exceptions().note_removal(id, status));
-        if again {
+        let restart = status.is_some_and(|status| !self.exceptions().note_removal(id, status));
+        if restart {
             self.start(id);
             self.expect_down(id);
         }
-        again
+        restart
     }
 
     /// Returns the disk space status that a node reports.
     pub(in crate::chaos) async fn room(&self, id: u64) -> Option<&'static str> {
-        Some(self.observer.ask(id).await?.storage.room)
+        Some(self.observer.fetch_status(id).await?.storage.room)
     }
 
     /// Waits until a node responds. The process has just been started or resumed, so any response is fresh. Returns
     /// `false` after a timeout, or immediately if the node will not return.
     pub(in crate::chaos) async fn wait_for(&self, id: u64) -> bool {
-        let end = Instant::now() + BACK;
+        let end = Instant::now() + RECOVERY_TIMEOUT;
         while Instant::now() < end && self.stays(id) {
-            if self.observer.ask(id).await.is_some() {
+            if self.observer.fetch_status(id).await.is_some() {
                 return true;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -142,29 +142,29 @@ impl Injector {
     }
 
     /// Registers a node that has joined, so that clients, workers and the observer connect to it.
-    pub(in crate::chaos) fn welcome(&self, id: u64) {
+    pub(in crate::chaos) fn register_member(&self, id: u64) {
         let address = self.cluster().address(id);
         self.world.addresses.add(id, address.clone());
         self.observer.watch(id, address);
     }
 
     /// Allows a node to exit because it was removed.
-    pub(in crate::chaos) fn may_leave(&self, id: u64) {
+    pub(in crate::chaos) fn expect_removal(&self, id: u64) {
         self.exceptions().leaving.entry(id).or_default();
     }
 
     /// Records that a node's removal has completed. Its process must notice the removal and exit.
-    pub(in crate::chaos) fn has_left(&self, id: u64) {
+    pub(in crate::chaos) fn confirm_removal(&self, id: u64) {
         self.exceptions().leaving.entry(id).or_default().left = true;
     }
 
     /// Records that a node's removal did not happen. If the node exited as if it had been removed, reports that and
     /// restarts it.
-    pub(in crate::chaos) fn stays_after_all(&self, id: u64) {
+    pub(in crate::chaos) fn cancel_removal(&self, id: u64) {
         let leaving = self.exceptions().leaving.remove(&id);
         if leaving.is_some_and(|leaving| leaving.ended) {
-            let what = format!("node {id} ended as if it had been removed, which it was not; see node-{id}.log");
-            self.world.complaints.add(what);
+            let message = format!("node {id} ended as if it had been removed, which it was not; see node-{id}.log");
+            self.world.complaints.add(message);
             self.start(id);
         }
     }
@@ -187,12 +187,12 @@ impl Injector {
 
     /// Starts a node that lost its data under its old id, and returns whether the cluster rejected it. Returns `None`
     /// if the node did not exit within `limit`, because it may not have reached a member.
-    pub(in crate::chaos) async fn is_refused(&self, id: u64, limit: Duration) -> Option<bool> {
+    pub(in crate::chaos) async fn is_rejected_after_wipe(&self, id: u64, limit: Duration) -> Option<bool> {
         self.cluster().start_node(id);
         let end = Instant::now() + limit;
         while Instant::now() < end {
             if let Some(status) = self.cluster().ended(id) {
-                return Some(status.code() == Some(REFUSED));
+                return Some(status.code() == Some(EXIT_REJECTED));
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -212,7 +212,7 @@ impl Injector {
     }
 
     /// Reports and restarts nodes that exited unexpectedly, and retires nodes that exited after their removal.
-    pub(crate) fn look_after(&self) {
+    pub(crate) fn check_exits(&self) {
         for id in self.net.ids() {
             let Some(status) = self.ended(id) else { continue };
             if self.exceptions().note_removal(id, status) {
@@ -256,7 +256,7 @@ impl Injector {
     }
 
     /// Searches the nodes' logs for panics, which are otherwise invisible if the process survives them.
-    pub(crate) fn look_for_panics(&self) {
+    pub(crate) fn check_logs_for_panics(&self) {
         for id in self.staying() {
             let log = self.cluster().log(id);
             if let Some(line) = log.lines().find(|line| line.contains("panicked at")) {
@@ -275,9 +275,9 @@ impl Injector {
         }
         for id in self.staying() {
             if !self.wait_for(id).await {
-                self.world
-                    .complaints
-                    .add(format!("node {id} does not answer {BACK:?} after the last fault"));
+                self.world.complaints.add(format!(
+                    "node {id} does not answer {RECOVERY_TIMEOUT:?} after the last fault"
+                ));
             }
         }
     }

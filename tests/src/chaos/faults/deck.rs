@@ -3,7 +3,7 @@
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
-use super::{Fault, Sort};
+use super::{Category, Fault};
 
 /// A shuffled deck of faults, which is reshuffled when it runs out.
 pub(super) struct Deck {
@@ -23,7 +23,7 @@ impl Deck {
     }
 
     /// Draws the next fault whose category is not busy.
-    pub(super) fn draw(&mut self, rng: &mut StdRng, busy: impl Fn(Sort) -> bool) -> Option<Fault> {
+    pub(super) fn draw(&mut self, rng: &mut StdRng, busy: impl Fn(Category) -> bool) -> Option<Fault> {
         for _ in 0..2 {
             if let Some(at) = self.left.iter().rposition(|fault| !busy(fault.sort())) {
                 return Some(self.left.remove(at));

@@ -17,7 +17,7 @@ const SIZE: &str = "4G";
 #[derive(Debug)]
 pub(crate) struct Disk {
     image: PathBuf,
-    place: PathBuf,
+    mount_point: PathBuf,
 }
 
 fn run(program: &str, arguments: &[&str]) -> io::Result<String> {
@@ -25,8 +25,8 @@ fn run(program: &str, arguments: &[&str]) -> io::Result<String> {
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    Err(io::Error::other(format!("{program} {arguments:?}: {said}")))
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    Err(io::Error::other(format!("{program} {arguments:?}: {stderr}")))
 }
 
 fn text(path: &Path) -> &str {
@@ -38,9 +38,9 @@ impl Disk {
     pub(crate) fn make(dir: &Path, id: u64) -> io::Result<Self> {
         let disk = Self {
             image: dir.join(format!("disk-{id}.img")),
-            place: dir.join(format!("node-{id}")),
+            mount_point: dir.join(format!("node-{id}")),
         };
-        fs::create_dir_all(&disk.place)?;
+        fs::create_dir_all(&disk.mount_point)?;
         run("truncate", &["-s", SIZE, text(&disk.image)])?;
         run("mkfs.ext4", &["-q", "-F", "-m", "0", text(&disk.image)])?;
         disk.mount()?;
@@ -48,41 +48,41 @@ impl Disk {
     }
 
     pub(super) fn mount(&self) -> io::Result<()> {
-        run("mount", &["-o", "loop", text(&self.image), text(&self.place)]).map(drop)
+        run("mount", &["-o", "loop", text(&self.image), text(&self.mount_point)]).map(drop)
     }
 
     /// Unmounts the disk. Retries briefly, because a process that has just exited may still keep it busy.
     pub(crate) fn unmount(&self) -> io::Result<()> {
         for _ in 0..50 {
-            if run("umount", &[text(&self.place)]).is_ok() {
+            if run("umount", &[text(&self.mount_point)]).is_ok() {
                 return Ok(());
             }
             sleep(Duration::from_millis(20));
         }
-        run("umount", &["-l", text(&self.place)]).map(drop)
+        run("umount", &["-l", text(&self.mount_point)]).map(drop)
     }
 
     /// Shuts down the file system, which discards unsynced writes and makes further writes fail.
     pub(super) fn cut(&self) -> io::Result<()> {
-        run("xfs_io", &["-x", "-c", "shutdown", text(&self.place)]).map(drop)
+        run("xfs_io", &["-x", "-c", "shutdown", text(&self.mount_point)]).map(drop)
     }
 
     /// Uses up all free space.
     pub(super) fn fill(&self) -> io::Result<()> {
-        let free = run("stat", &["-f", "-c", "%a %S", text(&self.place)])?;
+        let free = run("stat", &["-f", "-c", "%a %S", text(&self.mount_point)])?;
         let mut numbers = free.split_whitespace().filter_map(|number| number.parse::<u64>().ok());
         let bytes = numbers.next().unwrap_or(0) * numbers.next().unwrap_or(0);
         // The file's own extent tree needs some of the free blocks.
         for less in [0, 64 << 10, 1 << 20, 4 << 20] {
             let length = bytes.saturating_sub(less).to_string();
-            if run("fallocate", &["-l", &length, text(&self.place.join("fill"))]).is_ok() {
+            if run("fallocate", &["-l", &length, text(&self.mount_point.join("fill"))]).is_ok() {
                 break;
             }
         }
         // Fill the remaining space by writing until a write fails.
         let rest = vec![0; 1 << 20];
         for _ in 0..8 {
-            if fs::write(self.place.join(format!("fill-{}", rand::random::<u32>())), &rest).is_err() {
+            if fs::write(self.mount_point.join(format!("fill-{}", rand::random::<u32>())), &rest).is_err() {
                 return Ok(());
             }
         }
@@ -91,7 +91,7 @@ impl Disk {
 
     /// Frees the space that `fill` used.
     pub(super) fn free(&self) -> io::Result<()> {
-        for entry in fs::read_dir(&self.place)? {
+        for entry in fs::read_dir(&self.mount_point)? {
             let path = entry?.path();
             if text(&path).contains("/fill") {
                 fs::remove_file(path)?;
@@ -104,6 +104,6 @@ impl Disk {
 impl Drop for Disk {
     /// Unmounts the disk, which is still mounted after a panic.
     fn drop(&mut self) {
-        let _ = run("umount", &["-l", text(&self.place)]);
+        let _ = run("umount", &["-l", text(&self.mount_point)]);
     }
 }

@@ -14,28 +14,28 @@ use tokio::time::Instant;
 use super::Fault;
 use super::schedule::{Effect, Injector};
 use crate::NodePorts;
-use crate::chaos::net::IDS;
+use crate::chaos::net::MAX_NODE_ID;
 
 /// The minimum number of voters, so that the cluster tolerates the loss of one.
 const VOTERS_MIN: usize = 3;
 /// The maximum number of voters, which limits the load on the machine.
 const VOTERS_MAX: usize = 5;
 /// How long a membership change may take while other faults are active.
-const OVER: Duration = Duration::from_secs(100);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(100);
 /// The timeout of a single call to a member.
-const CALL: Duration = Duration::from_secs(15);
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a call is retried until the cluster accepts it.
-const TAKEN: Duration = Duration::from_secs(40);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long the membership may take to stabilize after the last fault.
-const REST: Duration = Duration::from_mins(1);
+const STABILIZE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The interval between status requests or retries.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The percentage of joins that are aborted.
-const ABORT: u32 = 25;
+const ABORT_PERCENT: u32 = 25;
 /// The percentage of nodes with a lost disk that are started again under their old id.
-const TRY_AGAIN: u32 = 40;
+const REUSE_ID_PERCENT: u32 = 40;
 /// The probability of targeting the leader, in percent.
-const LEADER: u32 = 50;
+const LEADER_PERCENT: u32 = 50;
 
 pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) -> Effect {
     let operator = Operator::new(injector);
@@ -59,7 +59,7 @@ pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) 
 }
 
 /// A description of the completed change, or the reason why it did not happen.
-type Done = Result<String, String>;
+type ChangeResult = Result<String, String>;
 
 /// A simulated operator who changes the membership.
 pub(in crate::chaos) struct Operator<'a> {
@@ -73,7 +73,7 @@ impl<'a> Operator<'a> {
     pub(in crate::chaos) fn new(injector: &'a Injector) -> Self {
         let client = Client::builder()
             .addresses(injector.world.addresses.all())
-            .deadline(CALL)
+            .deadline(CALL_TIMEOUT)
             .attempt_timeout(Duration::from_secs(2));
         Self {
             injector,
@@ -87,8 +87,8 @@ impl<'a> Operator<'a> {
     }
 
     /// Waits until no membership change is in progress, and returns the leader's status.
-    async fn quiet(&self) -> Result<ClusterStatus, String> {
-        let end = Instant::now() + CALL;
+    async fn stable_status(&self) -> Result<ClusterStatus, String> {
+        let end = Instant::now() + CALL_TIMEOUT;
         while Instant::now() < end {
             if let Some(status) = self.status().await
                 && status.leader_id == Some(status.node_id)
@@ -97,31 +97,34 @@ impl<'a> Operator<'a> {
             {
                 return Ok(status);
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Err("no leader without a change under way".into())
     }
 
     /// Retries a call until its outcome is known or the retry timeout expires.
-    async fn known<T, F: Future<Output = Result<T, Error>>>(&self, call: impl Fn() -> F) -> Result<T, String> {
-        let end = Instant::now() + TAKEN;
+    async fn retry_until_known<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        call: impl Fn() -> F,
+    ) -> Result<T, String> {
+        let end = Instant::now() + RETRY_TIMEOUT;
         loop {
             match call().await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => {
-                    let passing = matches!(error.code(), Some(Code::Unavailable | Code::DeadlineExceeded));
-                    if Instant::now() >= end || !(passing || error.is_unknown()) {
+                    let transient = matches!(error.code(), Some(Code::Unavailable | Code::DeadlineExceeded));
+                    if Instant::now() >= end || !(transient || error.is_unknown()) {
                         return Err(error.to_string());
                     }
                 }
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Waits for the end of a membership change of `node` whose description starts with `words`.
-    async fn over(&self, node: u64, words: &str) -> Result<MembershipChange, String> {
-        let end = Instant::now() + OVER;
+    async fn wait_for_change(&self, node: u64, words: &str) -> Result<MembershipChange, String> {
+        let end = Instant::now() + CHANGE_TIMEOUT;
         let mut stage = String::new();
         while Instant::now() < end {
             if let Some(status) = self.status().await {
@@ -133,17 +136,19 @@ impl<'a> Operator<'a> {
                     stage = change.stage;
                 }
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        Err(format!("{words} {node} not over after {OVER:?}, last: {stage}"))
+        Err(format!(
+            "{words} {node} not over after {CHANGE_TIMEOUT:?}, last: {stage}"
+        ))
     }
 
     /// Creates a join token for a new node, prepares the node and starts it. If it replaces a node, first deletes the
     /// old node's data.
-    async fn bring(&self, replaces: Option<u64>, rng: &mut StdRng) -> Result<u64, String> {
+    async fn start_new_node(&self, replaces: Option<u64>, rng: &mut StdRng) -> Result<u64, String> {
         let injector = self.injector;
         let id = injector.next_id.fetch_add(1, Ordering::Relaxed);
-        if id > IDS {
+        if id > MAX_NODE_ID {
             return Err("no id is left".into());
         }
         let new = NewNode {
@@ -151,14 +156,17 @@ impl<'a> Operator<'a> {
             replaces,
             ..NewNode::default()
         };
-        let token = self.known(|| self.client.create_join_token(&new)).await?.token;
+        let token = self
+            .retry_until_known(|| self.client.create_join_token(&new))
+            .await?
+            .token;
         if let Some(lost) = replaces {
             injector.lose(lost);
-            if rng.random_range(0..100) < TRY_AGAIN {
-                let refused = injector.is_refused(lost, Duration::from_secs(8)).await;
-                if refused == Some(false) {
-                    let what = format!("node {lost}, which lost its data, was not refused; see node-{lost}.log");
-                    injector.world.complaints.add(what);
+            if rng.random_range(0..100) < REUSE_ID_PERCENT {
+                let rejected = injector.is_rejected_after_wipe(lost, Duration::from_secs(8)).await;
+                if rejected == Some(false) {
+                    let message = format!("node {lost}, which lost its data, was not refused; see node-{lost}.log");
+                    injector.world.complaints.add(message);
                 }
             }
             injector.retire(lost);
@@ -175,18 +183,18 @@ impl<'a> Operator<'a> {
     }
 
     /// Adds a node. The join is aborted with a probability of `abort_percent`.
-    pub(in crate::chaos) async fn grow(&self, abort_percent: u32, rng: &mut StdRng) -> Done {
-        let id = self.bring(None, rng).await?;
+    pub(in crate::chaos) async fn grow(&self, abort_percent: u32, rng: &mut StdRng) -> ChangeResult {
+        let id = self.start_new_node(None, rng).await?;
         let mut aborted = false;
         if rng.random_range(0..100) < abort_percent {
-            self.injector.may_leave(id);
+            self.injector.expect_removal(id);
             tokio::time::sleep(Duration::from_millis(rng.random_range(0..3_000))).await;
             aborted = self.abort(id).await;
         }
-        let change = self.over(id, "add").await?;
+        let change = self.wait_for_change(id, "add").await?;
         if change.is_done() {
-            self.injector.stays_after_all(id);
-            self.injector.welcome(id);
+            self.injector.cancel_removal(id);
+            self.injector.register_member(id);
             return Ok(format!("node {id} joined"));
         }
         if !aborted {
@@ -196,7 +204,7 @@ impl<'a> Operator<'a> {
                 .complaints
                 .add(format!("the join of node {id} was undone: {reason}"));
         }
-        self.injector.has_left(id);
+        self.injector.confirm_removal(id);
         Ok(format!("node {id} given up half-way"))
     }
 
@@ -208,56 +216,58 @@ impl<'a> Operator<'a> {
         let Some(change) = status.change.filter(|change| change.node_id == node) else {
             return false;
         };
-        let asked = self.known(|| self.client.abort_change(change.id, "chaos")).await;
+        let asked = self
+            .retry_until_known(|| self.client.abort_change(change.id, "chaos"))
+            .await;
         asked.is_ok()
     }
 
-    async fn shrink(&self, rng: &mut StdRng) -> Done {
+    async fn shrink(&self, rng: &mut StdRng) -> ChangeResult {
         let ids = self.injector.net.ids();
         let leaving = self.injector.leaving();
         let mut stay: Vec<u64> = ids.into_iter().filter(|id| !leaving.contains(id)).collect();
         let leader = self.injector.observer.leader();
-        if rng.random_range(0..100) < LEADER
+        if rng.random_range(0..100) < LEADER_PERCENT
             && let Some(leader) = leader.filter(|leader| stay.contains(leader))
         {
             stay = vec![leader];
         }
         let node = *stay.choose(rng).ok_or("no node is there")?;
-        self.take_out(node).await
+        self.remove_member(node).await
     }
 
     /// Removes a node from the cluster. Its process must then exit on its own.
-    pub(in crate::chaos) async fn take_out(&self, node: u64) -> Done {
-        self.injector.may_leave(node);
+    pub(in crate::chaos) async fn remove_member(&self, node: u64) -> ChangeResult {
+        self.injector.expect_removal(node);
         // Do not retry after an unknown outcome, because the removal may have started.
         match self.client.remove_node(node).await {
             Err(error) if !error.is_unknown() => {
-                self.injector.stays_after_all(node);
+                self.injector.cancel_removal(node);
                 return Err(format!("node {node}: {error}"));
             }
             _ => {}
         }
-        let change = self.over(node, "remove").await?;
+        let change = self.wait_for_change(node, "remove").await?;
         if change.is_done() {
-            self.injector.has_left(node);
+            self.injector.confirm_removal(node);
             Ok(format!("node {node} removed"))
         } else {
-            self.injector.stays_after_all(node);
+            self.injector.cancel_removal(node);
             Err(format!("node {node} stays: {}", change.reason))
         }
     }
 
-    async fn add(&self, rng: &mut StdRng) -> Done {
-        if voters(&self.quiet().await?) >= VOTERS_MAX {
+    async fn add(&self, rng: &mut StdRng) -> ChangeResult {
+        if voters(&self.stable_status().await?) >= VOTERS_MAX {
             self.shrink(rng).await?;
         }
-        self.grow(ABORT, rng).await
+        self.grow(ABORT_PERCENT, rng).await
     }
 
-    async fn remove(&self, rng: &mut StdRng) -> Done {
-        if voters(&self.quiet().await?) <= VOTERS_MIN {
-            self.grow(ABORT, rng).await?;
-            if voters(&self.quiet().await?) <= VOTERS_MIN {
+    async fn remove(&self, rng: &mut StdRng) -> ChangeResult {
+        if voters(&self.stable_status().await?) <= VOTERS_MIN {
+            self.grow(ABORT_PERCENT, rng).await?;
+            if voters(&self.stable_status().await?) <= VOTERS_MIN {
                 return Err("too few voters".into());
             }
         }
@@ -265,31 +275,31 @@ impl<'a> Operator<'a> {
     }
 
     /// Replaces a node whose disk is lost, after waiting until other faults have left all voters available.
-    async fn replace(&self, rng: &mut StdRng) -> Done {
-        let end = Instant::now() + TAKEN;
-        let (_held, there) = loop {
-            match self.all_there().await {
+    async fn replace(&self, rng: &mut StdRng) -> ChangeResult {
+        let end = Instant::now() + RETRY_TIMEOUT;
+        let (_held, voter_ids) = loop {
+            match self.lock_healthy_voters().await {
                 Ok(found) => break found,
                 Err(why) if Instant::now() >= end => return Err(why),
-                Err(_) => tokio::time::sleep(LOOK).await,
+                Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
             }
         };
-        let old = *there.choose(rng).ok_or("no node is there")?;
-        let new = self.bring(Some(old), rng).await?;
-        let change = self.over(new, "replace").await?;
+        let old = *voter_ids.choose(rng).ok_or("no node is there")?;
+        let new = self.start_new_node(Some(old), rng).await?;
+        let change = self.wait_for_change(new, "replace").await?;
         if !change.is_done() {
-            let what = format!("node {new} did not take the place of node {old}: {}", change.reason);
-            self.injector.world.complaints.add(what.clone());
-            return Err(what);
+            let message = format!("node {new} did not take the place of node {old}: {}", change.reason);
+            self.injector.world.complaints.add(message.clone());
+            return Err(message);
         }
-        self.injector.welcome(new);
+        self.injector.register_member(new);
         Ok(format!("node {new} in the place of node {old}"))
     }
 
     /// Checks that every voter is reachable and has its data. Returns the lock that permits destroying one node's data,
     /// and the voters that are not being removed.
-    async fn all_there(&self) -> Result<(MutexGuard<'_, ()>, Vec<u64>), String> {
-        let status = self.quiet().await?;
+    async fn lock_healthy_voters(&self) -> Result<(MutexGuard<'_, ()>, Vec<u64>), String> {
+        let status = self.stable_status().await?;
         let held = self.injector.data.try_lock();
         let held = held.map_err(|_| "the data of a node is damaged already")?;
         let leaving = self.injector.leaving();
@@ -302,25 +312,25 @@ impl<'a> Operator<'a> {
         if voters.len() < VOTERS_MIN || voters.iter().any(|member| member.reachable == Some(false)) {
             return Err("a node is away already".into());
         }
-        let there = voters.iter().map(|member| member.node_id);
-        Ok((held, there.filter(|id| !leaving.contains(id)).collect()))
+        let voter_ids = voters.iter().map(|member| member.node_id);
+        Ok((held, voter_ids.filter(|id| !leaving.contains(id)).collect()))
     }
 
     /// Transfers leadership to a follower. Retries with other followers, as an operator would, because another fault
     /// may have taken the first one down.
-    async fn transfer(&self, rng: &mut StdRng) -> Done {
-        let end = Instant::now() + TAKEN;
+    async fn transfer(&self, rng: &mut StdRng) -> ChangeResult {
+        let end = Instant::now() + RETRY_TIMEOUT;
         loop {
             let done = self.hand_over(rng).await;
             if done.is_ok() || Instant::now() >= end {
                 return done;
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn hand_over(&self, rng: &mut StdRng) -> Done {
-        let status = self.quiet().await?;
+    async fn hand_over(&self, rng: &mut StdRng) -> ChangeResult {
+        let status = self.stable_status().await?;
         let others = status.members.iter().filter(|member| member.role == "follower");
         let others: Vec<u64> = others.map(|member| member.node_id).collect();
         let node = *others.choose(rng).ok_or("no follower is there")?;
@@ -329,12 +339,12 @@ impl<'a> Operator<'a> {
         Ok(format!("node {node} took the lead"))
     }
 
-    async fn drain(&self, rng: &mut StdRng) -> Done {
-        let node = self.injector.some_node(rng, LEADER);
-        self.known(|| self.client.drain_node(node, "chaos")).await?;
+    async fn drain(&self, rng: &mut StdRng) -> ChangeResult {
+        let node = self.injector.some_node(rng, LEADER_PERCENT);
+        self.retry_until_known(|| self.client.drain_node(node, "chaos")).await?;
         let drained = self.drained(node).await;
         tokio::time::sleep(Duration::from_millis(rng.random_range(0..3_000))).await;
-        let undrained = self.known(|| self.client.undrain_node(node)).await;
+        let undrained = self.retry_until_known(|| self.client.undrain_node(node)).await;
         if drained? {
             undrained?;
             Ok(format!("node {node} drained for a while"))
@@ -345,7 +355,7 @@ impl<'a> Operator<'a> {
 
     /// Waits until a node has given up leadership and its sessions. Returns `false` after a timeout.
     async fn drained(&self, node: u64) -> Result<bool, String> {
-        let end = Instant::now() + CALL;
+        let end = Instant::now() + CALL_TIMEOUT;
         while Instant::now() < end {
             if let Some(status) = self.status().await {
                 let member = status.members.iter().find(|member| member.node_id == node);
@@ -354,7 +364,7 @@ impl<'a> Operator<'a> {
                     return Ok(true);
                 }
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(false)
     }
@@ -367,23 +377,24 @@ fn voters(status: &ClusterStatus) -> usize {
 impl Injector {
     /// Undrains all nodes and waits for a stable membership: no change is in progress, all nodes agree on the members,
     /// and the removed nodes have exited. Called after all faults have been healed.
-    pub(crate) async fn rest(&self) {
+    pub(crate) async fn wait_for_stable_membership(&self) {
         let operator = Operator::new(self);
-        let end = Instant::now() + REST;
-        let mut unrest = "nobody answered".to_owned();
+        let end = Instant::now() + STABILIZE_TIMEOUT;
+        let mut last_problem = "nobody answered".to_owned();
         while Instant::now() < end {
-            match self.at_rest(&operator).await {
+            match self.check_membership_stable(&operator).await {
                 Ok(()) => return,
-                Err(what) => unrest = what,
+                Err(message) => last_problem = message,
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let what = format!("the membership is not at rest {REST:?} after the last fault: {unrest}");
-        self.world.complaints.add(what);
+        let message =
+            format!("the membership is not at rest {STABILIZE_TIMEOUT:?} after the last fault: {last_problem}");
+        self.world.complaints.add(message);
     }
 
-    async fn at_rest(&self, operator: &Operator<'_>) -> Result<(), String> {
-        let status = operator.quiet().await?;
+    async fn check_membership_stable(&self, operator: &Operator<'_>) -> Result<(), String> {
+        let status = operator.stable_status().await?;
         let members: Vec<u64> = status.members.iter().map(|member| member.node_id).collect();
         for member in status.members.iter().filter(|member| member.drained) {
             let undrained = operator.client.undrain_node(member.node_id).await;
@@ -391,19 +402,19 @@ impl Injector {
         }
         for node in self.leaving() {
             if members.contains(&node) {
-                self.stays_after_all(node);
+                self.cancel_removal(node);
             } else {
-                self.has_left(node);
+                self.confirm_removal(node);
             }
         }
         // Register members whose join completed after the fault had stopped waiting for it.
         let watched = self.world.addresses.all();
         for member in &status.members {
             if !watched.contains(&format!("http://{}", member.api_address)) {
-                self.welcome(member.node_id);
+                self.register_member(member.node_id);
             }
         }
-        self.look_after();
+        self.check_exits();
         if let Some(learner) = status.members.iter().find(|member| member.role == "learner") {
             return Err(format!("node {} is a learner", learner.node_id));
         }
@@ -414,7 +425,7 @@ impl Injector {
         for id in ids {
             let theirs = self
                 .observer
-                .ask(id)
+                .fetch_status(id)
                 .await
                 .ok_or(format!("node {id} does not answer"))?;
             let same = theirs

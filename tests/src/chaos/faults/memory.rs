@@ -12,7 +12,7 @@ use super::schedule::{Effect, Injector};
 use crate::chaos::load;
 
 /// The maximum time for filling the memory.
-const FILL: Duration = Duration::from_mins(1);
+const FILL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The `memory_limit` of a run with these faults, in bytes.
 pub(crate) fn memory_limit(faults: &[Fault]) -> u64 {
@@ -25,7 +25,7 @@ pub(crate) fn memory_limit(faults: &[Fault]) -> u64 {
 
 /// Fills the memory, restarts all nodes and frees the memory again. It took effect if the memory was full and all nodes returned.
 pub(super) async fn kill_full(injector: &Injector, rng: &mut StdRng) -> Effect {
-    let (jobs, full) = load::fill_memory(&injector.world, FILL).await;
+    let (jobs, full) = load::fill_memory(&injector.world, FILL_TIMEOUT).await;
     let killed = kill(injector, &injector.net.ids(), 0, rng).await;
     let target = format!("{} with {} large jobs", killed.target, jobs.len());
     load::perform(

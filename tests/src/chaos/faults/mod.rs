@@ -17,12 +17,12 @@ use std::str::FromStr;
 
 use muster_sim::history::FaultKind;
 
-pub(in crate::chaos) use availability::{BACK, REFUSED};
+pub(in crate::chaos) use availability::{EXIT_REJECTED, RECOVERY_TIMEOUT};
 use disk::Disk;
 pub(crate) use machines::Machines;
 pub(in crate::chaos) use members::Operator;
 pub(crate) use memory::memory_limit;
-pub(crate) use requirements::lacking;
+pub(crate) use requirements::missing_requirement;
 pub(crate) use schedule::{Injector, Log};
 pub(in crate::chaos) use workers::inject as trouble_workers;
 
@@ -104,7 +104,7 @@ pub enum Fault {
 
 /// The part of the system that a fault affects. Only one fault of each category is active at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Sort {
+pub(crate) enum Category {
     /// The cluster's membership.
     Members,
     /// The node processes.
@@ -217,7 +217,7 @@ impl Fault {
     }
 
     /// Returns the part of the system that the fault affects.
-    pub(crate) fn sort(self) -> Sort {
+    pub(crate) fn sort(self) -> Category {
         match self {
             Self::Kill
             | Self::KillTwo
@@ -231,7 +231,7 @@ impl Fault {
             | Self::PowerCut
             | Self::ClockJump
             | Self::ClockYear
-            | Self::SyncFail => Sort::Node,
+            | Self::SyncFail => Category::Node,
             Self::Partition
             | Self::Split
             | Self::OneWay
@@ -243,12 +243,12 @@ impl Fault {
             | Self::Cut
             | Self::Throttle
             | Self::SlowLinks
-            | Self::IdleConnections => Sort::Network,
+            | Self::IdleConnections => Category::Network,
             Self::WorkerKill | Self::WorkerDrop | Self::WorkerHang | Self::DoubleReport | Self::LateReport => {
-                Sort::Worker
+                Category::Worker
             }
             Self::AddNode | Self::RemoveNode | Self::ReplaceNode | Self::TransferLeader | Self::DrainNode => {
-                Sort::Members
+                Category::Members
             }
         }
     }

@@ -15,19 +15,19 @@ use crate::chaos::load;
 use crate::chaos::net::{Mode, Net};
 
 /// The probability of targeting the leader, in percent.
-const LEADER: u32 = 60;
+const LEADER_PERCENT: u32 = 60;
 /// The bandwidth of a slow link in bytes per second: 10 Mbit/s.
-const SLOW: u64 = 1_250_000;
+const SLOW_LINK_RATE: u64 = 1_250_000;
 /// The time in which a cluster with slow links must accept a call once no further fault starts. It covers the rest of the
 /// current faults, an election, and resending the largest job.
 const SLOW_RECOVERY: Duration = Duration::from_mins(2);
 /// The number of idle connections to open.
-const IDLE: usize = 1_000;
+const IDLE_CONNECTIONS: usize = 1_000;
 /// How long a flapping link stays down or up.
-const FLAP: Duration = Duration::from_millis(100);
+const FLAP_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum duration of a blackhole, in milliseconds. By then, TCP has backed off to one retransmission every few
 /// seconds.
-const BLACKHOLE: u64 = 12_000;
+const MAX_BLACKHOLE_MS: u64 = 12_000;
 
 /// Injects a network fault. The fault took effect if it affected any traffic.
 pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) -> Effect {
@@ -39,7 +39,7 @@ pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) 
     }
     let net = &injector.net;
     let time = Duration::from_millis(rng.random_range(400..5_000));
-    let node = injector.some_node(rng, LEADER);
+    let node = injector.some_node(rng, LEADER_PERCENT);
     let others: Vec<u64> = net.ids().into_iter().filter(|id| *id != node).collect();
     // Either hold the traffic silently or close the connections.
     let cut = if rng.random_bool(0.6) {
@@ -88,7 +88,7 @@ pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) 
         ),
         _ => (Net::between(&[node], &others), cut, format!("node {node}")),
     };
-    let before = net.met(&pairs);
+    let before = net.affected(&pairs);
     match fault {
         Fault::Cut => cut_often(net, &pairs, time, rng).await,
         Fault::Flap => flap(net, &pairs, cut, time).await,
@@ -97,7 +97,7 @@ pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) 
             tokio::time::sleep(time).await;
         }
     }
-    let took_effect = net.met(&pairs).since(before);
+    let took_effect = net.affected(&pairs).since(before);
     net.set(&pairs, Mode::default());
     Effect {
         target: format!("{target} for {time:?}"),
@@ -117,7 +117,7 @@ async fn slow_links(injector: &Injector, rng: &mut StdRng) -> Effect {
     net.set(
         &pairs,
         Mode {
-            rate: SLOW,
+            rate: SLOW_LINK_RATE,
             ..Mode::default()
         },
     );
@@ -157,13 +157,13 @@ async fn accepts_calls_without_other_faults(injector: &Injector) -> bool {
 /// Opens idle connections to a node and closes them after a while. The fault took effect if all connections were opened
 /// and the node responds afterwards.
 async fn idle_connections(injector: &Injector, rng: &mut StdRng) -> Effect {
-    let id = injector.some_node(rng, LEADER);
+    let id = injector.some_node(rng, LEADER_PERCENT);
     let address = {
         let cluster = injector.cluster();
         cluster.has(id).then(|| cluster.api(id))
     };
     let mut open = Vec::new();
-    while let Some(address) = address.as_ref().filter(|_| open.len() < IDLE) {
+    while let Some(address) = address.as_ref().filter(|_| open.len() < IDLE_CONNECTIONS) {
         match TcpStream::connect(address).await {
             Ok(connection) => open.push(connection),
             // The node is down, or this process has too many open files.
@@ -173,17 +173,17 @@ async fn idle_connections(injector: &Injector, rng: &mut StdRng) -> Effect {
     tokio::time::sleep(Duration::from_millis(rng.random_range(2_000..10_000))).await;
     let opened = open.len();
     drop(open);
-    let back = injector.wait_for(id).await;
+    let recovered = injector.wait_for(id).await;
     Effect {
         target: format!("{opened} connections to node {id}"),
-        took_effect: opened == IDLE && back,
+        took_effect: opened == IDLE_CONNECTIONS && recovered,
     }
 }
 
 /// Makes the kernel drop some or all packets on a set of links.
 async fn lose(injector: &Injector, fault: Fault, rng: &mut StdRng) -> Effect {
     let net = &injector.net;
-    let node = injector.some_node(rng, LEADER);
+    let node = injector.some_node(rng, LEADER_PERCENT);
     let others: Vec<u64> = net.ids().into_iter().filter(|id| *id != node).collect();
     let (pairs, links, percent, time) = if fault == Fault::Loss {
         let percent = rng.random_range(2..40);
@@ -196,13 +196,13 @@ async fn lose(injector: &Injector, fault: Fault, rng: &mut StdRng) -> Effect {
         } else {
             (Net::between(&[node], &others), format!("node {node}"))
         };
-        (pairs, links, 100, rng.random_range(1_000..BLACKHOLE))
+        (pairs, links, 100, rng.random_range(1_000..MAX_BLACKHOLE_MS))
     };
     let time = Duration::from_millis(time);
     let lost = match net.lose(&pairs, percent) {
-        Ok(losing) => {
+        Ok(packet_loss) => {
             tokio::time::sleep(time).await;
-            losing.count()
+            packet_loss.count()
         }
         Err(fault) => Err(fault),
     };
@@ -278,8 +278,8 @@ async fn flap(net: &Net, pairs: &[(u64, u64)], cut: Mode, time: Duration) {
     let end = Instant::now() + time;
     while Instant::now() < end {
         net.set(pairs, cut);
-        tokio::time::sleep(FLAP).await;
+        tokio::time::sleep(FLAP_INTERVAL).await;
         net.set(pairs, Mode::default());
-        tokio::time::sleep(FLAP).await;
+        tokio::time::sleep(FLAP_INTERVAL).await;
     }
 }

@@ -8,17 +8,17 @@ use rand::seq::SliceRandom;
 use tokio::time::Instant;
 
 use super::Fault;
-use super::availability::BACK;
+use super::availability::RECOVERY_TIMEOUT;
 use super::schedule::{Effect, Injector};
 use crate::Clock;
 use crate::damage;
 
 /// How long a node may take to notice that its disk has free space again.
-const ROOM_BACK: Duration = Duration::from_secs(5);
+const DISK_RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for a node's next sync while other faults are active.
-const SYNCS: Duration = Duration::from_secs(15);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(15);
 /// The probability of targeting the leader, in percent.
-const LEADER: u32 = 60;
+const LEADER_PERCENT: u32 = 60;
 /// The length of a year in seconds.
 const YEAR: i64 = 365 * 24 * 60 * 60;
 
@@ -33,7 +33,7 @@ pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) 
         Fault::KillAll => kill(injector, &injector.net.ids(), 0, rng).await,
         Fault::KillStart => {
             let times = rng.random_range(1..4);
-            kill(injector, &[injector.some_node(rng, LEADER)], times, rng).await
+            kill(injector, &[injector.some_node(rng, LEADER_PERCENT)], times, rng).await
         }
         Fault::KillFull => super::memory::kill_full(injector, rng).await,
         Fault::Outage => outage(injector, rng).await,
@@ -42,13 +42,13 @@ pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) 
         Fault::ClockJump => {
             let seconds = rng.random_range(1..=30) * if rng.random() { 1 } else { -1 };
             let time = Duration::from_millis(rng.random_range(500..5_000));
-            move_clock(injector, injector.some_node(rng, LEADER), seconds, time).await
+            move_clock(injector, injector.some_node(rng, LEADER_PERCENT), seconds, time).await
         }
         Fault::ClockYear => move_clock(injector, injector.some_node(rng, 100), YEAR, Duration::from_secs(2)).await,
         Fault::DiskFull => disk_full(injector, rng).await,
         Fault::SyncFail => sync_fail(injector, rng).await,
-        Fault::Pause => pause(injector, injector.some_node(rng, LEADER), rng).await,
-        _ => kill(injector, &[injector.some_node(rng, LEADER)], 0, rng).await,
+        Fault::Pause => pause(injector, injector.some_node(rng, LEADER_PERCENT), rng).await,
+        _ => kill(injector, &[injector.some_node(rng, LEADER_PERCENT)], 0, rng).await,
     }
 }
 
@@ -79,13 +79,13 @@ pub(super) async fn kill(injector: &Injector, ids: &[u64], in_start: usize, rng:
             pause_for(rng, 0..500).await;
         }
     }
-    let mut back = true;
+    let mut recovered = true;
     for id in ids {
-        back &= injector.wait_for(*id).await;
+        recovered &= injector.wait_for(*id).await;
     }
     Effect {
         target: format!("{ids:?}, {in_start} times in its start"),
-        took_effect: ran && back,
+        took_effect: ran && recovered,
     }
 }
 
@@ -122,46 +122,46 @@ async fn outage(injector: &Injector, rng: &mut StdRng) -> Effect {
 /// and they respond afterwards.
 async fn power_cut(injector: &Injector, rng: &mut StdRng) -> Effect {
     let Ok(_held) = injector.data.try_lock() else {
-        return data_lost();
+        return skipped_for_lost_data();
     };
-    let one = injector.some_node(rng, LEADER);
+    let one = injector.some_node(rng, LEADER_PERCENT);
     let all = rng.random_bool(0.4);
     let ids = injector.net.ids().into_iter().filter(|id| all || *id == one);
     let disks = ids.filter_map(|id| Some((id, injector.machines.of(id).disk?)));
     let disks: Vec<_> = disks.collect();
-    let mut good = true;
+    let mut succeeded = true;
     for (id, disk) in &disks {
         injector.expect_down(*id);
-        good &= disk.cut().is_ok();
+        succeeded &= disk.cut().is_ok();
     }
     // Leave the processes time to notice the failure. They must not acknowledge any further writes.
     pause_for(rng, 0..300).await;
     for (id, disk) in &disks {
         // The node may already have exited because its writes failed.
         injector.kill(*id);
-        good &= disk.unmount().is_ok() && disk.mount().is_ok();
+        succeeded &= disk.unmount().is_ok() && disk.mount().is_ok();
     }
     pause_for(rng, 0..1_500).await;
     for (id, _) in &disks {
         injector.start(*id);
     }
     for (id, _) in &disks {
-        good &= injector.wait_for(*id).await || !injector.stays(*id);
+        succeeded &= injector.wait_for(*id).await || !injector.stays(*id);
     }
     Effect {
         target: if all { "all nodes".into() } else { format!("node {one}") },
-        took_effect: good && !disks.is_empty(),
+        took_effect: succeeded && !disks.is_empty(),
     }
 }
 
 /// Fills a node's disk for a while, and restarts the node if it exits, as a supervisor would. The fault took effect if
-/// the node reported the full disk or exited. Once the space is freed, the node must recover within [`ROOM_BACK`]
+/// the node reported the full disk or exited. Once the space is freed, the node must recover within [`DISK_RECOVERY_TIMEOUT`]
 /// without intervention.
 async fn disk_full(injector: &Injector, rng: &mut StdRng) -> Effect {
     let Ok(_held) = injector.data.try_lock() else {
-        return data_lost();
+        return skipped_for_lost_data();
     };
-    let id = injector.some_node(rng, LEADER);
+    let id = injector.some_node(rng, LEADER_PERCENT);
     let Some(disk) = injector.machines.of(id).disk else {
         return Effect {
             target: "no disk".into(),
@@ -181,30 +181,32 @@ async fn disk_full(injector: &Injector, rng: &mut StdRng) -> Effect {
     }
     let freed = disk.free().is_ok();
     let since = Instant::now();
-    let mut back = None;
-    while back.is_none() && since.elapsed() < BACK && injector.stays(id) {
+    let mut recovered = None;
+    while recovered.is_none() && since.elapsed() < RECOVERY_TIMEOUT && injector.stays(id) {
         ended += u32::from(injector.supervise(id));
-        back = injector
+        recovered = injector
             .room(id)
             .await
             .filter(|room| *room == "enough")
             .map(|_| since.elapsed());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    if freed && injector.stays(id) && back.is_none_or(|took| took > ROOM_BACK) {
-        let complaint = format!("node {id} was of use again {back:?} after there was room, not within {ROOM_BACK:?}");
+    if freed && injector.stays(id) && recovered.is_none_or(|took| took > DISK_RECOVERY_TIMEOUT) {
+        let complaint = format!(
+            "node {id} was of use again {recovered:?} after there was room, not within {DISK_RECOVERY_TIMEOUT:?}"
+        );
         injector.world.complaints.add(complaint);
     }
     injector.start(id);
-    let back = injector.wait_for(id).await;
+    let recovered = injector.wait_for(id).await;
     Effect {
         target: format!("node {id}, which ended {ended} times"),
-        took_effect: filled && freed && back && (noticed || ended > 0),
+        took_effect: filled && freed && recovered && (noticed || ended > 0),
     }
 }
 
 /// Returns the result of a fault that was skipped because another node's data is already lost or corrupt.
-fn data_lost() -> Effect {
+fn skipped_for_lost_data() -> Effect {
     Effect {
         target: "no node: the data of another is lost".into(),
         took_effect: false,
@@ -212,12 +214,12 @@ fn data_lost() -> Effect {
 }
 
 /// Makes a node's next sync fail. The fault took effect if the node exited, which it must do because later writes
-/// cannot be trusted. The node must recover within [`BACK`].
+/// cannot be trusted. The node must recover within [`RECOVERY_TIMEOUT`].
 async fn sync_fail(injector: &Injector, rng: &mut StdRng) -> Effect {
     let Ok(_held) = injector.data.try_lock() else {
-        return data_lost();
+        return skipped_for_lost_data();
     };
-    let id = injector.some_node(rng, LEADER);
+    let id = injector.some_node(rng, LEADER_PERCENT);
     let Some(syncs) = injector.machines.of(id).syncs else {
         return Effect {
             target: "no node that is prepared".into(),
@@ -228,25 +230,25 @@ async fn sync_fail(injector: &Injector, rng: &mut StdRng) -> Effect {
     let armed = syncs.arm().is_ok();
     let since = Instant::now();
     let mut ended = false;
-    while !ended && since.elapsed() < SYNCS && injector.stays(id) {
+    while !ended && since.elapsed() < SYNC_TIMEOUT && injector.stays(id) {
         tokio::time::sleep(Duration::from_millis(50)).await;
         ended = injector.supervise(id);
     }
     let failed = syncs.disarm();
-    let whole = whole_again(injector, id, "a sync that failed").await;
+    let refilled = wait_until_refilled(injector, id, "a sync that failed").await;
     Effect {
         target: format!("node {id}"),
-        took_effect: armed && failed && ended && whole,
+        took_effect: armed && failed && ended && refilled,
     }
 }
 
 /// Kills a node, corrupts its log or state, and restarts it. The fault took effect if the node detected the corruption.
-/// The node must be refilled within [`BACK`], and no other node fault starts until then.
+/// The node must be refilled within [`RECOVERY_TIMEOUT`], and no other node fault starts until then.
 async fn damage(injector: &Injector, rng: &mut StdRng) -> Effect {
     let Ok(_held) = injector.data.try_lock() else {
-        return data_lost();
+        return skipped_for_lost_data();
     };
-    let id = injector.some_node(rng, LEADER);
+    let id = injector.some_node(rng, LEADER_PERCENT);
     let ran = injector.kill(id);
     let (data, before) = {
         let cluster = injector.cluster();
@@ -256,53 +258,53 @@ async fn damage(injector: &Injector, rng: &mut StdRng) -> Effect {
                 took_effect: false,
             };
         }
-        (cluster.data(id), found_damage(&cluster.log(id)))
+        (cluster.data(id), corruption_reports(&cluster.log(id)))
     };
     let what = if rng.random_bool(0.5) { "log" } else { "state" };
     if what == "log" {
-        damage::break_log(&data);
+        damage::corrupt_log(&data);
     } else {
-        damage::break_state(&data);
+        damage::corrupt_state(&data);
     }
     pause_for(rng, 0..1_500).await;
     injector.start(id);
-    let whole = whole_again(injector, id, &format!("a damaged {what}")).await;
+    let refilled = wait_until_refilled(injector, id, &format!("a damaged {what}")).await;
     let found = {
         let cluster = injector.cluster();
-        cluster.has(id) && found_damage(&cluster.log(id)) > before
+        cluster.has(id) && corruption_reports(&cluster.log(id)) > before
     };
     Effect {
         target: format!("{what} of node {id}"),
-        took_effect: ran && whole && found,
+        took_effect: ran && refilled && found,
     }
 }
 
 /// Waits until a node has all its data, which may require a refill. Reports a problem if that takes longer than
-/// [`BACK`].
-async fn whole_again(injector: &Injector, id: u64, after: &str) -> bool {
+/// [`RECOVERY_TIMEOUT`].
+async fn wait_until_refilled(injector: &Injector, id: u64, after: &str) -> bool {
     let since = Instant::now();
-    let mut whole = false;
-    while !whole && since.elapsed() < BACK && injector.stays(id) {
+    let mut refilled = false;
+    while !refilled && since.elapsed() < RECOVERY_TIMEOUT && injector.stays(id) {
         // A node exits if it detects corruption after startup, so restart it as a supervisor would.
         injector.expect_down(id);
         injector.supervise(id);
-        whole = injector
+        refilled = injector
             .observer
-            .ask(id)
+            .fetch_status(id)
             .await
             .is_some_and(|status| !status.storage.refilling);
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     injector.start(id);
-    if !whole && injector.stays(id) {
-        let complaint = format!("node {id} is not whole {BACK:?} after {after}");
+    if !refilled && injector.stays(id) {
+        let complaint = format!("node {id} is not whole {RECOVERY_TIMEOUT:?} after {after}");
         injector.world.complaints.add(complaint);
     }
-    whole
+    refilled
 }
 
 /// Counts the log lines in which a node reported corrupt data.
-fn found_damage(log: &str) -> usize {
+fn corruption_reports(log: &str) -> usize {
     log.matches("data is corrupt").count()
 }
 
@@ -314,10 +316,10 @@ async fn move_clock(injector: &Injector, id: u64, seconds: i64, time: Duration) 
     tokio::time::sleep(time).await;
     let read = clock.as_ref().is_some_and(Clock::was_read);
     let reset = clock.as_ref().is_some_and(|clock| clock.set(0).is_ok());
-    let back = injector.wait_for(id).await;
+    let recovered = injector.wait_for(id).await;
     Effect {
         target: format!("node {id} by {seconds} s"),
-        took_effect: set && read && reset && back,
+        took_effect: set && read && reset && recovered,
     }
 }
 
@@ -338,17 +340,17 @@ async fn pause(injector: &Injector, id: u64, rng: &mut StdRng) -> Effect {
         pid
     };
     tokio::time::sleep(Duration::from_millis(millis)).await;
-    let stood = pid.is_some_and(is_stopped);
+    let was_stopped = pid.is_some_and(is_stopped);
     {
         let cluster = injector.cluster();
         if cluster.pid(id).is_some() {
             cluster.resume(id);
         }
     }
-    let back = injector.wait_for(id).await;
+    let recovered = injector.wait_for(id).await;
     Effect {
         target: format!("node {id} for {millis} ms"),
-        took_effect: stood && back,
+        took_effect: was_stopped && recovered,
     }
 }
 

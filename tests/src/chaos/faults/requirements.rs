@@ -5,9 +5,9 @@ use crate::chaos::net;
 use crate::machine::{is_installed, is_root};
 
 /// Returns a requirement of the fault that this machine does not meet, if any.
-pub(crate) fn lacking(fault: Fault) -> Option<&'static str> {
+pub(crate) fn missing_requirement(fault: Fault) -> Option<&'static str> {
     if fault.needs_own_network() {
-        return net::lacking();
+        return net::missing_requirement();
     }
     if (fault.moves_clocks() || fault == Fault::SyncFail) && !is_installed("cc") {
         return Some("cc (package gcc)");

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::availability::Exceptions;
 use super::deck::Deck;
-use super::{Fault, Machines, Sort, members, network, node, workers};
+use super::{Category, Fault, Machines, members, network, node, workers};
 use crate::Cluster;
 use crate::chaos::net::Net;
 use crate::chaos::observer::Observer;
@@ -74,7 +74,7 @@ impl Injector {
         let end = Instant::now() + time;
         let mut rng = self.world.rng("faults", 0);
         let mut deck = Deck::new(faults);
-        let busy: Arc<Mutex<HashSet<Sort>>> = Arc::default();
+        let busy: Arc<Mutex<HashSet<Category>>> = Arc::default();
         let mut running = JoinSet::new();
         let mut number = 0;
         loop {
@@ -115,10 +115,10 @@ impl Injector {
     async fn inject(&self, fault: Fault, mut rng: StdRng) {
         let start = self.world.recorder.now();
         let effect: Pin<Box<dyn Future<Output = Effect> + Send + '_>> = match fault.sort() {
-            Sort::Members => Box::pin(members::inject(self, fault, &mut rng)),
-            Sort::Node => Box::pin(node::inject(self, fault, &mut rng)),
-            Sort::Network => Box::pin(network::inject(self, fault, &mut rng)),
-            Sort::Worker => Box::pin(workers::inject(self, fault, &mut rng)),
+            Category::Members => Box::pin(members::inject(self, fault, &mut rng)),
+            Category::Node => Box::pin(node::inject(self, fault, &mut rng)),
+            Category::Network => Box::pin(network::inject(self, fault, &mut rng)),
+            Category::Worker => Box::pin(workers::inject(self, fault, &mut rng)),
         };
         let Effect { target, took_effect } = effect.await;
         self.log.add(fault, took_effect);

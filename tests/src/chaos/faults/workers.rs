@@ -7,15 +7,15 @@ use rand::rngs::StdRng;
 
 use super::Fault;
 use super::schedule::{Effect, Injector};
-use crate::chaos::work::{Order, TTL};
+use crate::chaos::work::{Instruction, TTL};
 
 pub(in crate::chaos) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) -> Effect {
     let workers = &injector.workers;
     let order = match fault {
-        Fault::WorkerHang => Order::Hang(TTL + Duration::from_millis(rng.random_range(500..5_000))),
-        Fault::DoubleReport => Order::Repeat,
-        Fault::LateReport => Order::Delay,
-        Fault::WorkerDrop => Order::Die,
+        Fault::WorkerHang => Instruction::Hang(TTL + Duration::from_millis(rng.random_range(500..5_000))),
+        Fault::DoubleReport => Instruction::Repeat,
+        Fault::LateReport => Instruction::Delay,
+        Fault::WorkerDrop => Instruction::Die,
         _ => {
             let killed = workers.kill_busy(rng).await;
             return Effect {
@@ -26,7 +26,7 @@ pub(in crate::chaos) async fn inject(injector: &Injector, fault: Fault, rng: &mu
             };
         }
     };
-    let took_effect = workers.some_liar(rng).obey(order).await;
+    let took_effect = workers.random_faulty_worker(rng).instruct(order).await;
     Effect {
         target: format!("{order:?}"),
         took_effect,

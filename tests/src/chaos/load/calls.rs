@@ -28,7 +28,7 @@ impl Producer {
             Action::Enqueue(spec) => {
                 let (job, options) = convert::job(spec);
                 let enqueued = self.client_for_jobs(&spec.tenant).enqueue_raw(job, options).await?;
-                Ok(Answer::Enqueued(told(enqueued)))
+                Ok(Answer::Enqueued(enqueue_answer(enqueued)))
             }
             Action::EnqueueMany { jobs, all_or_nothing } => self.enqueue_many(jobs, *all_or_nothing).await,
             Action::Get(job) => self.get(&job.tenant, job_id(job.id)).await,
@@ -152,9 +152,11 @@ impl Producer {
         let all = if all_or_nothing {
             client.enqueue_all(jobs).await?.into_iter().map(Some).collect()
         } else {
-            each(client.enqueue_many_raw(jobs).await)?
+            combine_results(client.enqueue_many_raw(jobs).await)?
         };
-        Ok(Answer::EnqueuedMany(all.into_iter().map(|one| one.map(told)).collect()))
+        Ok(Answer::EnqueuedMany(
+            all.into_iter().map(|one| one.map(enqueue_answer)).collect(),
+        ))
     }
 
     async fn get(&self, tenant: &str, job: JobId) -> Result<Answer, Error> {
@@ -191,7 +193,7 @@ fn done<T>(result: Result<T, Error>) -> Result<Answer, Error> {
 }
 
 /// Combines the outcomes of several jobs. The call is unknown if any job is, and failed if every job was rejected.
-fn each(results: Vec<Result<Enqueued, Error>>) -> Result<Vec<Option<Enqueued>>, Error> {
+fn combine_results(results: Vec<Result<Enqueued, Error>>) -> Result<Vec<Option<Enqueued>>, Error> {
     let mut all = Vec::new();
     let mut rejection = None;
     for result in results {
@@ -210,7 +212,7 @@ fn each(results: Vec<Result<Enqueued, Error>>) -> Result<Vec<Option<Enqueued>>, 
     }
 }
 
-pub(super) fn told(enqueued: Enqueued) -> Told {
+pub(super) fn enqueue_answer(enqueued: Enqueued) -> Told {
     Told {
         job: id(enqueued.id),
         existed: enqueued.existed,

@@ -61,10 +61,10 @@ pub(super) fn options(spec: &JobSpec) -> Enqueue {
         .priority(priority(spec.priority))
         .cost(own.limits.cost)
         .slots(own.slots);
-    if !spec.open_options().has(OptionSet::MAX_ATTEMPTS) {
+    if !spec.unspecified_options().has(OptionSet::MAX_ATTEMPTS) {
         options = options.max_attempts(own.max_attempts);
     }
-    if !spec.open_options().has(OptionSet::BACKOFF) {
+    if !spec.unspecified_options().has(OptionSet::BACKOFF) {
         options = options.backoff(backoff(&own.backoff));
     }
     if let Start::After(delay) = spec.start {

@@ -35,7 +35,7 @@ const WATCHERS: u32 = 8;
 /// The payload size of the jobs that fill the log.
 const BULK_BYTES: u64 = 100_000;
 /// The delay between two jobs that fill the log.
-const BULK_EVERY: Duration = Duration::from_millis(25);
+const BULK_INTERVAL: Duration = Duration::from_millis(25);
 
 fn with_payload(mut spec: JobSpec, bytes: u64) -> JobSpec {
     let unique = format!("5 {}", spec.id);
@@ -60,7 +60,7 @@ pub(crate) async fn fill_memory(world: &Arc<World>, time: Duration) -> (Vec<Targ
         match producer.perform(&Action::Enqueue(Box::new(spec))).await {
             Ok(_) => jobs.push(job),
             Err(error) if error.reason().is_some_and(|reason| reason.reason == "MEMORY_FULL") => return (jobs, true),
-            Err(_) => tokio::time::sleep(BULK_EVERY).await,
+            Err(_) => tokio::time::sleep(BULK_INTERVAL).await,
         }
     }
     (jobs, false)
@@ -82,18 +82,18 @@ pub(crate) async fn fill_log(world: &Arc<World>, number: u32) {
     let mut producer = Producer::new(Arc::clone(world), 10_000 + number);
     loop {
         producer.enqueue(bulk(BULK_BYTES)).await;
-        tokio::time::sleep(BULK_EVERY).await;
+        tokio::time::sleep(BULK_INTERVAL).await;
     }
 }
 
 /// The deadline for enqueueing a job of the maximum size. The job travels to a node, from there to the leader, and then
 /// to the followers.
-const LARGE: Duration = Duration::from_secs(30);
+const LARGE_JOB_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Enqueues jobs of the maximum size one at a time, until the future is dropped. Increments `accepted` for each
 /// accepted job.
 pub(crate) async fn enqueue_large(world: &Arc<World>, number: u32, accepted: &AtomicU32) {
-    let client = world.client_within(number as usize, LARGE, LARGE);
+    let client = world.client_within(number as usize, LARGE_JOB_DEADLINE, LARGE_JOB_DEADLINE);
     let mut producer = Producer::with_client(Arc::clone(world), 20_000 + number, client);
     loop {
         if producer
@@ -103,7 +103,7 @@ pub(crate) async fn enqueue_large(world: &Arc<World>, number: u32, accepted: &At
         {
             accepted.fetch_add(1, Ordering::Relaxed);
         }
-        tokio::time::sleep(LARGE / 10).await;
+        tokio::time::sleep(LARGE_JOB_DEADLINE / 10).await;
     }
 }
 

@@ -11,7 +11,7 @@ use muster_sim::workload::{Action, Rng, Workload};
 use rand::Rng as _;
 use tokio::time::Instant;
 
-use super::calls::told;
+use super::calls::enqueue_answer;
 use super::convert::{core_id, id, job_id, now_ms};
 use super::{PROFILE, TENANTS, services};
 use crate::chaos::world::World;
@@ -159,7 +159,7 @@ impl Producer {
             return Ok(Answer::Done);
         };
         let from: JobId = from.id.parse().expect("every job id is a UUID");
-        let job = new_id.map_or(core_id(from).revived(), core_id);
+        let job = new_id.map_or(core_id(from).redriven(), core_id);
         self.workload.remember(job, tenant.clone());
         let mut tried = 0;
         loop {
@@ -173,7 +173,7 @@ impl Producer {
                 Some(new_id) => client.redrive_as(from, new_id).await,
                 None => client.redrive(from).await,
             };
-            let result = result.map(|enqueued| Answer::Enqueued(told(enqueued)));
+            let result = result.map(|enqueued| Answer::Enqueued(enqueue_answer(enqueued)));
             tried += 1;
             if self.world.settle(kind, call, None, &result) || tried == TRIES {
                 return result;

@@ -7,7 +7,7 @@ use muster_client::{Client, Error, Overlap, RawJob, Schedule};
 use super::TENANTS;
 use super::convert::options;
 use super::producer::Producer;
-use crate::chaos::end::DRAIN;
+use crate::chaos::end::DRAIN_TIMEOUT;
 use crate::chaos::world::World;
 use crate::eventually;
 
@@ -41,7 +41,7 @@ pub(super) async fn create(world: &World) -> Result<(), Error> {
 pub(super) async fn end(world: Arc<World>) {
     world.over().await;
     for (name, ..) in SCHEDULES {
-        eventually("a schedule is deleted", DRAIN, || async {
+        eventually("a schedule is deleted", DRAIN_TIMEOUT, || async {
             owner(&world).delete_schedule(name).await.ok()
         })
         .await;

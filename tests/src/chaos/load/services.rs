@@ -17,7 +17,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
 use super::{PROFILE, TENANTS, now_ms};
-use crate::chaos::end::DRAIN;
+use crate::chaos::end::DRAIN_TIMEOUT;
 use crate::chaos::world::World;
 use crate::eventually;
 
@@ -142,7 +142,7 @@ pub(super) async fn alerts(world: Arc<World>) {
         }],
         ..v1::AlertRule::default()
     };
-    eventually("the alert rule is set", DRAIN, || async {
+    eventually("the alert rule is set", DRAIN_TIMEOUT, || async {
         let rule = Some(rule.clone());
         service()
             .set_alert_rule(request(tenant, v1::SetAlertRuleRequest { rule }))
@@ -151,7 +151,7 @@ pub(super) async fn alerts(world: Arc<World>) {
     })
     .await;
     world.over().await;
-    eventually("the alert rule is deleted", DRAIN, || async {
+    eventually("the alert rule is deleted", DRAIN_TIMEOUT, || async {
         let name = ALERT_RULE.to_owned();
         let deleted = service()
             .delete_alert_rule(request(tenant, v1::DeleteAlertRuleRequest { name }))

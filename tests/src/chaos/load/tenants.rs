@@ -108,13 +108,13 @@ pub(crate) async fn create(world: &World) -> Result<(), Error> {
             }
         }
     }
-    let kept = [(None, 3), (Some(JobState::Dead), 10)].map(|(state, seconds)| Retention {
+    let retention = [(None, 3), (Some(JobState::Dead), 10)].map(|(state, seconds)| Retention {
         queue: String::new(),
         kind: String::new(),
         state,
         time: Some(Duration::from_secs(seconds)),
     });
-    client.set_tenant_retention(TENANTS[1].name, &kept).await?;
+    client.set_tenant_retention(TENANTS[1].name, &retention).await?;
     super::schedules::create(world).await?;
 
     client.tenants().await.map(drop)
@@ -122,12 +122,12 @@ pub(crate) async fn create(world: &World) -> Result<(), Error> {
 
 /// Converts a rule to the type that histories use.
 fn recorded((level, tenants, names, rate, concurrency): &Rule) -> LimitRule {
-    let whole = |pattern: &str| if pattern.is_empty() { "*".into() } else { pattern.into() };
+    let or_wildcard = |pattern: &str| if pattern.is_empty() { "*".into() } else { pattern.into() };
     LimitRule {
         selector: Selector {
             level: *level,
-            tenants: whole(tenants),
-            names: whole(names),
+            tenants: or_wildcard(tenants),
+            names: or_wildcard(names),
         },
         rate: rate.map(|(count, burst)| Rate {
             count,

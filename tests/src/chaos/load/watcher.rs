@@ -15,7 +15,7 @@ use crate::chaos::world::World;
 /// The first watcher's client number, which is higher than those of the producers and the operator.
 const NUMBER: u32 = 2_000;
 /// How long to wait for one job to finish.
-const PATIENCE: Duration = Duration::from_secs(8);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Enqueues one job at a time and follows it until it finishes. Returns when the run is over.
 pub(super) async fn run(world: Arc<World>, number: u32) {
@@ -67,7 +67,7 @@ impl Producer {
             tenant: tenant.into(),
             job: id(job),
         });
-        let result = match self.client(tenant).wait(job, PATIENCE).await {
+        let result = match self.client(tenant).wait(job, WAIT_TIMEOUT).await {
             Ok(info) => Ok(Some(seen(job, &info))),
             Err(Error::StillLive { state: live, .. }) => Ok(Some(JobSeen {
                 job: id(job),

@@ -44,25 +44,25 @@ impl Mode {
 
 /// Counts the traffic that faults have affected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Met {
+pub(crate) struct Affected {
     /// The number of bytes that were held, delayed or throttled.
     pub(crate) bytes: u64,
     /// The number of connections that were rejected or cut.
     pub(crate) connections: u64,
 }
 
-impl Met {
+impl Affected {
     /// Returns whether more traffic was affected after the snapshot `before`.
     pub(crate) fn since(self, before: Self) -> bool {
         self.bytes > before.bytes || self.connections > before.connections
     }
 }
 
-impl Sum for Met {
+impl Sum for Affected {
     fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
-        all.fold(Self::default(), |sum, met| Self {
-            bytes: sum.bytes + met.bytes,
-            connections: sum.connections + met.connections,
+        all.fold(Self::default(), |sum, affected| Self {
+            bytes: sum.bytes + affected.bytes,
+            connections: sum.connections + affected.connections,
         })
     }
 }
@@ -81,7 +81,7 @@ pub(crate) struct Flow {
 }
 
 /// The number of time slices per second in a throttled flow. Connections take turns sending one slice of bytes.
-const TURNS: u64 = 100;
+const SLICES_PER_SECOND: u64 = 100;
 
 impl Default for Flow {
     fn default() -> Self {
@@ -116,8 +116,8 @@ impl Flow {
     }
 
     /// Returns the traffic that faults have affected so far.
-    pub(crate) fn met(&self) -> Met {
-        Met {
+    pub(crate) fn affected(&self) -> Affected {
+        Affected {
             bytes: self.bytes.load(Ordering::Relaxed),
             connections: self.connections.load(Ordering::Relaxed),
         }
@@ -136,7 +136,7 @@ impl Flow {
     }
 
     /// Waits until traffic is no longer held.
-    pub(super) async fn passable(&self) {
+    pub(super) async fn wait_while_held(&self) {
         let mut mode = self.mode.subscribe();
         // The sender lives as long as the flow.
         let _ = mode.wait_for(|mode| !mode.hold).await;
@@ -146,7 +146,7 @@ impl Flow {
     pub(super) fn turn(&self) -> usize {
         match self.mode().rate {
             0 => usize::MAX,
-            rate => (rate / TURNS).max(1) as usize,
+            rate => (rate / SLICES_PER_SECOND).max(1) as usize,
         }
     }
 

@@ -23,61 +23,61 @@ const CHUNKS: usize = 256;
 pub(super) async fn open(
     address: SocketAddr,
     port: u16,
-    there: Arc<Flow>,
-    back: Arc<Flow>,
+    forward: Arc<Flow>,
+    reverse: Arc<Flow>,
 ) -> std::io::Result<JoinHandle<()>> {
     let listener = TcpListener::bind(address).await?;
     Ok(tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(serve(stream, port, Arc::clone(&there), Arc::clone(&back)));
+            tokio::spawn(serve(stream, port, Arc::clone(&forward), Arc::clone(&reverse)));
         }
     }))
 }
 
-async fn serve(near: TcpStream, port: u16, there: Arc<Flow>, back: Arc<Flow>) {
-    if there.mode().refuse || back.mode().refuse {
-        there.connection_lost();
+async fn serve(near: TcpStream, port: u16, forward: Arc<Flow>, reverse: Arc<Flow>) {
+    if forward.mode().refuse || reverse.mode().refuse {
+        forward.connection_lost();
         return;
     }
-    let (mut cut_there, mut cut_back) = (there.watch_cuts(), back.watch_cuts());
+    let (mut cut_forward, mut cut_reverse) = (forward.watch_cuts(), reverse.watch_cuts());
     let relay = async {
         // The TCP handshake needs both directions.
-        there.note(1);
-        back.note(1);
-        there.passable().await;
-        back.passable().await;
+        forward.note(1);
+        reverse.note(1);
+        forward.wait_while_held().await;
+        reverse.wait_while_held().await;
         let Ok(far) = TcpStream::connect(("127.0.0.1", port)).await else {
             return;
         };
         let _ = (near.set_nodelay(true), far.set_nodelay(true));
         let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
         tokio::select! {
-            () = pump(near_in, far_out, &there) => {}
-            () = pump(far_in, near_out, &back) => {}
+            () = pump(near_in, far_out, &forward) => {}
+            () = pump(far_in, near_out, &reverse) => {}
         }
     };
     tokio::select! {
         () = relay => {}
-        _ = cut_there.changed() => there.connection_lost(),
-        _ = cut_back.changed() => back.connection_lost(),
+        _ = cut_forward.changed() => forward.connection_lost(),
+        _ = cut_reverse.changed() => reverse.connection_lost(),
     }
 }
 
 /// Copies one direction of a connection, until either side closes it or the flow cuts it.
 async fn pump(from: OwnedReadHalf, to: OwnedWriteHalf, flow: &Flow) {
     let (chunks, arriving) = mpsc::channel(CHUNKS);
-    let taking = async {
-        take_in(from, chunks, flow).await;
+    let reading = async {
+        read_chunks(from, chunks, flow).await;
         // Let the other branch deliver the chunks that are still in flight.
         std::future::pending::<()>().await;
     };
     tokio::select! {
-        () = taking => {}
-        () = hand_out(to, arriving, flow) => {}
+        () = reading => {}
+        () = write_chunks(to, arriving, flow) => {}
     }
 }
 
-async fn take_in(mut from: OwnedReadHalf, chunks: mpsc::Sender<(Instant, Vec<u8>)>, flow: &Flow) {
+async fn read_chunks(mut from: OwnedReadHalf, chunks: mpsc::Sender<(Instant, Vec<u8>)>, flow: &Flow) {
     loop {
         let mut chunk = vec![0; CHUNK];
         match from.read(&mut chunk).await {
@@ -93,10 +93,10 @@ async fn take_in(mut from: OwnedReadHalf, chunks: mpsc::Sender<(Instant, Vec<u8>
     }
 }
 
-async fn hand_out(mut to: OwnedWriteHalf, mut arriving: mpsc::Receiver<(Instant, Vec<u8>)>, flow: &Flow) {
+async fn write_chunks(mut to: OwnedWriteHalf, mut arriving: mpsc::Receiver<(Instant, Vec<u8>)>, flow: &Flow) {
     while let Some((due, chunk)) = arriving.recv().await {
         tokio::time::sleep_until(due).await;
-        flow.passable().await;
+        flow.wait_while_held().await;
         let mut rest = &chunk[..];
         while !rest.is_empty() {
             let part;

@@ -17,13 +17,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::task::JoinHandle;
 
-pub(crate) use flow::{Flow, Met, Mode};
-pub use own::enter_own_network;
-pub(crate) use own::lacking;
-use packets::{Losing, Lossy};
+pub(crate) use flow::{Affected, Flow, Mode};
+pub use own::enter_private_namespace;
+pub(crate) use own::missing_requirement;
+use packets::{LossyLinks, PacketLoss};
 
 /// The highest node id for which a proxy address exists.
-pub(crate) const IDS: u64 = 250;
+pub(crate) const MAX_NODE_ID: u64 = 250;
 
 /// All links of a cluster.
 pub(crate) struct Net {
@@ -103,7 +103,7 @@ impl Net {
 
     /// Returns the proxy addresses through which node `from` reaches all other possible nodes.
     pub(crate) fn addresses(&self, from: u64) -> Vec<(u64, String)> {
-        let others = (1..=IDS).filter(|to| *to != from);
+        let others = (1..=MAX_NODE_ID).filter(|to| *to != from);
         others.map(|to| (to, self.address(from, to).to_string())).collect()
     }
 
@@ -136,18 +136,18 @@ impl Net {
     }
 
     /// Returns the total traffic that faults have affected on the given flows.
-    pub(crate) fn met(&self, pairs: &[(u64, u64)]) -> Met {
-        pairs.iter().map(|(from, to)| self.flow(*from, *to).met()).sum()
+    pub(crate) fn affected(&self, pairs: &[(u64, u64)]) -> Affected {
+        pairs.iter().map(|(from, to)| self.flow(*from, *to).affected()).sum()
     }
 
     /// Makes the kernel drop `percent` percent of the packets of the given flows, until the returned guard is dropped.
     /// Only one guard can exist at a time.
-    pub(crate) fn lose(&self, pairs: &[(u64, u64)], percent: u32) -> std::io::Result<Losing> {
-        let lossy = Lossy {
+    pub(crate) fn lose(&self, pairs: &[(u64, u64)], percent: u32) -> std::io::Result<PacketLoss> {
+        let lossy = LossyLinks {
             to: pairs.iter().map(|(from, to)| self.address(*from, *to).ip()).collect(),
             from: pairs.iter().map(|(from, to)| self.address(*to, *from).ip()).collect(),
         };
-        Losing::begin(self.port, &lossy, percent)
+        PacketLoss::begin(self.port, &lossy, percent)
     }
 
     /// Removes all faults from all flows.

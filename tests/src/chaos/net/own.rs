@@ -5,13 +5,13 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use crate::machine::{is_installed, is_root, starts};
+use crate::machine::{command_succeeds, is_installed, is_root};
 
 /// The environment variable that marks a process as running in the private namespace.
-const MARK: &str = "MUSTER_CHAOS_NETWORK";
+const NAMESPACE_VARIABLE: &str = "MUSTER_CHAOS_NETWORK";
 
 /// Returns a requirement for creating a namespace and dropping packets that this machine does not meet, if any.
-pub(crate) fn lacking() -> Option<&'static str> {
+pub(crate) fn missing_requirement() -> Option<&'static str> {
     if !is_root() {
         return Some("root, for a network of its own");
     }
@@ -21,13 +21,13 @@ pub(crate) fn lacking() -> Option<&'static str> {
     if !is_installed("ip") {
         return Some("ip (package iproute2)");
     }
-    let works = starts("unshare", &["--net", "nft", "list", "ruleset"]) == Some(true);
+    let works = command_succeeds("unshare", &["--net", "nft", "list", "ruleset"]) == Some(true);
     (!works).then_some("a kernel that allows network namespaces and nftables in them")
 }
 
 /// Returns whether this process runs in the private network namespace.
-pub(crate) fn is_own() -> bool {
-    env::var_os(MARK).is_some()
+pub(crate) fn in_private_namespace() -> bool {
+    env::var_os(NAMESPACE_VARIABLE).is_some()
 }
 
 /// Re-executes this process in a private network namespace. If it is already in one, only brings up the loopback
@@ -36,9 +36,9 @@ pub(crate) fn is_own() -> bool {
 /// # Errors
 /// Fails if the process cannot be re-executed or the interface cannot be brought up. A successful re-execution does not
 /// return.
-pub fn enter_own_network() -> io::Result<()> {
-    if is_own() {
-        let up = starts("ip", &["link", "set", "lo", "up"]);
+pub fn enter_private_namespace() -> io::Result<()> {
+    if in_private_namespace() {
+        let up = command_succeeds("ip", &["link", "set", "lo", "up"]);
         return if up == Some(true) {
             Ok(())
         } else {
@@ -47,5 +47,5 @@ pub fn enter_own_network() -> io::Result<()> {
     }
     let mut command = Command::new("unshare");
     command.arg("--net").arg("--").arg(env::current_exe()?);
-    Err(command.args(env::args_os().skip(1)).env(MARK, "1").exec())
+    Err(command.args(env::args_os().skip(1)).env(NAMESPACE_VARIABLE, "1").exec())
 }

@@ -12,7 +12,7 @@ use super::own;
 const TABLE: &str = "muster_chaos";
 
 /// The links on which packets are dropped, identified by the addresses of their proxies.
-pub(super) struct Lossy {
+pub(super) struct LossyLinks {
     /// Packets to these proxies are dropped. They belong to connections that the sending node opened.
     pub(super) to: Vec<IpAddr>,
     /// Packets from these proxies are dropped. They belong to connections that the receiving node opened.
@@ -20,14 +20,14 @@ pub(super) struct Lossy {
 }
 
 /// A guard that keeps the packet loss active until it is dropped.
-pub(crate) struct Losing {
+pub(crate) struct PacketLoss {
     table: &'static str,
 }
 
-impl Losing {
+impl PacketLoss {
     /// Starts dropping a random `percent` percent of the packets on `links`.
-    pub(super) fn begin(port: u16, links: &Lossy, percent: u32) -> io::Result<Self> {
-        if !own::is_own() {
+    pub(super) fn begin(port: u16, links: &LossyLinks, percent: u32) -> io::Result<Self> {
+        if !own::in_private_namespace() {
             return Err(io::Error::other("packets are lost in a network of one's own alone"));
         }
         let passing = 100 - percent.clamp(1, 100);
@@ -59,7 +59,7 @@ impl Losing {
     }
 }
 
-impl Drop for Losing {
+impl Drop for PacketLoss {
     fn drop(&mut self) {
         // If the deletion fails, the next packet loss fails to start and reports the error.
         let _ = nft(&format!("delete table ip {}", self.table));
@@ -81,6 +81,6 @@ fn nft(input: &str) -> io::Result<String> {
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    Err(io::Error::other(format!("nft {input:?}: {said}")))
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    Err(io::Error::other(format!("nft {input:?}: {stderr}")))
 }

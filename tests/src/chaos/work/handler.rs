@@ -48,10 +48,10 @@ impl Attempt {
             _ => 10,
         };
         // Some attempts ignore cancellation, so that the grace period expires.
-        let deaf = self.kind != "stuck" && (self.fence >> 24).is_multiple_of(3);
+        let ignores_cancel = self.kind != "stuck" && (self.fence >> 24).is_multiple_of(3);
         tokio::select! {
             () = tokio::time::sleep(Duration::from_millis(time)) => {}
-            () = stop, if !deaf => return How::Cancelled,
+            () = stop, if !ignores_cancel => return How::Cancelled,
         }
         self.write(world, log);
         match self.kind.as_str() {

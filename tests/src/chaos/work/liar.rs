@@ -14,15 +14,15 @@ use tokio::time::Instant;
 
 use super::handler::Attempt;
 use super::session::{Session, attempt, report};
-use super::{EFFECT, TTL};
+use super::{EFFECT_TIMEOUT, TTL};
 use crate::chaos::world::World;
 
 /// The worker's concurrency.
-const ROOM: u32 = 24;
+const CONCURRENCY: u32 = 24;
 
 /// An instruction that makes the worker misbehave or stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum Instruction {
     /// Drop the connection as soon as jobs are running, and discard all state.
     Die,
     /// Send nothing for the given time, while the connection stays open and the handlers keep running. Then continue.
@@ -36,38 +36,38 @@ pub(crate) enum Order {
 }
 
 /// A handle for sending instructions to a faulty worker.
-pub(crate) struct Liar {
-    orders: mpsc::Sender<(Order, oneshot::Sender<bool>)>,
+pub(crate) struct FaultyWorker {
+    instructions: mpsc::Sender<(Instruction, oneshot::Sender<bool>)>,
 }
 
-impl Liar {
+impl FaultyWorker {
     pub(super) fn start(world: Arc<World>, number: u64) -> Self {
-        let (orders, incoming) = mpsc::channel(4);
-        let life = Life::new(world, number, incoming);
-        tokio::spawn(life.run());
-        Self { orders }
+        let (instructions, incoming) = mpsc::channel(4);
+        let worker = WorkerTask::new(world, number, incoming);
+        tokio::spawn(worker.run());
+        Self { instructions }
     }
 
     /// Sends an instruction and waits for its effect. Returns `false` if no effect was observed in time.
-    pub(crate) async fn obey(&self, order: Order) -> bool {
+    pub(crate) async fn instruct(&self, order: Instruction) -> bool {
         let (seen, effect) = oneshot::channel();
-        if self.orders.send((order, seen)).await.is_err() {
+        if self.instructions.send((order, seen)).await.is_err() {
             return false;
         }
-        let effect = tokio::time::timeout(EFFECT + Duration::from_secs(10), effect).await;
+        let effect = tokio::time::timeout(EFFECT_TIMEOUT + Duration::from_secs(10), effect).await;
         matches!(effect, Ok(Ok(true)))
     }
 }
 
 /// An instruction that is being carried out.
-struct Ordered {
-    order: Order,
+struct ActiveInstruction {
+    order: Instruction,
     seen: oneshot::Sender<bool>,
     until: Instant,
 }
 
 /// A report that has not been acknowledged yet.
-struct Unanswered {
+struct PendingReport {
     job: Id,
     how: How,
     /// The number of sent copies that have not been acknowledged.
@@ -80,17 +80,17 @@ struct Running {
     slots: u32,
 }
 
-struct Life {
+struct WorkerTask {
     world: Arc<World>,
     log: WorkerLog,
     name: String,
     rng: StdRng,
-    orders: mpsc::Receiver<(Order, oneshot::Sender<bool>)>,
-    ordered: Option<Ordered>,
+    instructions: mpsc::Receiver<(Instruction, oneshot::Sender<bool>)>,
+    active: Option<ActiveInstruction>,
     running: HashMap<u64, Running>,
     ends: mpsc::UnboundedSender<(Attempt, How)>,
     ended: mpsc::UnboundedReceiver<(Attempt, How)>,
-    unanswered: HashMap<u64, Unanswered>,
+    pending_reports: HashMap<u64, PendingReport>,
     /// Reports that are being held back, with the time at which each is sent.
     late: Vec<(Instant, Attempt, How)>,
     leases_lost: u64,
@@ -98,13 +98,13 @@ struct Life {
 }
 
 /// The reason why a session ended.
-enum End {
+enum SessionEnd {
     Broken,
     Stopped,
 }
 
-impl Life {
-    fn new(world: Arc<World>, number: u64, orders: mpsc::Receiver<(Order, oneshot::Sender<bool>)>) -> Self {
+impl WorkerTask {
+    fn new(world: Arc<World>, number: u64, instructions: mpsc::Receiver<(Instruction, oneshot::Sender<bool>)>) -> Self {
         let (ends, ended) = mpsc::unbounded_channel();
         let name = format!("liar-{number}");
         Self {
@@ -112,12 +112,12 @@ impl Life {
             rng: world.rng("liar", number),
             name,
             world,
-            orders,
-            ordered: None,
+            instructions,
+            active: None,
             running: HashMap::new(),
             ends,
             ended,
-            unanswered: HashMap::new(),
+            pending_reports: HashMap::new(),
             late: Vec::new(),
             leases_lost: 0,
             credits: 0,
@@ -130,7 +130,7 @@ impl Life {
             let at = self.rng.random_range(0..addresses.len());
             let address = addresses[at].clone();
             if let Ok(session) = Session::open(&address, &self.name).await
-                && matches!(self.serve(session).await, End::Stopped)
+                && matches!(self.serve(session).await, SessionEnd::Stopped)
             {
                 break;
             }
@@ -143,17 +143,17 @@ impl Life {
 
     /// Serves a session until its stream breaks or the worker is stopped. First resends the reports that were not
     /// acknowledged in the previous session.
-    async fn serve(&mut self, mut session: Session) -> End {
+    async fn serve(&mut self, mut session: Session) -> SessionEnd {
         let taken: u32 = self.running.values().map(|running| running.slots).sum();
-        self.credits = ROOM.saturating_sub(taken);
+        self.credits = CONCURRENCY.saturating_sub(taken);
         let mut reports = Vec::new();
-        for (fence, one) in &mut self.unanswered {
+        for (fence, one) in &mut self.pending_reports {
             self.log.ended(one.job, *fence, one.how);
             one.copies = 1;
             reports.push(report(one.job, *fence, one.how));
         }
         if !self.send(&session, reports) {
-            return End::Broken;
+            return SessionEnd::Broken;
         }
         let mut beat = tokio::time::interval(TTL / 4);
         loop {
@@ -163,39 +163,39 @@ impl Life {
                 // leases are lost.
                 Some((attempt, how)) = self.ended.recv() => {
                     if !self.on_end(&session, attempt, how) {
-                        return End::Broken;
+                        return SessionEnd::Broken;
                     }
                 }
                 frame = session.next() => match frame {
                     Some(frame) => {
                         self.on_frame(frame);
-                        if self.is_ordered(Order::Die) && !self.running.is_empty() {
+                        if self.is_instructed(Instruction::Die) && !self.running.is_empty() {
                             self.die();
-                            return End::Broken;
+                            return SessionEnd::Broken;
                         }
                     }
-                    None => return End::Broken,
+                    None => return SessionEnd::Broken,
                 },
                 _ = beat.tick() => {
                     let due = self.take_late();
                     if !self.send(&session, due) {
-                        return End::Broken;
+                        return SessionEnd::Broken;
                     }
                     self.expire();
                 }
-                order = self.orders.recv() => match order {
-                    None => return End::Stopped,
-                    Some((Order::Stop, seen)) => {
+                order = self.instructions.recv() => match order {
+                    None => return SessionEnd::Stopped,
+                    Some((Instruction::Stop, seen)) => {
                         let _ = seen.send(true);
-                        return End::Stopped;
+                        return SessionEnd::Stopped;
                     }
                     Some((order, seen)) => {
                         self.begin(order, seen);
-                        if order == Order::Die && !self.running.is_empty() {
+                        if order == Instruction::Die && !self.running.is_empty() {
                             self.die();
-                            return End::Broken;
+                            return SessionEnd::Broken;
                         }
-                        if let Order::Hang(time) = order {
+                        if let Instruction::Hang(time) = order {
                             // The worker neither reads nor sends, but its handlers keep running.
                             tokio::time::sleep(time).await;
                         }
@@ -205,42 +205,42 @@ impl Life {
         }
     }
 
-    fn begin(&mut self, order: Order, seen: oneshot::Sender<bool>) {
+    fn begin(&mut self, order: Instruction, seen: oneshot::Sender<bool>) {
         self.leases_lost = 0;
-        self.ordered = Some(Ordered {
+        self.active = Some(ActiveInstruction {
             order,
             seen,
-            until: Instant::now() + EFFECT,
+            until: Instant::now() + EFFECT_TIMEOUT,
         });
     }
 
     /// Completes the current instruction, and reports whether it took effect.
-    fn fulfil(&mut self, effect: bool) {
-        if let Some(ordered) = self.ordered.take() {
-            let _ = ordered.seen.send(effect);
+    fn complete_instruction(&mut self, effect: bool) {
+        if let Some(active) = self.active.take() {
+            let _ = active.seen.send(effect);
         }
     }
 
     fn expire(&mut self) {
-        let Some(ordered) = &self.ordered else { return };
-        let hung = matches!(ordered.order, Order::Hang(_)) && self.leases_lost > 0;
-        if hung || ordered.until <= Instant::now() {
-            self.fulfil(hung);
+        let Some(active) = &self.active else { return };
+        let hung = matches!(active.order, Instruction::Hang(_)) && self.leases_lost > 0;
+        if hung || active.until <= Instant::now() {
+            self.complete_instruction(hung);
         }
     }
 
-    fn is_ordered(&self, order: Order) -> bool {
-        self.ordered.as_ref().is_some_and(|ordered| ordered.order == order)
+    fn is_instructed(&self, order: Instruction) -> bool {
+        self.active.as_ref().is_some_and(|active| active.order == order)
     }
 
     /// Simulates a crash: aborts the running attempts and discards all pending reports.
     fn die(&mut self) {
-        self.fulfil(true);
+        self.complete_instruction(true);
         for (_, running) in self.running.drain() {
             running.task.abort();
         }
         while self.ended.try_recv().is_ok() {}
-        self.unanswered.clear();
+        self.pending_reports.clear();
         self.late.clear();
     }
 
@@ -296,7 +296,7 @@ impl Life {
     }
 
     fn on_ack(&mut self, ack: &v1::ReportAck) {
-        let Some(known) = self.unanswered.get_mut(&ack.fence) else {
+        let Some(known) = self.pending_reports.get_mut(&ack.fence) else {
             return;
         };
         let accepted = ack.result() == v1::report_ack::Result::Accepted;
@@ -304,11 +304,11 @@ impl Life {
         known.copies = known.copies.saturating_sub(1);
         let twice = known.copies > 0;
         if !twice {
-            self.unanswered.remove(&ack.fence);
+            self.pending_reports.remove(&ack.fence);
         }
         self.leases_lost += u64::from(!accepted);
-        if (twice && self.is_ordered(Order::Repeat)) || (!accepted && self.is_ordered(Order::Delay)) {
-            self.fulfil(true);
+        if (twice && self.is_instructed(Instruction::Repeat)) || (!accepted && self.is_instructed(Instruction::Delay)) {
+            self.complete_instruction(true);
         }
     }
 
@@ -319,12 +319,12 @@ impl Life {
             return true;
         };
         self.credits += slots;
-        if self.is_ordered(Order::Delay) && self.late.len() < 3 {
+        if self.is_instructed(Instruction::Delay) && self.late.len() < 3 {
             // The delay is longer than any attempt timeout.
             self.late.push((Instant::now() + Duration::from_secs(5), attempt, how));
             return true;
         }
-        let copies = if self.is_ordered(Order::Repeat) { 2 } else { 1 };
+        let copies = if self.is_instructed(Instruction::Repeat) { 2 } else { 1 };
         let mut reports = Vec::new();
         for _ in 0..copies {
             reports.push(self.note(&attempt, how, copies));
@@ -336,7 +336,7 @@ impl Life {
     fn note(&mut self, attempt: &Attempt, how: How, copies: u32) -> v1::AttemptReport {
         let Attempt { job, fence, .. } = *attempt;
         self.log.ended(job, fence, how);
-        self.unanswered.insert(fence, Unanswered { job, how, copies });
+        self.pending_reports.insert(fence, PendingReport { job, how, copies });
         report(job, fence, how)
     }
 

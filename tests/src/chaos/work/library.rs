@@ -21,48 +21,48 @@ use crate::chaos::world::World;
 const CONCURRENCY: u32 = 16;
 
 /// A worker that is occasionally killed and restarted.
-pub(super) struct Library {
+pub(super) struct LibraryWorker {
     world: Arc<World>,
     number: usize,
-    lives: AtomicU32,
-    life: Mutex<Life>,
+    generations: AtomicU32,
+    instance: Mutex<Instance>,
 }
 
-struct Life {
+struct Instance {
     task: JoinHandle<()>,
     /// Counts the running attempts of the current worker.
     running: watch::Receiver<Box<dyn Fn() -> u64 + Send + Sync>>,
     stop: watch::Sender<bool>,
 }
 
-impl Library {
+impl LibraryWorker {
     pub(super) fn start(world: Arc<World>, number: usize) -> Self {
-        let life = live(&world, number, 0);
+        let life = spawn_instance(&world, number, 0);
         Self {
             world,
             number,
-            lives: AtomicU32::new(1),
-            life: Mutex::new(life),
+            generations: AtomicU32::new(1),
+            instance: Mutex::new(life),
         }
     }
 
     /// Kills the worker, including its connection, and starts a replacement. Returns the number of attempts that it was
     /// running. An idle worker is not killed, and yields `None`.
     pub(super) async fn kill_if_busy(&self) -> Option<u64> {
-        let mut life = self.life.lock().await;
+        let mut life = self.instance.lock().await;
         let running = (life.running.borrow())();
         if running == 0 {
             return None;
         }
         life.task.abort();
-        let number = self.lives.fetch_add(1, Ordering::Relaxed);
-        *life = live(&self.world, self.number, number);
+        let number = self.generations.fetch_add(1, Ordering::Relaxed);
+        *life = spawn_instance(&self.world, self.number, number);
         Some(running)
     }
 
     /// Stops the worker gracefully, letting it finish its running attempts.
     pub(super) async fn stop(&self) {
-        let mut life = self.life.lock().await;
+        let mut life = self.instance.lock().await;
         life.stop.send_replace(true);
         let _ = tokio::time::timeout(Duration::from_secs(15), &mut life.task).await;
     }
@@ -92,7 +92,7 @@ fn build(world: &Arc<World>, number: usize, name: String) -> Worker {
 }
 
 /// Runs a worker, and replaces it whenever it exits because it was drained.
-fn live(world: &Arc<World>, number: usize, life: u32) -> Life {
+fn spawn_instance(world: &Arc<World>, number: usize, life: u32) -> Instance {
     let (stop, stopped) = watch::channel(false);
     let (counter, running) = watch::channel::<Box<dyn Fn() -> u64 + Send + Sync>>(Box::new(|| 0));
     let world = Arc::clone(world);
@@ -110,7 +110,7 @@ fn live(world: &Arc<World>, number: usize, life: u32) -> Life {
             }
         }
     });
-    Life { task, running, stop }
+    Instance { task, running, stop }
 }
 
 async fn handle(world: Arc<World>, log: WorkerLog, payload: RawPayload, context: Context) -> Result<Bytes, JobError> {
@@ -132,14 +132,14 @@ async fn handle(world: Arc<World>, log: WorkerLog, payload: RawPayload, context:
     };
     let how = tokio::select! {
         how = attempt.run(&world, &log, stop) => how,
-        never = talk(&context), if attempt.kind == "long" => match never {},
+        never = send_notes(&context), if attempt.kind == "long" => match never {},
     };
     log.ended(attempt.job, attempt.fence, how);
     result(how)
 }
 
 /// Reports progress and saves checkpoints and steps, until the future is dropped.
-async fn talk(context: &Context) -> Infallible {
+async fn send_notes(context: &Context) -> Infallible {
     let mut done = 0_u64;
     loop {
         done += 1;

@@ -13,8 +13,8 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::time::Instant;
 
-pub(crate) use liar::{Liar, Order};
-use library::Library;
+pub(crate) use liar::{FaultyWorker, Instruction};
+use library::LibraryWorker;
 
 use crate::chaos::load::TENANTS;
 use crate::chaos::world::World;
@@ -24,12 +24,12 @@ pub(crate) const TTL: Duration = Duration::from_secs(2);
 /// The start of the name of the only worker that is drained, so that the others keep up with the load.
 pub(crate) const DRAINED_WORKER: &str = "library-0-";
 /// How long to wait for a worker fault to take effect.
-const EFFECT: Duration = Duration::from_secs(12);
+const EFFECT_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// All workers of a run.
 pub(crate) struct Workers {
-    library: Vec<Library>,
-    liars: Vec<Liar>,
+    library: Vec<LibraryWorker>,
+    faulty: Vec<FaultyWorker>,
 }
 
 impl Workers {
@@ -39,21 +39,25 @@ impl Workers {
             tokio::spawn(fetcher::run(Arc::clone(world), number, tenant.name));
         }
         Self {
-            library: (0..3).map(|number| Library::start(Arc::clone(world), number)).collect(),
-            liars: (0..4).map(|number| Liar::start(Arc::clone(world), number)).collect(),
+            library: (0..3)
+                .map(|number| LibraryWorker::start(Arc::clone(world), number))
+                .collect(),
+            faulty: (0..4)
+                .map(|number| FaultyWorker::start(Arc::clone(world), number))
+                .collect(),
         }
     }
 
     /// Returns a random faulty worker.
-    pub(crate) fn some_liar(&self, rng: &mut StdRng) -> &Liar {
-        &self.liars[rng.random_range(0..self.liars.len())]
+    pub(crate) fn random_faulty_worker(&self, rng: &mut StdRng) -> &FaultyWorker {
+        &self.faulty[rng.random_range(0..self.faulty.len())]
     }
 
     /// Kills a client library worker as soon as one is running a job. Other faults may leave all of them idle for
     /// seconds. Returns the worker's index and its number of running attempts, or `None` if no worker became busy in
     /// time.
     pub(crate) async fn kill_busy(&self, rng: &mut StdRng) -> Option<(usize, u64)> {
-        let end = Instant::now() + EFFECT;
+        let end = Instant::now() + EFFECT_TIMEOUT;
         while Instant::now() < end {
             let at = rng.random_range(0..self.library.len());
             if let Some(running) = self.library[at].kill_if_busy().await {
@@ -69,8 +73,8 @@ impl Workers {
         for worker in &self.library {
             worker.stop().await;
         }
-        for liar in &self.liars {
-            liar.obey(Order::Stop).await;
+        for liar in &self.faulty {
+            liar.instruct(Instruction::Stop).await;
         }
     }
 }

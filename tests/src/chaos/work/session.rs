@@ -19,7 +19,7 @@ use super::handler::{Attempt, KINDS, SNOOZE};
 use crate::chaos::load::{API, id};
 
 /// The timeout for opening a session.
-const OPEN: Duration = Duration::from_secs(3);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An open session.
 pub(super) struct Session {
@@ -53,7 +53,7 @@ impl Session {
             let incoming = service.work(request).await?.into_inner();
             Ok(Self { outgoing, incoming })
         };
-        let opened = tokio::time::timeout(OPEN, opening).await;
+        let opened = tokio::time::timeout(OPEN_TIMEOUT, opening).await;
         opened.unwrap_or_else(|_| Err(Status::deadline_exceeded("no session")))
     }
 

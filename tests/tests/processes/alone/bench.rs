@@ -18,7 +18,7 @@ async fn neighbour_scenario_reports_quiet_tenant_latency() {
         "--report",
         folder.to_str().unwrap(),
     ];
-    let printed = muster(&line, &[]).await.good().json();
+    let printed = muster(&line, &[]).await.assert_success().json();
     let saved = std::fs::read_to_string(folder.join("report.json")).unwrap();
     assert_eq!(printed, serde_json::from_str::<serde_json::Value>(&saved).unwrap());
     let rows = printed["figures"].as_array().unwrap();

@@ -18,9 +18,9 @@ const LONG: Duration = Duration::from_mins(1);
 /// The smallest valid `lag_max`, in milliseconds.
 const LAG_MAX: u64 = 100;
 /// How long the followers are frozen: longer than `lag_max`, but shorter than the election timeout.
-const STILL: Duration = Duration::from_millis(400);
+const FREEZE_DURATION: Duration = Duration::from_millis(400);
 /// The interval between calls while the followers are frozen. A call does not wait for earlier calls to complete.
-const BETWEEN: Duration = Duration::from_millis(2);
+const CALL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Enqueues a job without retrying, and returns its id.
 async fn enqueue(mut jobs: JobServiceClient<Channel>) -> Result<String, Status> {
@@ -30,12 +30,12 @@ async fn enqueue(mut jobs: JobServiceClient<Channel>) -> Result<String, Status> 
     };
     let mut request = Request::new(v1::EnqueueRequest { job: Some(job) });
     request.set_timeout(LONG);
-    let answer = jobs.enqueue(request).await?.into_inner();
-    Ok(answer.job.expect("an accepted job").id)
+    let response = jobs.enqueue(request).await?.into_inner();
+    Ok(response.job.expect("an accepted job").id)
 }
 
 /// Asserts that a rejection has the documented code and details, and returns whether `lag_max` caused it.
-fn is_for_lag(status: &Status) -> bool {
+fn is_lag_rejection(status: &Status) -> bool {
     assert_eq!(status.code(), Code::ResourceExhausted, "{status:?}");
     let details = status.get_error_details();
     let info = details.error_info().expect("facts");
@@ -52,7 +52,7 @@ fn is_for_lag(status: &Status) -> bool {
 }
 
 /// Returns the ids of all jobs.
-async fn there(client: &Client) -> HashSet<String> {
+async fn job_ids(client: &Client) -> HashSet<String> {
     let mut filter = ListJobs {
         page_size: 1_000,
         ..ListJobs::default()
@@ -74,18 +74,18 @@ async fn enqueues_are_rejected_while_lag_exceeds_lag_max() {
     let leader = cluster.leader().await;
     let followers: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     let jobs = JobServiceClient::connect(cluster.address(leader)).await.unwrap();
-    let (mut accepted, mut late) = (Vec::new(), 0);
+    let (mut accepted, mut lag_rejections) = (Vec::new(), 0);
     let deadline = Instant::now() + LONG;
-    while late == 0 {
+    while lag_rejections == 0 {
         assert!(Instant::now() < deadline, "no call was refused");
         for follower in &followers {
             cluster.pause(*follower);
         }
-        let still = Instant::now();
+        let frozen_at = Instant::now();
         let mut calls = Vec::new();
-        let mut clock = tokio::time::interval(BETWEEN);
+        let mut clock = tokio::time::interval(CALL_INTERVAL);
         clock.set_missed_tick_behavior(MissedTickBehavior::Burst);
-        while still.elapsed() < STILL {
+        while frozen_at.elapsed() < FREEZE_DURATION {
             clock.tick().await;
             calls.push(tokio::spawn(enqueue(jobs.clone())));
         }
@@ -95,13 +95,13 @@ async fn enqueues_are_rejected_while_lag_exceeds_lag_max() {
         for call in calls {
             match call.await.unwrap() {
                 Ok(id) => accepted.push(id),
-                Err(status) => late += usize::from(is_for_lag(&status)),
+                Err(status) => lag_rejections += usize::from(is_lag_rejection(&status)),
             }
         }
     }
     let again = || async { enqueue(jobs.clone()).await.ok() };
     accepted.push(eventually("jobs are accepted again", LONG, again).await);
     // Every accepted job exists, and no rejected job does.
-    let found = there(&cluster.client_at(leader).await).await;
+    let found = job_ids(&cluster.client_at(leader).await).await;
     assert_eq!(found, accepted.into_iter().collect());
 }

@@ -13,7 +13,7 @@ use muster_client::{
 };
 use muster_proto::v1::LeasedJob;
 use muster_proto::v1::report_ack::Result as Ack;
-use muster_tests::{Cluster, Ledger, RawWorker, Working, eventually, wait_for_ends};
+use muster_tests::{BackgroundWorker, Cluster, Ledger, RawWorker, eventually, wait_for_finished_jobs};
 
 const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_secs(40);
@@ -45,7 +45,7 @@ async fn limit_commands_set_list_explain_and_delete() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let set = "limit set key stripe:* --concurrency 1 --note contract";
-    let ran = cluster.muster(set).await.good();
+    let ran = cluster.muster(set).await.assert_success();
     assert!(
         ran.stdout.contains("1 at once") && ran.stderr.contains("the limit currently matches no jobs"),
         "{ran:?}"
@@ -53,7 +53,7 @@ async fn limit_commands_set_list_explain_and_delete() {
     let keyed = || Enqueue::new().limit_key("stripe:7");
     let first = client.enqueue_raw(job("charge"), keyed()).await.unwrap();
     let second = client.enqueue_raw(job("charge"), keyed()).await.unwrap();
-    let ran = cluster.muster(set).await.good();
+    let ran = cluster.muster(set).await.assert_success();
     assert!(!ran.stderr.contains("no jobs"), "{ran:?}");
     let mut worker = RawWorker::open(&cluster.address(cluster.follower().await), "default", "charge", LONG).await;
     worker.credit(2).await;
@@ -62,22 +62,26 @@ async fn limit_commands_set_list_explain_and_delete() {
     let rules = cluster.muster("limit list -o json").await.json();
     let used = &rules[0]["use"];
     assert_eq!((&used["running"], &used["waiting"]), (&1.into(), &1.into()), "{rules}");
-    let said = cluster.muster("limit explain key stripe:7").await.good().stdout;
+    let output = cluster
+        .muster("limit explain key stripe:7")
+        .await
+        .assert_success()
+        .stdout;
     for part in [
         "contract",
         "full: the next job starts",
         &leased.id,
         &second.id.to_string(),
     ] {
-        assert!(said.contains(part), "{part}: {said}");
+        assert!(output.contains(part), "{part}: {output}");
     }
-    cluster.muster("limit delete key stripe:*").await.good();
+    cluster.muster("limit delete key stripe:*").await.assert_success();
     assert_eq!(worker.job(LONG).await.id, second.id.to_string());
-    cluster.muster("limit explain key stripe:7").await.good();
+    cluster.muster("limit explain key stripe:7").await.assert_success();
     cluster
         .muster("limit delete key stripe:*")
         .await
-        .bad(&["there is no limit"]);
+        .assert_failure(&["there is no limit"]);
 }
 
 /// Asserts that the starts, given as (time in ms, cost), exceed the rate limit in no time window. Returns the time from
@@ -108,8 +112,8 @@ fn check_concurrency(what: &str, limit: i32, jobs: &[&JobInfo]) {
     let mut edges: Vec<_> = ends.chain(starts).collect();
     edges.sort_unstable();
     let mut running = 0;
-    for (at, begins) in edges {
-        running += if begins { 1 } else { -1 };
+    for (at, is_start) in edges {
+        running += if is_start { 1 } else { -1 };
         assert!(running <= limit, "{what}: {running} ran at {at}");
     }
 }
@@ -118,7 +122,7 @@ fn check_concurrency(what: &str, limit: i32, jobs: &[&JobInfo]) {
 async fn rate_and_concurrency_limits_hold_across_leader_kills() {
     const JOBS: usize = 240;
     const ACCOUNTS: usize = 4;
-    let whole = RateLimit {
+    let tenant_rate = RateLimit {
         count: 40,
         period: SECOND,
         burst: 10,
@@ -133,7 +137,7 @@ async fn rate_and_concurrency_limits_hold_across_leader_kills() {
     client.create_tenant(NewTenant::new("limited")).await.unwrap();
     let limited = client.with_tenant("limited").unwrap();
     for rule in [
-        rule(LimitLevel::Tenant, "*").rate(whole),
+        rule(LimitLevel::Tenant, "*").rate(tenant_rate),
         rule(LimitLevel::Key, "api").rate(api),
         rule(LimitLevel::Key, "account:*").concurrency(2),
     ] {
@@ -148,7 +152,7 @@ async fn rate_and_concurrency_limits_hold_across_leader_kills() {
     let jobs = (0..JOBS).map(|number| (job("limited"), options(number)));
     let enqueued = limited.enqueue_all(jobs).await.unwrap();
     let ledger = Ledger::default();
-    let worker = Working::start(&limited, "limited", 50, Duration::from_millis(40), &ledger);
+    let worker = BackgroundWorker::start(&limited, "limited", 50, Duration::from_millis(40), &ledger);
     for part in [1, 2] {
         eventually("a part has run", LONG, || async {
             (ledger.all().len() > JOBS * part / 3).then_some(())
@@ -162,12 +166,12 @@ async fn rate_and_concurrency_limits_hold_across_leader_kills() {
         .await;
         cluster.start_node(leader);
     }
-    wait_for_ends(&limited, JOBS).await;
+    wait_for_finished_jobs(&limited, JOBS).await;
     worker.stop().await;
 
     let jobs = jobs_of(&limited, enqueued).await;
     let starts = jobs.iter().map(|job| (ms(job.started_at), 1));
-    check_rate("the tenant", whole, starts.collect());
+    check_rate("the tenant", tenant_rate, starts.collect());
     let calls = jobs.iter().step_by(3).enumerate();
     let calls = calls.map(|(number, job)| (ms(job.started_at), u128::from(cost(number))));
     let length = check_rate("api", api, calls.collect());
@@ -184,25 +188,25 @@ async fn rate_and_concurrency_limits_hold_across_leader_kills() {
 
 /// The activity of the eleven workers.
 #[derive(Default)]
-struct Blips {
+struct WorkerActivity {
     /// The node id and fencing token of each running attempt.
     holders: Mutex<Vec<(u64, u64)>>,
-    begun: AtomicUsize,
-    refused: AtomicUsize,
+    started: AtomicUsize,
+    rejected: AtomicUsize,
 }
 
-impl Blips {
-    fn begins(&self, node: u64, job: &LeasedJob) {
-        self.begun.fetch_add(1, Ordering::Relaxed);
+impl WorkerActivity {
+    fn record_start(&self, node: u64, job: &LeasedJob) {
+        self.started.fetch_add(1, Ordering::Relaxed);
         self.holders.lock().unwrap().push((node, job.fence));
     }
 
-    fn ends(&self, job: &LeasedJob) {
+    fn record_finish(&self, job: &LeasedJob) {
         self.holders.lock().unwrap().retain(|(_, fence)| *fence != job.fence);
     }
 
-    fn answered(&self, ack: Ack) {
-        self.refused
+    fn record_ack(&self, ack: Ack) {
+        self.rejected
             .fetch_add(usize::from(ack == Ack::LeaseLost), Ordering::Relaxed);
     }
 
@@ -210,10 +214,10 @@ impl Blips {
         self.holders.lock().unwrap().iter().any(|(at, _)| *at == node)
     }
 
-    async fn others_go_on(&self) {
-        let before = self.begun.load(Ordering::Relaxed);
+    async fn wait_for_more_starts(&self) {
+        let before = self.started.load(Ordering::Relaxed);
         eventually("others go on", LONG, || async {
-            (self.begun.load(Ordering::Relaxed) > before + 2).then_some(())
+            (self.started.load(Ordering::Relaxed) > before + 2).then_some(())
         })
         .await;
     }
@@ -221,7 +225,7 @@ impl Blips {
 
 /// Runs one job at a time on one node, and opens a new session whenever the current one fails. A report that could not
 /// be sent is retried in the next session.
-async fn work_at(address: String, blips: Arc<Blips>) {
+async fn work_at(address: String, activity: Arc<WorkerActivity>) {
     let mut late: Option<LeasedJob> = None;
     loop {
         let Ok(mut worker) = RawWorker::try_open(&address, "default", "only", SECOND).await else {
@@ -232,20 +236,20 @@ async fn work_at(address: String, blips: Arc<Blips>) {
             let Ok(ack) = worker.try_succeed(&job.id, job.fence).await else {
                 continue;
             };
-            blips.answered(ack);
+            activity.record_ack(ack);
             late = None;
         }
         while worker.try_credit(1).await.is_ok() {
             let Ok(job) = worker.next_job().await else { break };
-            blips.begins(worker.node, &job);
+            activity.record_start(worker.node, &job);
             tokio::time::sleep(Duration::from_millis(250)).await;
-            let answer = worker.try_succeed(&job.id, job.fence).await;
-            blips.ends(&job);
-            let Ok(ack) = answer else {
+            let response = worker.try_succeed(&job.id, job.fence).await;
+            activity.record_finish(&job);
+            let Ok(ack) = response else {
                 late = Some(job);
                 break;
             };
-            blips.answered(ack);
+            activity.record_ack(ack);
         }
     }
 }
@@ -261,20 +265,20 @@ async fn late_reports_do_not_break_concurrency_limit() {
         .set_limit(&rule(LimitLevel::Key, "only").concurrency(1))
         .await
         .unwrap();
-    let blips = Arc::new(Blips::default());
+    let activity = Arc::new(WorkerActivity::default());
     let workers: Vec<_> = (0..11)
-        .map(|number| tokio::spawn(work_at(cluster.address(1 + number % 3), Arc::clone(&blips))))
+        .map(|number| tokio::spawn(work_at(cluster.address(1 + number % 3), Arc::clone(&activity))))
         .collect();
     let jobs = (0..JOBS).map(|_| (job("only"), Enqueue::new().limit_key("only")));
     let enqueued = client.enqueue_all(jobs).await.unwrap();
 
-    let most = Arc::new(AtomicU64::new(0));
-    let looks = tokio::spawn({
-        let (client, most) = (client.clone(), Arc::clone(&most));
+    let max_running = Arc::new(AtomicU64::new(0));
+    let sampler = tokio::spawn({
+        let (client, max_running) = (client.clone(), Arc::clone(&max_running));
         async move {
             loop {
                 if let Ok(limiter) = client.explain_limit(LimitLevel::Key, "only").await {
-                    most.fetch_max(limiter.running, Ordering::Relaxed);
+                    max_running.fetch_max(limiter.running, Ordering::Relaxed);
                 }
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
@@ -283,20 +287,20 @@ async fn late_reports_do_not_break_concurrency_limit() {
     for _ in 0..3 {
         let node = cluster.follower().await;
         eventually("a worker at the node has the job", LONG, || async {
-            blips.runs_at(node).then_some(())
+            activity.runs_at(node).then_some(())
         })
         .await;
         cluster.pause(node);
-        blips.others_go_on().await;
+        activity.wait_for_more_starts().await;
         cluster.resume(node);
-        blips.others_go_on().await;
+        activity.wait_for_more_starts().await;
     }
     let leader = cluster.leader().await;
     cluster.kill(leader);
-    blips.others_go_on().await;
+    activity.wait_for_more_starts().await;
     cluster.start_node(leader);
-    wait_for_ends(&client, JOBS).await;
-    looks.abort();
+    wait_for_finished_jobs(&client, JOBS).await;
+    sampler.abort();
     for worker in &workers {
         worker.abort();
     }
@@ -304,12 +308,16 @@ async fn late_reports_do_not_break_concurrency_limit() {
     let jobs = jobs_of(&client, enqueued).await;
     assert!(jobs.iter().all(|job| job.state == JobState::Succeeded));
     check_concurrency("the key", 1, &jobs.iter().collect::<Vec<_>>());
-    assert_eq!(most.load(Ordering::Relaxed), 1, "most that the limiter ever counted");
+    assert_eq!(
+        max_running.load(Ordering::Relaxed),
+        1,
+        "most that the limiter ever counted"
+    );
     let crashes: u32 = jobs.iter().map(|job| job.crashes).sum();
-    let refused = blips.refused.load(Ordering::Relaxed);
+    let rejected = activity.rejected.load(Ordering::Relaxed);
     assert!(
-        crashes > 0 && refused > 0,
-        "no lease was lost: {crashes} crashes, {refused} refused"
+        crashes > 0 && rejected > 0,
+        "no lease was lost: {crashes} crashes, {rejected} refused"
     );
     let limiter = client.explain_limit(LimitLevel::Key, "only").await.unwrap();
     assert_eq!(
@@ -343,7 +351,7 @@ async fn throttled_key_stays_throttled_across_leader_kill() {
         .concurrency(1)
         .session_ttl(SECOND)
         .raw_handler("call", handler);
-    let worker = Working::run(worker.build().unwrap());
+    let worker = BackgroundWorker::run(worker.build().unwrap());
     let calls = (0..10).map(|_| (job("call"), Enqueue::new().limit_key("api")));
     let calls = client.enqueue_all(calls).await.unwrap();
     let limiter = eventually("the key is closed", LONG, || async {
@@ -355,7 +363,7 @@ async fn throttled_key_stays_throttled_across_leader_kill() {
     cluster.kill(leader);
     let others = (0..10).map(|_| (job("call"), Enqueue::new().limit_key("other")));
     let others = client.enqueue_all(others).await.unwrap();
-    wait_for_ends(&client, 20).await;
+    wait_for_finished_jobs(&client, 20).await;
     worker.stop().await;
     let opens = ms(limiter.opens_at);
     let calls = jobs_of(&client, calls).await;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use muster_client::{Client, Context, Enqueue, JobError, NewTenant, RawJob, RawPayload, Worker};
 use muster_proto::v1;
 use muster_proto::v1::job_service_client::JobServiceClient;
-use muster_tests::{Cluster, RawWorker, Working, eventually};
+use muster_tests::{BackgroundWorker, Cluster, RawWorker, eventually};
 use rand::rngs::StdRng;
 use rand::{Rng, RngCore, SeedableRng};
 use tonic::metadata::MetadataValue;
@@ -24,17 +24,17 @@ const LONG: Duration = Duration::from_mins(1);
 const MEMORY_LIMIT: u64 = 512 << 20;
 const PAYLOAD: usize = 16 << 10;
 /// The number of jobs per call. Their payloads total 1 MiB.
-const CALL: usize = 64;
+const JOBS_PER_CALL: usize = 64;
 /// The number of the greedy tenant's producers per node. They send the next call immediately, and ignore retry delays.
-const FLOODS: usize = 8;
+const PRODUCERS_PER_NODE: usize = 8;
 /// The run time of each job on the greedy tenant's slow worker. With the concurrency below, the worker completes at
 /// most 200 jobs per second.
-const PAUSE: Duration = Duration::from_millis(10);
-const SLOW: u32 = 2;
+const SLOW_RUN_TIME: Duration = Duration::from_millis(10);
+const SLOW_CONCURRENCY: u32 = 2;
 /// The flood stops once `MIN_REJECTED` of its jobs have been rejected, and each follower's worker has sent
 /// `MIN_REPORTS` reports since the first rejection.
-const REFUSED: u64 = 50_000;
-const REPORTED: u64 = 50;
+const MIN_REJECTED: u64 = 50_000;
+const MIN_REPORTS: u64 = 50;
 /// The time within which other tenants must be served after the flood stops, and the greedy tenant after its backlog
 /// has drained.
 const RECOVERY: Duration = Duration::from_secs(5);
@@ -45,7 +45,7 @@ fn client_of(cluster: &Cluster, tenant: &str) -> Client {
 }
 
 /// Returns the peak resident memory of a process in bytes, as reported by the kernel.
-fn resident_most(pid: u32) -> u64 {
+fn peak_resident_bytes(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the node runs");
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let kib = line.and_then(|line| line.trim().trim_end_matches("kB").trim().parse::<u64>().ok());
@@ -53,13 +53,13 @@ fn resident_most(pid: u32) -> u64 {
 }
 
 /// Starts a worker for the client's tenant. Each job takes `pause`.
-fn work(client: &Client, concurrency: u32, pause: Duration) -> Working {
+fn work(client: &Client, concurrency: u32, pause: Duration) -> BackgroundWorker {
     let handler = move |_: RawPayload, _: Context| async move {
         tokio::time::sleep(pause).await;
         Ok::<_, JobError>(Bytes::new())
     };
     let worker = Worker::builder(client).concurrency(concurrency);
-    Working::run(worker.raw_handler("load", handler).build().unwrap())
+    BackgroundWorker::run(worker.raw_handler("load", handler).build().unwrap())
 }
 
 /// The outcomes of the greedy tenant's enqueues, counted in jobs.
@@ -67,7 +67,7 @@ fn work(client: &Client, concurrency: u32, pause: Duration) -> Working {
 struct Counts {
     offered: AtomicU64,
     accepted: AtomicU64,
-    refused: AtomicU64,
+    rejected: AtomicU64,
     unknown: AtomicU64,
     stop: AtomicBool,
 }
@@ -133,9 +133,9 @@ impl Flood {
         let count = |count: &AtomicU64, jobs| count.fetch_add(jobs, Ordering::Relaxed);
         count(&self.counts.offered, offered);
         match self.jobs.enqueue_many(request).await {
-            Ok(answer) => {
+            Ok(response) => {
                 let mut accepted = 0;
-                for result in answer.into_inner().results {
+                for result in response.into_inner().results {
                     match result.result.expect("a result") {
                         v1::enqueue_result::Result::Job(_) => accepted += 1,
                         v1::enqueue_result::Result::Error(error) => {
@@ -143,7 +143,7 @@ impl Flood {
                             assert_eq!(error.reason, "MEMORY_FULL", "{error:?}");
                             assert!(error.retry_after.is_some(), "{error:?}");
                             assert!(error.message.contains("memory_limit"), "{error:?}");
-                            count(&self.counts.refused, 1);
+                            count(&self.counts.rejected, 1);
                         }
                     }
                 }
@@ -163,7 +163,7 @@ impl Flood {
                 }
                 let after = details.retry_info().and_then(|info| info.retry_delay);
                 assert!(after.is_some_and(|after| !after.is_zero()), "{status:?}");
-                count(&self.counts.refused, offered);
+                count(&self.counts.rejected, offered);
                 0
             }
             Err(status) => {
@@ -177,7 +177,7 @@ impl Flood {
 
     async fn run(mut self) {
         while !self.counts.stop.load(Ordering::Relaxed) {
-            self.offer(CALL).await;
+            self.offer(JOBS_PER_CALL).await;
         }
     }
 }
@@ -189,11 +189,11 @@ async fn report(mut worker: RawWorker, counts: Arc<Counts>, reports: Arc<AtomicU
     while !counts.stop.load(Ordering::Relaxed) {
         worker.credit(1).await;
         let job = worker.job(LONG).await;
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         let result = worker.succeed(&job.id, job.fence, LONG).await;
         assert_eq!(result, v1::report_ack::Result::Accepted);
-        if Counts::get(&counts.refused) > 0 {
-            slowest = slowest.max(asked.elapsed());
+        if Counts::get(&counts.rejected) > 0 {
+            slowest = slowest.max(sent_at.elapsed());
             reports.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -210,7 +210,7 @@ async fn flood_is_rejected_and_cluster_recovers() {
     }
     let leader = cluster.leader().await;
     let followers: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
-    let slow = work(&client_of(&cluster, "greedy"), SLOW, PAUSE);
+    let slow = work(&client_of(&cluster, "greedy"), SLOW_CONCURRENCY, SLOW_RUN_TIME);
     let counts = Arc::new(Counts::default());
     let mut reporting = Vec::new();
     for follower in &followers {
@@ -221,7 +221,7 @@ async fn flood_is_rejected_and_cluster_recovers() {
     }
     let mut floods = Vec::new();
     for id in cluster.ids() {
-        for at in 0..FLOODS {
+        for at in 0..PRODUCERS_PER_NODE {
             let flood = Flood::new(cluster.address(id), id * 100 + at as u64, &counts).await;
             floods.push(tokio::spawn(flood.run()));
         }
@@ -229,37 +229,40 @@ async fn flood_is_rejected_and_cluster_recovers() {
 
     // The modest tenant enqueues one job at a time, and every enqueue eventually succeeds.
     let modest = client_of(&cluster, "modest");
-    let began = Instant::now();
-    let (mut brought, mut slowest, mut used_most, mut limit) = (0, Duration::ZERO, 0, 0);
-    let enough = |reports: &Arc<AtomicU64>| Counts::get(reports) >= REPORTED;
-    while Counts::get(&counts.refused) < REFUSED || !reporting.iter().all(|(reports, _)| enough(reports)) {
-        assert!(began.elapsed() < 3 * LONG, "the flood goes on for ever");
-        let asked = Instant::now();
+    let started = Instant::now();
+    let (mut enqueued, mut slowest, mut peak_used, mut limit) = (0, Duration::ZERO, 0, 0);
+    let enough = |reports: &Arc<AtomicU64>| Counts::get(reports) >= MIN_REPORTS;
+    while Counts::get(&counts.rejected) < MIN_REJECTED || !reporting.iter().all(|(reports, _)| enough(reports)) {
+        assert!(started.elapsed() < 3 * LONG, "the flood goes on for ever");
+        let sent_at = Instant::now();
         let job = RawJob::new("load", &b"x"[..]);
         modest.enqueue_raw(job, Enqueue::new()).await.unwrap();
-        brought += 1;
-        slowest = slowest.max(asked.elapsed());
+        enqueued += 1;
+        slowest = slowest.max(sent_at.elapsed());
         let status = cluster.status(followers[0]).await.expect("it answers");
         limit = status.memory.limit_bytes;
-        used_most = used_most.max(status.memory.used_bytes);
+        peak_used = peak_used.max(status.memory.used_bytes);
     }
-    let length = began.elapsed();
+    let length = started.elapsed();
     let done = admin.get_tenant("greedy").await.unwrap().totals.succeeded;
     counts.stop.store(true, Ordering::Relaxed);
     for flood in floods {
         flood.await.unwrap();
     }
-    let over = Instant::now();
+    let stopped_at = Instant::now();
     // Each of the modest tenant's workers is waiting for one more job.
     for _ in &followers {
         let job = RawJob::new("load", &b"x"[..]);
         modest.enqueue_raw(job, Enqueue::new()).await.unwrap();
     }
-    println!("the modest tenant was answered {:?} after the flood", over.elapsed());
+    println!(
+        "the modest tenant was answered {:?} after the flood",
+        stopped_at.elapsed()
+    );
     assert!(
-        over.elapsed() < RECOVERY,
+        stopped_at.elapsed() < RECOVERY,
         "others still wait {:?} after the flood",
-        over.elapsed()
+        stopped_at.elapsed()
     );
     let mut acknowledged = Vec::new();
     for (reports, task) in reporting {
@@ -268,16 +271,16 @@ async fn flood_is_rejected_and_cluster_recovers() {
     let resident: Vec<_> = cluster
         .ids()
         .into_iter()
-        .map(|id| resident_most(cluster.pid(id).unwrap()))
+        .map(|id| peak_resident_bytes(cluster.pid(id).unwrap()))
         .collect();
     let offered = Counts::get(&counts.offered);
     println!(
         "{length:?}: offered {offered} jobs, accepted {}, refused {}, unknown {}, done {done}; live jobs took up to {} KiB of {}; resident at most \
-         {:?} MiB of {}; the modest tenant brought {brought}, the slowest in {slowest:?}; reports and slowest answer on followers {acknowledged:?}",
+         {:?} MiB of {}; the modest tenant brought {enqueued}, the slowest in {slowest:?}; reports and slowest answer on followers {acknowledged:?}",
         Counts::get(&counts.accepted),
-        Counts::get(&counts.refused),
+        Counts::get(&counts.rejected),
         Counts::get(&counts.unknown),
-        used_most >> 10,
+        peak_used >> 10,
         limit >> 10,
         resident.iter().map(|bytes| bytes >> 20).collect::<Vec<_>>(),
         MEMORY_LIMIT >> 20,
@@ -286,11 +289,11 @@ async fn flood_is_rejected_and_cluster_recovers() {
         assert!(*bytes < MEMORY_LIMIT, "node {id} had {bytes} bytes resident");
     }
     // The greedy tenant may use four fifths of the limit, and must have come close to that.
-    assert!(used_most > limit / 4 * 3, "live jobs took {used_most} of {limit}");
+    assert!(peak_used > limit / 4 * 3, "live jobs took {peak_used} of {limit}");
     assert!(offered > 10 * done, "it was offered ten times what it can do");
 
     // Recovery: a faster worker drains the backlog, and every node accepts the greedy tenant's jobs again.
-    let strong = work(&client_of(&cluster, "greedy"), 200, Duration::from_millis(1));
+    let fast = work(&client_of(&cluster, "greedy"), 200, Duration::from_millis(1));
     eventually("the backlog is gone", LONG, || async {
         let tenant = admin.get_tenant("greedy").await.ok()?;
         (tenant.live() == 0).then_some(())
@@ -328,7 +331,7 @@ async fn flood_is_rejected_and_cluster_recovers() {
         greedy.totals.enqueued
     );
     slow.stop().await;
-    strong.stop().await;
+    fast.stop().await;
     cluster.agree().await;
 }
 
@@ -369,13 +372,13 @@ async fn concurrent_large_calls_stay_within_memory_limit() {
     let resident: Vec<_> = cluster
         .ids()
         .into_iter()
-        .map(|id| resident_most(cluster.pid(id).unwrap()))
+        .map(|id| peak_resident_bytes(cluster.pid(id).unwrap()))
         .collect();
     println!(
         "{LARGE_CALLS} producers offered {} jobs of 1 MiB, accepted {}, refused {}, unknown {}; resident at most {:?} MiB of {}, node {leader} leads",
         Counts::get(&counts.offered),
         Counts::get(&counts.accepted),
-        Counts::get(&counts.refused),
+        Counts::get(&counts.rejected),
         Counts::get(&counts.unknown),
         resident.iter().map(|bytes| bytes >> 20).collect::<Vec<_>>(),
         MEMORY_LIMIT >> 20,
@@ -384,5 +387,5 @@ async fn concurrent_large_calls_stay_within_memory_limit() {
         let windows = if id == leader { LARGE_CALLS * WINDOW } else { 0 };
         assert!(*bytes < MEMORY_LIMIT + windows, "node {id} had {bytes} bytes resident");
     }
-    assert!(Counts::get(&counts.accepted) > 0 && Counts::get(&counts.refused) > 0);
+    assert!(Counts::get(&counts.accepted) > 0 && Counts::get(&counts.rejected) > 0);
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use muster_client::{
     Client, Context, Enqueue, JobError, JobId, Limit, LimitLevel, LimitSelector, RateLimit, RawJob, RawPayload, Worker,
 };
-use muster_tests::{Cluster, RawWorker, Working, eventually};
+use muster_tests::{BackgroundWorker, Cluster, RawWorker, eventually};
 
 const LONG: Duration = Duration::from_secs(40);
 const TTL: Duration = Duration::from_secs(30);
@@ -39,15 +39,19 @@ async fn rate_limited_job_starts_at_predicted_time() {
         jobs.push(enqueue(&client, "call", Enqueue::new().queue("slow")).await);
     }
     let explained = client.explain(jobs[3]).await.unwrap();
-    let told = explained.expected_start.expect("it is known");
+    let predicted = explained.expected_start.expect("it is known");
     assert_eq!(explained.position.map(|position| position.before), Some(2));
     for job in &jobs {
         let leased = worker.job(LONG).await;
         assert_eq!(leased.id, job.to_string());
     }
     let started = client.get(jobs[3]).await.unwrap().started_at.unwrap();
-    assert!(started >= told, "it began {:?} early", told.duration_since(started));
-    let late = started.duration_since(told).unwrap();
+    assert!(
+        started >= predicted,
+        "it began {:?} early",
+        predicted.duration_since(started)
+    );
+    let late = started.duration_since(predicted).unwrap();
     assert!(late < Duration::from_secs(1), "it began {late:?} late");
 }
 
@@ -64,7 +68,7 @@ async fn worker_time_follows_tenant_and_queue_weights() {
         "queue weight mail 300 --tenant large",
         "queue weight imports 100 --tenant large",
     ] {
-        cluster.muster(line).await.good();
+        cluster.muster(line).await.assert_success();
     }
     for (tenant, queue) in [("small", "mail"), ("large", "imports"), ("large", "mail")] {
         let jobs = (0..RUN).map(|_| (RawJob::new("send", queue.as_bytes()), Enqueue::new().queue(queue)));
@@ -83,7 +87,7 @@ async fn worker_time_follows_tenant_and_queue_weights() {
         }
     };
     let worker = Worker::builder(&client).tenant("small").tenant("large").concurrency(1);
-    let worker = Working::run(worker.raw_handler("send", handler).build().unwrap());
+    let worker = BackgroundWorker::run(worker.raw_handler("send", handler).build().unwrap());
     eventually("enough have run", LONG, || async {
         (order.lock().unwrap().len() >= RUN).then_some(())
     })

@@ -18,14 +18,14 @@ const LONG: Duration = Duration::from_secs(40);
 const TABLES: &str = "\n[store]\nflush_interval = \"300ms\"\n[raft]\nlog_keep_bytes = \"1MiB\"\n[server.checkpoint]\npause_max = \"100ms\"\n";
 
 /// A single-node cluster that runs with the sync shim in `LD_PRELOAD`.
-struct Bench {
+struct Fixture {
     cluster: Cluster,
     log: PathBuf,
     armed: PathBuf,
     _dir: TempDir,
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         let dir = tempfile::Builder::new().prefix("muster-test-").tempdir().unwrap();
         let shim = sync_shim(dir.path()).expect("this test needs cc, a C compiler");
@@ -57,7 +57,7 @@ impl Bench {
     }
 
     /// Waits for the node to exit, and checks its exit code and that it exited within a second of the failed sync.
-    async fn ends(&mut self, what: &str) {
+    async fn assert_exits(&mut self, what: &str) {
         let status = eventually("the node ends", LONG, || {
             let ended = self.cluster.ended(1);
             async move { ended }
@@ -85,15 +85,15 @@ fn now() -> u64 {
 
 /// The id of each acknowledged job, with the time in Unix milliseconds at which its call started.
 #[derive(Clone, Default)]
-struct Told(Arc<Mutex<Vec<(JobId, u64)>>>);
+struct Acknowledgements(Arc<Mutex<Vec<(JobId, u64)>>>);
 
 /// Spawns a task that enqueues jobs until it is aborted.
-fn load(client: &Client) -> (Told, tokio::task::JoinHandle<()>) {
-    let told = Told::default();
-    let (kept, client) = (told.clone(), client.clone());
+fn load(client: &Client) -> (Acknowledgements, tokio::task::JoinHandle<()>) {
+    let acks = Acknowledgements::default();
+    let (recorded, client) = (acks.clone(), client.clone());
     let task = tokio::spawn(async move {
         loop {
-            let began = now();
+            let started_at = now();
             // Random data does not compress, so the log grows by the full payload size.
             let mut payload = vec![0; 100_000];
             rand::rng().fill_bytes(&mut payload);
@@ -102,26 +102,26 @@ fn load(client: &Client) -> (Told, tokio::task::JoinHandle<()>) {
                 .enqueue_raw(job, Enqueue::new().deadline(Duration::from_secs(1)))
                 .await
             {
-                Ok(enqueued) => kept.0.lock().unwrap().push((enqueued.id, began)),
+                Ok(enqueued) => recorded.0.lock().unwrap().push((enqueued.id, started_at)),
                 Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
             }
         }
     });
-    (told, task)
+    (acks, task)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_kind_of_sync_fails_once_under_load() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     // Discover which kinds of sync a running node performs.
-    bench.start("");
-    bench.cluster.leader().await;
-    let client = bench.cluster.client().await;
-    let begun = Syncs::read(&bench.log).kinds.len();
-    let (told, loading) = load(&client);
+    fixture.start("");
+    fixture.cluster.leader().await;
+    let client = fixture.cluster.client().await;
+    let startup_syncs = Syncs::read(&fixture.log).kinds.len();
+    let (acks, loading) = load(&client);
     eventually("flushes and a purge", LONG, || async {
-        let kinds = Syncs::read(&bench.log).kinds;
-        let kinds: BTreeSet<_> = kinds[begun..].iter().cloned().collect();
+        let kinds = Syncs::read(&fixture.log).kinds;
+        let kinds: BTreeSet<_> = kinds[startup_syncs..].iter().cloned().collect();
         let all = [
             "log:table",
             "log:write-ahead-file",
@@ -131,35 +131,39 @@ async fn every_kind_of_sync_fails_once_under_load() {
             "top:mark-a",
             "top:mark-b",
         ];
-        (all.iter().all(|kind| kinds.contains(*kind)) && bench.cluster.log(1).contains("purged the log")).then_some(())
+        (all.iter().all(|kind| kinds.contains(*kind)) && fixture.cluster.log(1).contains("purged the log"))
+            .then_some(())
     })
     .await;
     loading.abort();
-    let kinds: BTreeSet<_> = Syncs::read(&bench.log).kinds[begun..].iter().cloned().collect();
-    bench.cluster.kill(1);
+    let kinds: BTreeSet<_> = Syncs::read(&fixture.log).kinds[startup_syncs..]
+        .iter()
+        .cloned()
+        .collect();
+    fixture.cluster.kill(1);
     println!("synced while running: {kinds:?}");
-    let mut acknowledged: Vec<JobId> = told.0.lock().unwrap().iter().map(|(id, _)| *id).collect();
+    let mut acknowledged: Vec<JobId> = acks.0.lock().unwrap().iter().map(|(id, _)| *id).collect();
 
     for kind in &kinds {
-        bench.disarm();
-        bench.start(kind);
-        bench.cluster.leader().await;
-        let client = bench.cluster.client().await;
-        let (told, loading) = load(&client);
-        bench.arm();
-        bench.ends(kind).await;
+        fixture.disarm();
+        fixture.start(kind);
+        fixture.cluster.leader().await;
+        let client = fixture.cluster.client().await;
+        let (acks, loading) = load(&client);
+        fixture.arm();
+        fixture.assert_exits(kind).await;
         loading.abort();
-        let (_, failed) = Syncs::read(&bench.log).failed.unwrap();
-        let told = told.0.lock().unwrap().clone();
+        let (_, failed) = Syncs::read(&fixture.log).failed.unwrap();
+        let acks = acks.0.lock().unwrap().clone();
         if kind.starts_with("log:write") || kind.starts_with("top:mark") {
-            let late: Vec<_> = told.iter().filter(|(_, began)| *began > failed).collect();
+            let late: Vec<_> = acks.iter().filter(|(_, started_at)| *started_at > failed).collect();
             assert!(late.is_empty(), "{kind}: acknowledged after the failure: {late:?}");
         }
-        acknowledged.extend(told.iter().map(|(id, _)| *id));
+        acknowledged.extend(acks.iter().map(|(id, _)| *id));
     }
-    bench.start("");
-    bench.cluster.leader().await;
-    let client = bench.cluster.client().await;
+    fixture.start("");
+    fixture.cluster.leader().await;
+    let client = fixture.cluster.client().await;
     println!("{} acknowledged", acknowledged.len());
     for id in acknowledged {
         client.get(id).await.expect("an acknowledged job is there");
@@ -168,30 +172,30 @@ async fn every_kind_of_sync_fails_once_under_load() {
 
 /// Fails the n-th sync during startup, once for each n that `pick` selects.
 async fn failing_starts(pick: impl Fn(usize) -> bool) {
-    let mut bench = Bench::new();
-    bench.start("");
-    bench.cluster.leader().await;
-    let client = bench.cluster.client().await;
-    let fresh = Syncs::read(&bench.log).kinds.len();
+    let mut fixture = Fixture::new();
+    fixture.start("");
+    fixture.cluster.leader().await;
+    let client = fixture.cluster.client().await;
+    let fresh = Syncs::read(&fixture.log).kinds.len();
     let mut ids = Vec::new();
     for _ in 0..20 {
         let job = RawJob::new("echo", vec![7_u8; 8_000]);
         ids.push(client.enqueue_raw(job, Enqueue::new()).await.unwrap().id);
     }
-    bench.cluster.kill(1);
-    bench.start("");
-    bench.cluster.leader().await;
-    let again = Syncs::read(&bench.log).kinds.len();
-    bench.cluster.kill(1);
+    fixture.cluster.kill(1);
+    fixture.start("");
+    fixture.cluster.leader().await;
+    let again = Syncs::read(&fixture.log).kinds.len();
+    fixture.cluster.kill(1);
     println!("{fresh} syncs in the start of a new node, {again} in that of an old one");
     for number in (1..=again).filter(|number| pick(*number)) {
-        bench.arm();
-        bench.start(&format!("#{number}"));
-        bench.ends(&format!("sync {number} of a start")).await;
+        fixture.arm();
+        fixture.start(&format!("#{number}"));
+        fixture.assert_exits(&format!("sync {number} of a start")).await;
     }
-    bench.start("");
-    bench.cluster.leader().await;
-    let client = bench.cluster.client().await;
+    fixture.start("");
+    fixture.cluster.leader().await;
+    let client = fixture.cluster.client().await;
     for id in ids {
         client.get(id).await.expect("an acknowledged job is there");
     }
@@ -217,7 +221,7 @@ async fn refill_resumes_after_any_failed_sync() {
     let shim = sync_shim(dir.path()).expect("this test needs cc, a C compiler");
     let mut cluster = Cluster::start_with(TABLES).await;
     let client = cluster.client().await;
-    let (told, loading) = load(&client);
+    let (acks, loading) = load(&client);
     let victim = cluster.follower().await;
     // Wait until the other nodes have purged the log entries that the victim would need.
     let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != victim).collect();
@@ -236,7 +240,7 @@ async fn refill_resumes_after_any_failed_sync() {
     let (mut failed, mut kinds) = (0, BTreeSet::new());
     for number in (muster_tests::seed() % 5 + 1..).step_by(5) {
         if cluster.data(victim).join("log").is_dir() {
-            muster_tests::damage::break_log(&cluster.data(victim));
+            muster_tests::damage::corrupt_log(&cluster.data(victim));
         }
         let _old = std::fs::remove_file(&log);
         std::fs::write(&armed, "").unwrap();
@@ -245,11 +249,11 @@ async fn refill_resumes_after_any_failed_sync() {
         cluster.start_node(victim);
         let outcome = eventually("the node ends or is whole", LONG, || {
             let ended = cluster.ended(victim);
-            let whole = cluster.log(victim).matches("refill complete").count() > completed;
+            let refilled = cluster.log(victim).matches("refill complete").count() > completed;
             async move {
                 match ended {
                     Some(status) => Some(Some(status)),
-                    None => whole.then_some(None),
+                    None => refilled.then_some(None),
                 }
             }
         })
@@ -275,9 +279,9 @@ async fn refill_resumes_after_any_failed_sync() {
     println!("{failed} failed syncs of a refill, of these kinds: {kinds:?}");
     assert!(kinds.iter().any(|kind| kind.starts_with("state:")), "{kinds:?}");
     cluster.agree().await;
-    let told = told.0.lock().unwrap().clone();
-    assert!(failed > 5 && !told.is_empty(), "{failed} {}", told.len());
-    for (id, _) in told {
+    let acks = acks.0.lock().unwrap().clone();
+    assert!(failed > 5 && !acks.is_empty(), "{failed} {}", acks.len());
+    for (id, _) in acks {
         client.get(id).await.expect("an acknowledged job is there");
     }
 }

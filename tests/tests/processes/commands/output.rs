@@ -1,7 +1,7 @@
 //! Tests command output: untrusted text is escaped, and scripts receive JSON.
 
 use muster_client::{Context, Enqueue, JobError, RawJob, RawPayload, Worker};
-use muster_tests::{Cluster, Working, eventually};
+use muster_tests::{BackgroundWorker, Cluster, eventually};
 use serde_json::Value;
 
 const HOSTILE: &str = "a\x1b]0;T\x07\u{9b}2J\u{202e}b";
@@ -17,7 +17,7 @@ async fn text_from_other_users_never_reaches_the_terminal_raw() {
         .unwrap()
         .id;
     let handler = |_: RawPayload, _: Context| async { Err(JobError::permanent(HOSTILE)) };
-    let worker = Working::run(
+    let worker = BackgroundWorker::run(
         Worker::builder(&client)
             .name(HOSTILE)
             .raw_handler("mail", handler)
@@ -67,7 +67,7 @@ async fn usage_errors_and_batch_timeouts_are_json_for_scripts() {
         code == Some(2) && usage["message"].as_str().unwrap().contains("nonsense"),
         "{usage}"
     );
-    let batch = cluster.muster("batch open").await.good().stdout;
+    let batch = cluster.muster("batch open").await.assert_success().stdout;
     let (code, late) = error(&format!("batch wait {} --timeout 2s -o json", batch.trim())).await;
     assert_eq!(
         (code, &late["reason"], &late["id"]),
@@ -88,7 +88,7 @@ async fn progress_is_at_most_100_percent() {
         context.progress(15, 10, "", "");
         std::future::pending().await
     };
-    let _worker = Working::run(Worker::builder(&client).raw_handler("scan", handler).build().unwrap());
+    let _worker = BackgroundWorker::run(Worker::builder(&client).raw_handler("scan", handler).build().unwrap());
     let shown =
         async || Some(cluster.muster(&format!("job get {id}")).await.stdout).filter(|page| page.contains("15 of 10"));
     let page = eventually("the progress is shown", std::time::Duration::from_secs(30), shown).await;

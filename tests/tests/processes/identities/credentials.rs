@@ -39,13 +39,16 @@ async fn caller(cluster: &Cluster, authorization: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn key_errors_are_accurate_and_totals_require_access_to_all_tenants() {
     let mut cluster = Cluster::start().await;
-    cluster.muster("tenant create shop").await.good();
-    cluster.muster("job enqueue mail").await.good();
-    cluster.muster("limit set cluster --concurrency 5").await.good();
+    cluster.muster("tenant create shop").await.assert_success();
+    cluster.muster("job enqueue mail").await.assert_success();
+    cluster
+        .muster("limit set cluster --concurrency 5")
+        .await
+        .assert_success();
     let key = cluster
         .muster("key create --tenant shop --role producer --name ci")
         .await
-        .good()
+        .assert_success()
         .stdout;
     let key = key.trim();
     assert!(
@@ -81,7 +84,10 @@ async fn key_errors_are_accurate_and_totals_require_access_to_all_tenants() {
     }
 
     // Without a leader, the node cannot tell a revoked key from one that was just created.
-    cluster.muster(&format!("key revoke {}", &key[4..15])).await.good();
+    cluster
+        .muster(&format!("key revoke {}", &key[4..15]))
+        .await
+        .assert_success();
     let is_revoked = async || {
         caller(&cluster, &format!("Bearer {key}"))
             .await
@@ -160,7 +166,7 @@ async fn service_tokens_of_several_issuers_are_accepted_and_audited() {
         &[("MUSTER_ADDRESS", &cluster.address(1)), ("MUSTER_KEY", &client)],
     )
     .await
-    .bad(&["operate"]);
+    .assert_failure(&["operate"]);
     let recorded = async || {
         let records = cluster.muster("audit list --by svc-1 -o json").await.json();
         records.as_array().filter(|records| records.len() == 2).cloned()
@@ -187,7 +193,7 @@ async fn every_change_to_an_audit_export_is_detected() {
     ] {
         muster(&line.split(' ').collect::<Vec<_>>(), &environment).await;
     }
-    let export = cluster.muster("audit export").await.good().stdout;
+    let export = cluster.muster("audit export").await.assert_success().stdout;
     let records: Vec<Value> = export.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let at = records
         .iter()
@@ -203,7 +209,7 @@ async fn every_change_to_an_audit_export_is_detected() {
         .unwrap();
         muster(&[&["audit", "verify", &file], options].concat(), &[]).await
     };
-    verify(&records, &[]).await.good();
+    verify(&records, &[]).await.assert_success();
     for (field, value) in records[at].as_object().unwrap() {
         let mut altered = records.clone();
         altered[at][field] = match value.as_u64() {
@@ -211,16 +217,18 @@ async fn every_change_to_an_audit_export_is_detected() {
             None if field == "at" => json!("2020-01-01T00:00:00Z"),
             None => json!(format!("{}0", value.as_str().unwrap())),
         };
-        verify(&altered, &["--allow-gaps"]).await.bad(&["was altered"]);
+        verify(&altered, &["--allow-gaps"])
+            .await
+            .assert_failure(&["was altered"]);
     }
     let mut shorter = records.clone();
     shorter.remove(at);
-    verify(&shorter, &[]).await.bad(&["records are missing"]);
-    verify(&shorter, &["--allow-gaps"]).await.good();
+    verify(&shorter, &[]).await.assert_failure(&["records are missing"]);
+    verify(&shorter, &["--allow-gaps"]).await.assert_success();
     let last = records.last().unwrap();
     let known = format!("{}:{}", last["number"], last["hash"].as_str().unwrap());
-    verify(&records, &["--known", &known]).await.good();
+    verify(&records, &["--known", &known]).await.assert_success();
     verify(&records[..records.len() - 1], &["--known", &known])
         .await
-        .bad(&["does not contain"]);
+        .assert_failure(&["does not contain"]);
 }

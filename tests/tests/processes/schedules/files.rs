@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use muster_tests::{Cluster, Ran, eventually};
+use muster_tests::{Cluster, CommandOutput, eventually};
 
-async fn apply(cluster: &Cluster, text: &str, options: &str) -> Ran {
+async fn apply(cluster: &Cluster, text: &str, options: &str) -> CommandOutput {
     let file = cluster.path().join("schedules.toml");
     std::fs::write(&file, text).expect("the file is writable");
     cluster
@@ -19,8 +19,11 @@ async fn apply(cluster: &Cluster, text: &str, options: &str) -> Ran {
 async fn a_rejected_file_changes_nothing_and_a_dry_run_rejects_it_too() {
     let cluster = Cluster::start().await;
     let schedule = |name: &str| format!("[schedule.{name}]\nevery = '1d'\nkind = 'k'\n");
-    apply(&cluster, &schedule("old"), "").await.good();
-    cluster.muster("tenant set default --schedules-max 2").await.good();
+    apply(&cluster, &schedule("old"), "").await.assert_success();
+    cluster
+        .muster("tenant set default --schedules-max 2")
+        .await
+        .assert_success();
     for (text, options, expected) in [
         ("# nothing\n".to_owned(), "--prune", "--allow-empty"),
         (
@@ -33,7 +36,7 @@ async fn a_rejected_file_changes_nothing_and_a_dry_run_rejects_it_too() {
     ] {
         for dry_run in ["--dry-run", ""] {
             let rejected = apply(&cluster, &text, format!("{options} {dry_run}").trim()).await;
-            assert_eq!(rejected.bad(&[expected]).code, Some(2));
+            assert_eq!(rejected.assert_failure(&[expected]).code, Some(2));
         }
     }
     let client = cluster.client().await;
@@ -44,12 +47,12 @@ async fn a_rejected_file_changes_nothing_and_a_dry_run_rejects_it_too() {
         ),
         (1, 0)
     );
-    apply(&cluster, "", "--prune --allow-empty").await.good();
+    apply(&cluster, "", "--prune --allow-empty").await.assert_success();
     assert!(client.schedules().await.unwrap().is_empty());
 
     let celery = apply(&cluster, "[schedule.a]\nkind = 'k'\ncron = '0 9 1-7 * MON'", "")
         .await
-        .good();
+        .assert_success();
     assert!(
         celery.stderr.contains("+MON") && celery.stdout.contains("Monday"),
         "{celery:?}"
@@ -57,7 +60,7 @@ async fn a_rejected_file_changes_nothing_and_a_dry_run_rejects_it_too() {
     let preview = cluster
         .muster("schedule preview a --after 2099-01-01T00:00:00Z --count 1")
         .await
-        .good();
+        .assert_success();
     assert!(
         preview.stdout.contains(" Thu ") && preview.stderr.contains("+MON"),
         "{preview:?}"
@@ -75,15 +78,15 @@ async fn a_stored_pattern_keeps_its_daylight_saving_rule_until_it_is_edited() {
         |cron: &str, kind: &str| format!("[schedule.a]\nzone = 'Europe/Berlin'\ncron = '{cron}'\nkind = '{kind}'");
     apply(&cluster, &file("0/15 0-6 * * *", "k"), "")
         .await
-        .bad(&["muster cluster upgrade"]);
-    apply(&cluster, &file("*/15 0-6 * * *", "k"), "").await.good();
+        .assert_failure(&["muster cluster upgrade"]);
+    apply(&cluster, &file("*/15 0-6 * * *", "k"), "").await.assert_success();
     cluster.kill(1);
     cluster.start_node(1);
     let upgraded = async || (cluster.muster("cluster upgrade").await.code == Some(0)).then_some(());
     eventually("the cluster is upgraded", Duration::from_secs(40), upgraded).await;
 
     for (cron, expected) in [("*/15 0-6 * * *", "03:00"), ("0/15 0-6 * * *", "02:00")] {
-        apply(&cluster, &file(cron, "other"), "").await.good();
+        apply(&cluster, &file(cron, "other"), "").await.assert_success();
         let next = cluster
             .muster("schedule preview a --after 2027-10-31T00:50:00Z --count 1 -o json")
             .await

@@ -13,7 +13,10 @@ async fn start(tls: &str) -> Cluster {
         "tls issue 1 --host 127.0.0.1",
         "tls issue --client prometheus",
     ] {
-        cluster.muster_beside(&line.split(' ').collect::<Vec<_>>()).await.good();
+        cluster
+            .muster_in_dir(&line.split(' ').collect::<Vec<_>>())
+            .await
+            .assert_success();
     }
     cluster.start_node(1);
     eventually("the port answers a probe", LONG, || async {
@@ -58,11 +61,11 @@ async fn scrapes_need_a_client_certificate_but_probes_do_not() {
     assert_eq!(status(&cluster, "/metrics", &trusted).await, "200");
 
     let other = Cluster::prepare("");
-    other.muster_beside(&["tls", "init"]).await.good();
+    other.muster_in_dir(&["tls", "init"]).await.assert_success();
     other
-        .muster_beside(&["tls", "issue", "--client", "prometheus"])
+        .muster_in_dir(&["tls", "issue", "--client", "prometheus"])
         .await
-        .good();
+        .assert_success();
     let file = |name: &str| other.path().join("tls").join(name).display().to_string();
     let untrusted = ["--cert", &file(trusted[1]), "--key", &file(trusted[3])];
     assert_eq!(status(&cluster, "/metrics", &untrusted).await, "000");

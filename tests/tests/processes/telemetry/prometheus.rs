@@ -16,7 +16,7 @@ const MAIL: &str = r#"tenant="default",queue="default",kind="mail""#;
 /// `mail`.
 async fn until(cluster: &Cluster, node: u64, expected: &[(&str, u32)]) -> String {
     eventually(&format!("node {node} reports {expected:?}"), LONG, || async {
-        let scrape = cluster.figures(node).await?;
+        let scrape = cluster.metrics(node).await?;
         let is_reported =
             |(series, count): &(&str, u32)| value(&scrape, &series.replace("MAIL", MAIL)) == Some(f64::from(*count));
         expected.iter().all(is_reported).then_some(scrape)
@@ -74,7 +74,7 @@ async fn only_leader_exports_job_series_and_failover_does_not_recount() {
     ];
     until(&cluster, leader, &done).await;
     worker.stop().await;
-    let follower = cluster.figures(cluster.follower().await).await.unwrap();
+    let follower = cluster.metrics(cluster.follower().await).await.unwrap();
     assert!(follower.contains("muster_rocksdb_") && !follower.contains("muster_kind_"));
 
     cluster.kill(leader);

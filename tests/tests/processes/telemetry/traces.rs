@@ -139,7 +139,7 @@ async fn jobs_run_while_the_receiver_hangs_or_is_down() {
     let worker = mail_worker(&client);
     let until_failed = async |count: f64| {
         eventually("the export fails", LONG, || async {
-            let scrape = cluster.figures(cluster.leader().await).await?;
+            let scrape = cluster.metrics(cluster.leader().await).await?;
             (value(&scrape, r#"muster_traced_jobs_total{outcome="failed"}"#)? >= count).then_some(())
         })
         .await;

@@ -117,7 +117,7 @@ async fn an_alert_fires_once_and_resolves_once_across_a_failover() {
 
     for (receiver, error) in [(&rejecting, "404"), (&closing, "error sending request")] {
         let command = format!("job get {} --tenant _system -o json", job_of(&receiver.requests()[0]));
-        let shown = cluster.muster(&command).await.good().stdout;
+        let shown = cluster.muster(&command).await.assert_success().stdout;
         assert!(shown.contains(error) && !shown.contains(PATH), "{shown}");
     }
     for id in cluster.ids() {

@@ -188,10 +188,10 @@ async fn a_failure_to_start_is_explained() {
     );
     muster(&["test-server", "--start-time", "yesterday"], &[])
         .await
-        .bad(&["--start-time", "\"yesterday\" is not a time"]);
+        .assert_failure(&["--start-time", "\"yesterday\" is not a time"]);
     muster(&["test-server"], &[("TMPDIR", "/nonexistent")])
         .await
-        .bad(&["/nonexistent", "TMPDIR"]);
+        .assert_failure(&["/nonexistent", "TMPDIR"]);
 }
 
 #[tokio::test]
@@ -219,5 +219,5 @@ async fn a_production_node_rejects_all_test_controls() {
     assert!(exit.stderr.contains("unknown field `test_hooks`"), "{}", exit.stderr);
     muster(&["server", "--node", "1", "--start-time", "2030-01-01T00:00:00Z"], &[])
         .await
-        .bad(&["--start-time"]);
+        .assert_failure(&["--start-time"]);
 }

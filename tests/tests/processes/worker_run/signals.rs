@@ -23,7 +23,7 @@ until [ -e "$MUSTER_JOB_ID.go" ]; do sleep 0.05; done
 "#;
 
 /// A worker with one running command.
-struct Scene {
+struct Fixture {
     worker: Running,
     job: JobId,
     client: Client,
@@ -32,7 +32,7 @@ struct Scene {
     pids: [u32; 3],
 }
 
-impl Scene {
+impl Fixture {
     /// Starts a worker and waits until its command runs. Each fixture uses a unique kind, so that its worker does not
     /// receive a job that an earlier worker handed back.
     async fn start(cluster: &Cluster, options: &str, argument: &str, on_term: &'static str) -> Self {
@@ -60,7 +60,7 @@ impl Scene {
     }
 
     async fn expect_handed_back(self) {
-        self.worker.end().await.good();
+        self.worker.end().await.assert_success();
         let job = self.client.get(self.job).await.unwrap();
         assert_eq!((job.state, job.crashes, job.failure), (JobState::Available, 0, None));
     }
@@ -101,18 +101,18 @@ async fn probe(address: &str, path: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn command_that_exits_with_0_after_the_drain_period_is_handed_back() {
     let cluster = Cluster::start().await;
-    let scene = Scene::start(&cluster, "--drain 100ms", "", "exit 0").await;
-    kill("TERM", &scene.pids[..1]);
-    scene.expect_handed_back().await;
+    let fixture = Fixture::start(&cluster, "--drain 100ms", "", "exit 0").await;
+    kill("TERM", &fixture.pids[..1]);
+    fixture.expect_handed_back().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_command_that_exits_with_0_is_cancelled() {
     let cluster = Cluster::start().await;
-    let scene = Scene::start(&cluster, "--kill-after 1s", "", "exit 0").await;
-    scene.client.cancel(scene.job).await.unwrap();
+    let fixture = Fixture::start(&cluster, "--kill-after 1s", "", "exit 0").await;
+    fixture.client.cancel(fixture.job).await.unwrap();
     assert_eq!(
-        scene.client.wait(scene.job, LONG).await.unwrap().state,
+        fixture.client.wait(fixture.job, LONG).await.unwrap().state,
         JobState::Cancelled
     );
 }
@@ -121,9 +121,9 @@ async fn cancelled_command_that_exits_with_0_is_cancelled() {
 async fn signal_to_the_whole_service_hands_commands_back() {
     let cluster = Cluster::start().await;
     for on_term in ["exit 0", "exit 1", "-"] {
-        let scene = Scene::start(&cluster, "--drain 10m", "", on_term).await;
+        let fixture = Fixture::start(&cluster, "--drain 10m", "", on_term).await;
         // Signal the main process first and then the others, as systemd does with `KillMode=control-group`.
-        let [worker, command, child] = scene.pids;
+        let [worker, command, child] = fixture.pids;
         let helpers = children(worker).into_iter().filter(|pid| *pid != command);
         kill(
             "TERM",
@@ -133,7 +133,7 @@ async fn signal_to_the_whole_service_hands_commands_back() {
                 .chain([command, child])
                 .collect::<Vec<_>>(),
         );
-        scene.expect_handed_back().await;
+        fixture.expect_handed_back().await;
     }
 }
 
@@ -141,18 +141,18 @@ async fn signal_to_the_whole_service_hands_commands_back() {
 async fn every_process_of_a_command_has_until_kill_after_to_clean_up() {
     let cluster = Cluster::start().await;
     let cleanup = "sleep 1; touch cleaned; exit 0";
-    let scene = Scene::start(&cluster, "--drain 100ms --kill-after 10s", "fork", cleanup).await;
-    kill("TERM", &scene.pids[..1]);
-    scene.expect_handed_back().await;
+    let fixture = Fixture::start(&cluster, "--drain 100ms --kill-after 10s", "fork", cleanup).await;
+    kill("TERM", &fixture.pids[..1]);
+    fixture.expect_handed_back().await;
     assert!(cluster.path().join("cleaned").exists());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_do_not_outlive_a_killed_worker() {
     let cluster = Cluster::start().await;
-    let scene = Scene::start(&cluster, "", "", "").await;
-    kill("KILL", &scene.pids[..1]);
-    for pid in scene.pids {
+    let fixture = Fixture::start(&cluster, "", "", "").await;
+    kill("KILL", &fixture.pids[..1]);
+    for pid in fixture.pids {
         wait_until_killed(pid).await;
     }
 }
@@ -162,18 +162,18 @@ async fn sighup_drains_the_worker_and_makes_it_unready() {
     let cluster = Cluster::start().await;
     let address = format!("127.0.0.1:{}", free_ports(1)[0]);
     let options = format!("--drain 10m --health-address {address}");
-    let scene = Scene::start(&cluster, &options, "", "exit 1").await;
+    let fixture = Fixture::start(&cluster, &options, "", "exit 1").await;
     let second = cluster.muster(&format!("worker run other {options} -- true")).await;
-    second.bad(&["cannot listen", &address]);
+    second.assert_failure(&["cannot listen", &address]);
     let responds = async |path, text| probe(&address, path).await.contains(text).then_some(());
     eventually("the worker is ready", LONG, || responds("/ready", "200 OK")).await;
 
-    kill("HUP", &scene.pids[..1]);
+    kill("HUP", &fixture.pids[..1]);
     eventually("the worker is not ready", LONG, || responds("/ready", "shutting down")).await;
     assert!(probe(&address, "/live").await.contains("200 OK"));
-    std::fs::write(&scene.go, "").unwrap();
-    scene.worker.end().await.good();
-    let job = scene.client.get(scene.job).await.unwrap();
+    std::fs::write(&fixture.go, "").unwrap();
+    fixture.worker.end().await.assert_success();
+    let job = fixture.client.get(fixture.job).await.unwrap();
     assert_eq!((job.state, job.attempts), (JobState::Succeeded, 1));
 }
 

@@ -21,7 +21,7 @@ use crate::server::status::to_status;
 /// The maximum size of a request. Refresh tokens of large providers take a few KiB.
 const BYTES_MAX: usize = 16 << 10;
 /// The timeout for receiving a request.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of login steps in flight. Any caller can request a step, so this protects the provider from a
 /// flood.
 const STEPS_MAX: usize = 16;
@@ -41,18 +41,18 @@ pub(crate) fn logins(guard: &Arc<Guard>, json: &JsonLayer) -> Router {
     let answer = move |request: Request<Body>| async move {
         let (guard, json, steps) = &*shared;
         let from = guard.address_of(request.extensions().get::<Peer>(), request.headers());
-        match take(guard, steps, request.into_body()).await {
-            Ok(answer) => secret(&answer),
+        match run_step(guard, steps, request.into_body()).await {
+            Ok(answer) => uncached_json(&answer),
             Err(error) => {
                 guard.slow_down(from).await;
-                json.refuse(&to_status(error))
+                json.error_response(&to_status(error))
             }
         }
     };
     Router::new().route("/login", post(answer))
 }
 
-fn secret(answer: &Value) -> Response {
+fn uncached_json(answer: &Value) -> Response {
     let headers = [
         (header::CONTENT_TYPE, "application/json"),
         (header::CACHE_CONTROL, "no-store"),
@@ -60,21 +60,21 @@ fn secret(answer: &Value) -> Response {
     (headers, answer.to_string()).into_response()
 }
 
-async fn take(guard: &Guard, steps: &Semaphore, body: Body) -> Result<Value, Error> {
+async fn run_step(guard: &Guard, steps: &Semaphore, body: Body) -> Result<Value, Error> {
     let none = || Error::Unsupported("no identity provider is configured for this cluster".to_owned());
     let (provider, client) = guard.provider().ok_or_else(none)?;
-    let bytes = tokio::time::timeout(PATIENCE, to_bytes(body, BYTES_MAX)).await;
+    let bytes = tokio::time::timeout(RECEIVE_TIMEOUT, to_bytes(body, BYTES_MAX)).await;
     let bytes = bytes.map_err(|_| Error::DeadlinePassed("timed out receiving the request body"))?;
     let bytes =
         bytes.map_err(|_| Error::Unreadable(format!("the body is incomplete or larger than {BYTES_MAX} bytes")))?;
     let step = serde_json::from_slice(&bytes).map_err(|error| Error::Unreadable(error.to_string()))?;
     let busy = |_| LoginError::Unusable(format!("{STEPS_MAX} logins are already waiting for it"));
-    let _turn = steps.try_acquire().map_err(busy)?;
+    let _permit = steps.try_acquire().map_err(busy)?;
     Ok(match step {
         LoginAction::Begin(departure) => json!({ "page": provider.login_page(&client, &departure).await?.as_str() }),
-        LoginAction::Redeem(voucher) => {
-            let given = provider.redeem(&client, &voucher).await?;
-            json!({ "token": given.token, "refreshToken": given.refresh_token, "seconds": given.good_for.as_secs() })
+        LoginAction::Redeem(grant) => {
+            let given = provider.redeem(&client, &grant).await?;
+            json!({ "token": given.token, "refreshToken": given.refresh_token, "seconds": given.valid_for.as_secs() })
         }
         LoginAction::End(refresh_token) => {
             provider.end_login(&client, &refresh_token).await?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use futures::future::{BoxFuture, Either};
-use muster_service::{Code, Denied, Error, Guard, Peer, described};
+use muster_service::{Code, Denied, Error, Guard, Peer, describe_request};
 use tonic::codegen::http::{Request, Response, header};
 use tower::{Layer, Service, ServiceExt};
 
@@ -54,7 +54,7 @@ impl AuthMiddleware {
         } else {
             self.json.encode_request(&kind, &parts, &body)?
         };
-        Some(described(&kind, &encoded))
+        Some(describe_request(&kind, &encoded))
     }
 }
 
@@ -63,7 +63,7 @@ impl<S> Layer<S> for AuthMiddleware {
 
     fn layer(&self, service: S) -> Guarded<S> {
         Guarded {
-            door: self.clone(),
+            auth: self.clone(),
             service,
         }
     }
@@ -72,7 +72,7 @@ impl<S> Layer<S> for AuthMiddleware {
 /// A service wrapped by the authentication middleware.
 #[derive(Clone)]
 pub(crate) struct Guarded<S> {
-    door: AuthMiddleware,
+    auth: AuthMiddleware,
     service: S,
 }
 
@@ -95,22 +95,22 @@ where
             return Either::Left(self.service.call(request));
         }
         let peer = request.extensions().get::<Peer>();
-        match self.door.guard.admit(path, request.headers(), peer, self.door.local) {
+        match self.auth.guard.admit(path, request.headers(), peer, self.auth.local) {
             Ok(access) => {
                 request.extensions_mut().insert(access);
                 Either::Left(self.service.call(request))
             }
             Err(denied) => {
-                let (door, peer) = (self.door.clone(), peer.cloned());
+                let (auth, peer) = (self.auth.clone(), peer.cloned());
                 let kind = request.headers().get(header::CONTENT_TYPE);
                 let is_grpc = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
                 let service = self.service.clone();
                 Either::Right(Box::pin(async move {
                     let mut denied = denied;
                     if matches!(*denied.error, Error::KeyInvalid | Error::NotDone(_)) {
-                        let current = door.guard.catch_up(request.headers()).await.map_err(Denied::from);
+                        let current = auth.guard.catch_up(request.headers()).await.map_err(Denied::from);
                         let (path, headers) = (request.uri().path(), request.headers());
-                        match current.and_then(|()| door.guard.admit(path, headers, peer.as_ref(), door.local)) {
+                        match current.and_then(|()| auth.guard.admit(path, headers, peer.as_ref(), auth.local)) {
                             Ok(access) => {
                                 request.extensions_mut().insert(access);
                                 return service.oneshot(request).await;
@@ -122,23 +122,23 @@ where
                     if let Some(record) = record {
                         let (mut call, tenant) = *record;
                         // A separate task records the call even if the caller disconnects.
-                        let door = door.clone();
+                        let auth = auth.clone();
                         let _recorded = tokio::spawn(async move {
-                            if let Some((object, detail)) = door.describe(request, is_grpc).await {
+                            if let Some((object, detail)) = auth.describe(request, is_grpc).await {
                                 (call.object, call.detail) = (object.into(), detail.into());
                             }
-                            door.guard.record(call, tenant);
+                            auth.guard.record(call, tenant);
                         })
                         .await;
                     } else if error.reason().code() == Code::Unauthenticated {
-                        let from = door.guard.address_of(peer.as_ref(), request.headers());
-                        door.guard.slow_down(from).await;
+                        let from = auth.guard.address_of(peer.as_ref(), request.headers());
+                        auth.guard.slow_down(from).await;
                     }
                     let status = to_status(*error);
                     Ok(if is_grpc {
                         status.into_http()
                     } else {
-                        door.json.refuse(&status)
+                        auth.json.error_response(&status)
                     })
                 }))
             }

@@ -10,7 +10,7 @@ use futures::Stream;
 use tokio::net::{UnixListener, UnixStream};
 
 /// The delay after a failure to accept a connection.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Listens on a Unix socket, accepting only connections from root and from the user that the node runs as.
 pub(crate) fn listen(path: &Path) -> io::Result<impl Stream<Item = io::Result<UnixStream>> + Send + use<>> {
@@ -29,7 +29,7 @@ pub(crate) fn listen(path: &Path) -> io::Result<impl Stream<Item = io::Result<Un
                     return Some((Ok(stream), listener));
                 }
                 Ok(_) => {}
-                Err(_) => tokio::time::sleep(PAUSE).await,
+                Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
             }
         }
     }))

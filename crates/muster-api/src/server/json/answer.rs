@@ -5,13 +5,13 @@ use http_body_util::BodyExt;
 use tonic::Status;
 use tonic::codegen::http::header::{self, HeaderMap, HeaderName, HeaderValue};
 
-use super::Answer;
+use super::HttpResponse;
 use super::ask::HEADER;
 use super::calls::{Call, Calls};
 use crate::server::status::to_status;
 
-pub(super) async fn one(calls: &Calls, call: &Call, answer: Answer) -> Result<Answer, Status> {
-    let (mut parts, body) = answer.into_parts();
+pub(super) async fn to_json(calls: &Calls, call: &Call, response: HttpResponse) -> Result<HttpResponse, Status> {
+    let (mut parts, body) = response.into_parts();
     let whole = body
         .collect()
         .await
@@ -24,7 +24,7 @@ pub(super) async fn one(calls: &Calls, call: &Call, answer: Answer) -> Result<An
         .get(HEADER..)
         .ok_or_else(|| Status::unknown("the call finished without a response"))?;
     let text = calls.write(&call.output, message).map_err(to_status)?;
-    forget_grpc(&mut parts.headers);
+    remove_grpc_headers(&mut parts.headers);
     parts
         .headers
         .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -32,7 +32,7 @@ pub(super) async fn one(calls: &Calls, call: &Call, answer: Answer) -> Result<An
     parts
         .headers
         .insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    Ok(Answer::from_parts(parts, Body::from(text)))
+    Ok(HttpResponse::from_parts(parts, Body::from(text)))
 }
 
 /// Returns the gRPC status in the headers, unless it is absent or `OK`.
@@ -40,7 +40,7 @@ pub(super) fn failure(headers: &HeaderMap) -> Option<Status> {
     Status::from_header_map(headers).filter(|status| status.code() != tonic::Code::Ok)
 }
 
-pub(super) fn forget_grpc(headers: &mut HeaderMap) {
+pub(super) fn remove_grpc_headers(headers: &mut HeaderMap) {
     let own = headers.keys().filter(|name| name.as_str().starts_with("grpc-"));
     for name in own.cloned().collect::<Vec<HeaderName>>() {
         headers.remove(name);

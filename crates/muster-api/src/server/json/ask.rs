@@ -15,7 +15,7 @@ use super::JsonGateway;
 use super::calls::Call;
 
 /// The maximum size of a request without a `Content-Length` header.
-const UNSAID_MAX: usize = 1 << 20;
+const UNKNOWN_LENGTH_MAX: usize = 1 << 20;
 /// The memory that parsing a request takes, as a multiple of the request's length.
 const COPIES: usize = 4;
 /// The length of the header before each gRPC message: a flag byte and the message length.
@@ -25,7 +25,7 @@ const TIMEOUT: &str = "connect-timeout-ms";
 
 /// The format of the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum ResponseFormat {
     /// A single JSON object, for a unary call.
     One,
     /// One JSON object per line.
@@ -36,7 +36,7 @@ pub(super) enum Form {
     Connect,
 }
 
-impl Form {
+impl ResponseFormat {
     pub(super) fn of(call: &Call, method: &Method, headers: &HeaderMap) -> Result<Self, Error> {
         let text = |name| {
             headers
@@ -48,14 +48,22 @@ impl Form {
         let connect = kind == "application/connect+json";
         if method == Method::GET {
             if !call.reads {
-                return Err(refused("method", "GET", "POST, because this call modifies data"));
+                return Err(invalid_request(
+                    "method",
+                    "GET",
+                    "POST, because this call modifies data",
+                ));
             }
         } else if method != Method::POST {
-            return Err(refused("method", method.as_str(), "POST, or GET for read-only calls"));
+            return Err(invalid_request(
+                "method",
+                method.as_str(),
+                "POST, or GET for read-only calls",
+            ));
         } else if connect != (connect && call.streams)
-            || !(connect || kind == "application/json" || typed_by_hand(&kind, headers))
+            || !(connect || kind == "application/json" || is_curl_style(&kind, headers))
         {
-            return Err(refused("content-type", &kind, "application/json"));
+            return Err(invalid_request("content-type", &kind, "application/json"));
         }
         let events = text(header::ACCEPT).is_some_and(|accepted| accepted.contains("text/event-stream"));
         Ok(match call.streams {
@@ -72,13 +80,13 @@ impl Form {
 ///
 /// Pages of other sites can send such requests without a CORS preflight, so they are recognised by the headers that
 /// browsers add.
-fn typed_by_hand(kind: &str, headers: &HeaderMap) -> bool {
+fn is_curl_style(kind: &str, headers: &HeaderMap) -> bool {
     let browser = [header::ORIGIN.as_str(), "sec-fetch-site", header::COOKIE.as_str()];
     ["", "application/x-www-form-urlencoded"].contains(&kind) && !browser.iter().any(|name| headers.contains_key(*name))
 }
 
 /// Rejects a request from a browser. Browsers send an `Origin` header with every POST, and a page cannot suppress it.
-pub(super) fn refuse_browsers(headers: &HeaderMap) -> Result<(), Error> {
+pub(super) fn reject_browsers(headers: &HeaderMap) -> Result<(), Error> {
     if !headers.contains_key(header::ORIGIN) {
         return Ok(());
     }
@@ -86,7 +94,7 @@ pub(super) fn refuse_browsers(headers: &HeaderMap) -> Result<(), Error> {
     Err(Violation::new(Reason::NotPermitted, "origin", "a browser", allowed).into())
 }
 
-fn refused(field: &str, value: &str, allowed: &str) -> Error {
+fn invalid_request(field: &str, value: &str, allowed: &str) -> Error {
     let value = muster_service::shown(value);
     Violation::new(Reason::RequestUnreadable, field, value, allowed).into()
 }
@@ -104,10 +112,10 @@ impl super::JsonLayer {
 
 impl JsonGateway {
     /// Receives a request. Returns its head, its JSON text and the permit that accounts for its memory.
-    pub(super) async fn arrive(
+    pub(super) async fn receive(
         &self,
         call: &Call,
-        form: Form,
+        form: ResponseFormat,
         request: Request<Body>,
     ) -> Result<(Parts, String, Permit), Error> {
         let (parts, body) = request.into_parts();
@@ -115,26 +123,26 @@ impl JsonGateway {
         let tenant = access.map_or_else(|| Name::from(DEFAULT_TENANT), |access| access.tenant().clone());
         if parts.method == Method::GET {
             let text = query(&call.input, parts.uri.query().unwrap_or_default())?;
-            let room = self.arriving.enter_with_jobs(&tenant, COPIES * text.len())?;
-            return Ok((parts, text, room));
+            let permit = self.inbound_permits.enter_with_jobs(&tenant, COPIES * text.len())?;
+            return Ok((parts, text, permit));
         }
-        let said = parts
+        let content_length = parts
             .headers
             .get(header::CONTENT_LENGTH)
             .and_then(|length| length.to_str().ok()?.parse().ok());
-        let longest = said.unwrap_or(UNSAID_MAX);
+        let longest = content_length.unwrap_or(UNKNOWN_LENGTH_MAX);
         if longest > MESSAGE_BYTES_MAX {
             return Err(too_large(longest, MESSAGE_BYTES_MAX));
         }
-        let room = self.arriving.enter_with_jobs(&tenant, COPIES * longest)?;
-        let bytes = tokio::time::timeout(self.patience, axum::body::to_bytes(body, longest)).await;
+        let permit = self.inbound_permits.enter_with_jobs(&tenant, COPIES * longest)?;
+        let bytes = tokio::time::timeout(self.receive_timeout, axum::body::to_bytes(body, longest)).await;
         let bytes = bytes.map_err(|_| Error::DeadlinePassed("timed out receiving the request body"))?;
         let mut bytes = bytes.map_err(|_| too_large(longest + 1, longest))?;
-        if form == Form::Connect {
+        if form == ResponseFormat::Connect {
             bytes = bytes.slice(HEADER.min(bytes.len())..);
         }
         let text = String::from_utf8(bytes.into()).map_err(|error| Error::Unreadable(error.to_string()))?;
-        Ok((parts, text, room))
+        Ok((parts, text, permit))
     }
 }
 
@@ -167,13 +175,15 @@ fn query(kind: &MessageDescriptor, query: &str) -> Result<String, Error> {
             },
             // Protobuf JSON accepts a string for every other scalar type.
             Some(field) if field.kind() == Kind::Bool => {
-                let truth = value.parse().map_err(|_| refused(&name, &value, "true or false"))?;
+                let truth = value
+                    .parse()
+                    .map_err(|_| invalid_request(&name, &value, "true or false"))?;
                 fields.insert(name.into_owned(), Value::Bool(truth));
             }
             Some(_) => drop(fields.insert(name.into_owned(), value.into())),
             // These parameters belong to the Connect protocol.
             None if ["connect", "encoding"].contains(&&*name) => {}
-            None => return Err(refused("query", &name, "the name of a request field")),
+            None => return Err(invalid_request("query", &name, "the name of a request field")),
         }
     }
     Ok(Value::Object(fields).to_string())
@@ -201,8 +211,8 @@ pub(super) fn grpc(mut parts: Parts, message: &[u8]) -> Result<Request<Body>, Er
             .to_str()
             .ok()
             .filter(|text| text.len() <= 8 && text.bytes().all(|byte| byte.is_ascii_digit()));
-        let millis =
-            millis.ok_or_else(|| refused(TIMEOUT, &String::from_utf8_lossy(timeout.as_bytes()), "1 to 99999999"))?;
+        let millis = millis
+            .ok_or_else(|| invalid_request(TIMEOUT, &String::from_utf8_lossy(timeout.as_bytes()), "1 to 99999999"))?;
         let value = HeaderValue::try_from(format!("{millis}m")).map_err(|error| Error::Internal(error.to_string()))?;
         parts.headers.insert("grpc-timeout", value);
     }

@@ -30,7 +30,7 @@ use tonic::Status;
 use tonic::codegen::http::{Request, Response, header};
 use tower::{Layer, Service, ServiceExt};
 
-use self::ask::Form;
+use self::ask::ResponseFormat;
 use self::calls::{Call, Calls};
 use crate::server::status::to_status;
 
@@ -44,9 +44,9 @@ pub(crate) struct JsonLayer(Arc<JsonGateway>);
 struct JsonGateway {
     calls: Calls,
     /// Limits the memory of requests that are being received and parsed.
-    arriving: Permits,
+    inbound_permits: Permits,
     /// The timeout for receiving a request.
-    patience: Duration,
+    receive_timeout: Duration,
     /// Whether browsers are restricted to read-only calls.
     read_only: bool,
     /// Skips the check of the `Host` header.
@@ -61,12 +61,12 @@ impl JsonLayer {
     pub(crate) fn new(options: &ApiOptions) -> Result<Self, DescriptorError> {
         Ok(Self(Arc::new(JsonGateway {
             calls: Calls::new()?,
-            arriving: Permits::new(
+            inbound_permits: Permits::new(
                 "bytes of JSON that arrive",
                 options.job_bytes_max,
                 Duration::from_millis(100),
             ),
-            patience: options.call_timeout_max,
+            receive_timeout: options.call_timeout_max,
             read_only: options.dashboard_read_only,
             any_host: options.any_host,
         })))
@@ -83,8 +83,8 @@ impl JsonLayer {
     }
 
     /// Builds the JSON error response for a rejected request.
-    pub(crate) fn refuse(&self, status: &Status) -> Response<Body> {
-        refusal::answer(&self.0.calls, status)
+    pub(crate) fn error_response(&self, status: &Status) -> Response<Body> {
+        refusal::from_status(&self.0.calls, status)
     }
 }
 
@@ -94,7 +94,7 @@ impl<S> Layer<S> for JsonLayer {
     fn layer(&self, inner: S) -> Json<S> {
         Json {
             inner,
-            door: Arc::clone(&self.0),
+            gateway: Arc::clone(&self.0),
         }
     }
 }
@@ -103,20 +103,20 @@ impl<S> Layer<S> for JsonLayer {
 #[derive(Clone)]
 pub(crate) struct Json<S> {
     inner: S,
-    door: Arc<JsonGateway>,
+    gateway: Arc<JsonGateway>,
 }
 
 /// A gRPC or JSON response.
-type Answer = Response<Body>;
+type HttpResponse = Response<Body>;
 
 impl<S> Service<Request<Body>> for Json<S>
 where
-    S: Service<Request<Body>, Response = Answer, Error = Infallible> + Clone + Send + 'static,
+    S: Service<Request<Body>, Response = HttpResponse, Error = Infallible> + Clone + Send + 'static,
     S::Future: Send,
 {
-    type Response = Answer;
+    type Response = HttpResponse;
     type Error = Infallible;
-    type Future = Either<S::Future, BoxFuture<'static, Result<Answer, Infallible>>>;
+    type Future = Either<S::Future, BoxFuture<'static, Result<HttpResponse, Infallible>>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.inner.poll_ready(context)
@@ -124,52 +124,55 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         // An authenticated call needs no `Host` check, because a page of another site has no key.
-        let is_known = request.extensions().get::<Access>().is_some_and(Access::is_known);
-        if !is_known
-            && !self.door.any_host
+        let is_authenticated = request
+            .extensions()
+            .get::<Access>()
+            .is_some_and(Access::is_authenticated);
+        if !is_authenticated
+            && !self.gateway.any_host
             && let Err(error) = host::check(&request)
         {
-            return answered(refusal::answer(&self.door.calls, &to_status(error)));
+            return respond_immediately(refusal::from_status(&self.gateway.calls, &to_status(error)));
         }
         let kind = request.headers().get(header::CONTENT_TYPE);
         if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
             return Either::Left(self.inner.call(request));
         }
         if request.uri().path() == OPENAPI {
-            return answered(self.door.calls.openapi());
+            return respond_immediately(self.gateway.calls.openapi());
         }
-        let Some(call) = self.door.calls.get(request.uri().path()).cloned() else {
-            return answered(refusal::nowhere(&self.door.calls, request.uri().path()));
+        let Some(call) = self.gateway.calls.get(request.uri().path()).cloned() else {
+            return respond_immediately(refusal::not_found(&self.gateway.calls, request.uri().path()));
         };
-        let (door, inner) = (Arc::clone(&self.door), self.inner.clone());
+        let (gateway, inner) = (Arc::clone(&self.gateway), self.inner.clone());
         Either::Right(Box::pin(async move {
-            let answer = door.serve(call, request, inner).await;
-            Ok(answer.unwrap_or_else(|status| refusal::answer(&door.calls, &status)))
+            let response = gateway.serve(call, request, inner).await;
+            Ok(response.unwrap_or_else(|status| refusal::from_status(&gateway.calls, &status)))
         }))
     }
 }
 
-fn answered<F>(answer: Answer) -> Either<F, BoxFuture<'static, Result<Answer, Infallible>>> {
-    Either::Right(Box::pin(std::future::ready(Ok(answer))))
+fn respond_immediately<F>(response: HttpResponse) -> Either<F, BoxFuture<'static, Result<HttpResponse, Infallible>>> {
+    Either::Right(Box::pin(std::future::ready(Ok(response))))
 }
 
 impl JsonGateway {
-    async fn serve<S>(self: &Arc<Self>, call: Call, request: Request<Body>, inner: S) -> Result<Answer, Status>
+    async fn serve<S>(self: &Arc<Self>, call: Call, request: Request<Body>, inner: S) -> Result<HttpResponse, Status>
     where
-        S: Service<Request<Body>, Response = Answer, Error = Infallible>,
+        S: Service<Request<Body>, Response = HttpResponse, Error = Infallible>,
     {
-        let form = Form::of(&call, request.method(), request.headers()).map_err(to_status)?;
+        let form = ResponseFormat::of(&call, request.method(), request.headers()).map_err(to_status)?;
         if self.read_only && !call.reads {
-            ask::refuse_browsers(request.headers()).map_err(to_status)?;
+            ask::reject_browsers(request.headers()).map_err(to_status)?;
         }
-        let (parts, text, room) = self.arrive(&call, form, request).await.map_err(to_status)?;
+        let (parts, text, permit) = self.receive(&call, form, request).await.map_err(to_status)?;
         let message = self.calls.read(&call.input, &text).map_err(to_status)?;
-        drop((text, room));
+        drop((text, permit));
         let request = ask::grpc(parts, &message).map_err(to_status)?;
-        let Ok(answer) = inner.oneshot(request).await;
+        let Ok(response) = inner.oneshot(request).await;
         match form {
-            Form::One => answer::one(&self.calls, &call, answer).await,
-            _ => Ok(stream::many(Arc::clone(self), call, form, answer)),
+            ResponseFormat::One => answer::to_json(&self.calls, &call, response).await,
+            _ => Ok(stream::to_json_stream(Arc::clone(self), call, form, response)),
         }
     }
 }

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use tonic::codegen::http::Response;
 use tonic::codegen::http::header::{self, HeaderValue};
 
-use super::Answer;
+use super::HttpResponse;
 use super::calls::{Call, Calls, path};
 
 const ABOUT: &str = "To make a call, POST the request as JSON to the method's path. Read-only calls also accept GET, \
@@ -18,13 +18,13 @@ const ABOUT: &str = "To make a call, POST the request as JSON to the method's pa
      return one JSON object per line, or server-sent events if the client accepts them.";
 
 impl Calls {
-    pub(super) fn openapi(&self) -> Answer {
+    pub(super) fn openapi(&self) -> HttpResponse {
         let describe = || document(Self::with_comments().as_ref().unwrap_or(self)).to_string();
         let text = self.openapi.get_or_init(describe);
-        let mut answer = Response::new(Body::from(text.clone()));
+        let mut response = Response::new(Body::from(text.clone()));
         let kind = HeaderValue::from_static("application/json");
-        answer.headers_mut().insert(header::CONTENT_TYPE, kind);
-        answer
+        response.headers_mut().insert(header::CONTENT_TYPE, kind);
+        response
     }
 }
 

@@ -34,7 +34,7 @@ fn violation(message: &MessageDescriptor, text: &str, path: &Path) -> Option<Vio
             Segment::Enum { .. } | Segment::Unknown => return None,
         }
     }
-    let (reason, allowed) = form(&kind)?;
+    let (reason, allowed) = expected_format(&kind)?;
     Some(Violation::new(
         reason,
         path.to_string(),
@@ -43,7 +43,7 @@ fn violation(message: &MessageDescriptor, text: &str, path: &Path) -> Option<Vio
     ))
 }
 
-fn form(kind: &Kind) -> Option<(Reason, String)> {
+fn expected_format(kind: &Kind) -> Option<(Reason, String)> {
     if let Kind::Enum(kind) = kind {
         let names = kind.values().filter(|value| value.number() != 0);
         let names: Vec<String> = names.map(|value| value.name().to_owned()).collect();

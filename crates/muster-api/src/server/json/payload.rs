@@ -31,7 +31,7 @@ struct JsonBytesField {
     json: &'static str,
 }
 
-const SHOWN: [JsonBytesField; 6] = [
+const INLINE_FIELDS: [JsonBytesField; 6] = [
     JsonBytesField {
         message: "muster.v1.ParentResult",
         bytes: "result",
@@ -74,15 +74,15 @@ pub(super) enum Direction {
 /// Returns the names of the messages that contain an inline JSON field, directly or in a nested message. Maps are not
 /// searched, because they contain none.
 pub(super) fn holders(pool: &DescriptorPool) -> HashSet<String> {
-    let mut found: HashSet<String> = SHOWN.iter().map(|shown| shown.message.to_owned()).collect();
+    let mut found: HashSet<String> = INLINE_FIELDS.iter().map(|inline| inline.message.to_owned()).collect();
     loop {
-        let leads = |field: &FieldDescriptor| match field.kind() {
+        let has_payloads = |field: &FieldDescriptor| match field.kind() {
             Kind::Message(kind) => !field.is_map() && found.contains(kind.full_name()),
             _ => false,
         };
         let more = pool
             .all_messages()
-            .filter(|kind| kind.fields().any(|field| leads(&field)));
+            .filter(|kind| kind.fields().any(|field| has_payloads(&field)));
         let more: Vec<String> = more.map(|kind| kind.full_name().to_owned()).collect();
         let before = found.len();
         found.extend(more);
@@ -96,13 +96,13 @@ pub(super) fn holders(pool: &DescriptorPool) -> HashSet<String> {
 /// copied unchanged, so that the parser rejects them.
 pub(super) fn walk(
     holders: &HashSet<String>,
-    way: Direction,
+    direction: Direction,
     kind: &MessageDescriptor,
     text: &RawValue,
 ) -> Result<String, Error> {
     let mut walk = Walk {
         holders,
-        way,
+        direction,
         text: String::new(),
         payload_bytes: 0,
         depth: 0,
@@ -114,7 +114,7 @@ pub(super) fn walk(
 
 struct Walk<'a> {
     holders: &'a HashSet<String>,
-    way: Direction,
+    direction: Direction,
     /// The output so far.
     text: String,
     /// The number of bytes in the output that belong to payloads.
@@ -136,7 +136,7 @@ impl Walk<'_> {
     /// Rejects a request if adding `more` bytes to the output would make it too long.
     fn check_length(&self, more: usize) -> Result<(), Error> {
         let length = (self.text.len() + more).saturating_sub(self.payload_bytes);
-        if self.way == Direction::In && length > REQUEST_BYTES_MAX {
+        if self.direction == Direction::In && length > REQUEST_BYTES_MAX {
             return Err(too_large(format!("at least {length} bytes long excluding payloads")));
         }
         Ok(())
@@ -155,8 +155,8 @@ impl Walk<'_> {
     }
 
     fn message(&mut self, kind: &MessageDescriptor, text: &RawValue) -> Result<(), Error> {
-        let leads = self.holders.contains(kind.full_name());
-        let Some(fields) = leads.then(|| fields_up_to(text, KEYS_MAX + 1)).flatten() else {
+        let has_payloads = self.holders.contains(kind.full_name());
+        let Some(fields) = has_payloads.then(|| fields_up_to(text, KEYS_MAX + 1)).flatten() else {
             return self.copy(text);
         };
         if fields.len() > KEYS_MAX {
@@ -174,7 +174,7 @@ impl Walk<'_> {
             return Err(Violation::new(Reason::RequestUnreadable, "request", value, allowed).into());
         }
         self.depth += 1;
-        let shown = SHOWN.iter().find(|shown| shown.message == kind.full_name());
+        let inline = INLINE_FIELDS.iter().find(|inline| inline.message == kind.full_name());
         self.push("{");
         for (number, (name, value)) in fields.iter().enumerate() {
             if number > 0 {
@@ -183,8 +183,8 @@ impl Walk<'_> {
             let field = kind
                 .get_field_by_json_name(name)
                 .or_else(|| kind.get_field_by_name(name));
-            if let (Some(shown), Some(field)) = (shown, &field)
-                && self.moves(kind, shown, field, value, &fields)?
+            if let (Some(inline), Some(field)) = (inline, &field)
+                && self.convert_payload_field(kind, inline, field, value, &fields)?
             {
                 continue;
             }
@@ -207,13 +207,13 @@ impl Walk<'_> {
             return self.message(&kind, value);
         }
         // Each item takes at least two bytes, so a request with this many fails the length check.
-        let most = if self.way == Direction::In {
+        let most = if self.direction == Direction::In {
             REQUEST_BYTES_MAX / 2
         } else {
             usize::MAX
         };
-        let leads = self.holders.contains(kind.full_name());
-        let items = leads.then(|| items_up_to(value, most)).flatten();
+        let has_payloads = self.holders.contains(kind.full_name());
+        let items = has_payloads.then(|| items_up_to(value, most)).flatten();
         let Some(items) = items else {
             return self.copy(value);
         };
@@ -229,10 +229,10 @@ impl Walk<'_> {
     }
 
     /// Writes a payload field in its converted form, if it has one. Returns whether the field was written.
-    fn moves(
+    fn convert_payload_field(
         &mut self,
         kind: &MessageDescriptor,
-        shown: &JsonBytesField,
+        inline: &JsonBytesField,
         field: &FieldDescriptor,
         value: &RawValue,
         fields: &[(String, &RawValue)],
@@ -249,15 +249,15 @@ impl Walk<'_> {
                 .find(|(name, value)| named(name) && value.get() != "null")
                 .map(|(_, value)| *value)
         };
-        match self.way {
-            Direction::In if field.name() == shown.json && value.get() != "null" => {
-                if given(shown.bytes).is_some() {
-                    let both = format!("set together with {}", shown.bytes);
+        match self.direction {
+            Direction::In if field.name() == inline.json && value.get() != "null" => {
+                if given(inline.bytes).is_some() {
+                    let both = format!("set together with {}", inline.bytes);
                     return Err(
-                        Violation::new(Reason::FieldsExclusive, shown.json, both, "only one of the two").into(),
+                        Violation::new(Reason::FieldsExclusive, inline.json, both, "only one of the two").into(),
                     );
                 }
-                self.name(shown.bytes);
+                self.name(inline.bytes);
                 let data = BASE64_STANDARD.encode(value.get());
                 self.payload_bytes += data.len();
                 self.push("\"");
@@ -268,14 +268,14 @@ impl Walk<'_> {
                 }
                 Ok(true)
             }
-            Direction::In if field.name() == shown.bytes && value.get().starts_with('"') => {
+            Direction::In if field.name() == inline.bytes && value.get().starts_with('"') => {
                 self.payload_bytes += value.get().len();
                 Ok(false)
             }
-            Direction::Out if field.name() == shown.bytes => {
+            Direction::Out if field.name() == inline.bytes => {
                 let other = given("content_type").is_some_and(|kind| !kind.get().contains("json"));
                 let text = (!other && given("encoding").is_none()).then(|| json(value)).flatten();
-                let (Some(text), Some(json)) = (text, kind.get_field_by_name(shown.json)) else {
+                let (Some(text), Some(json)) = (text, kind.get_field_by_name(inline.json)) else {
                     return Ok(false);
                 };
                 self.name(json.json_name());

@@ -12,7 +12,7 @@ use tonic::codegen::http::{Response, StatusCode};
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
-use super::Answer;
+use super::HttpResponse;
 use super::calls::Calls;
 use crate::server::status::to_status;
 
@@ -39,10 +39,10 @@ fn code(code: Code) -> (&'static str, u16) {
     }
 }
 
-pub(super) fn answer(calls: &Calls, status: &Status) -> Answer {
-    let mut answer = Response::new(Body::from(body(calls, status).to_string()));
-    *answer.status_mut() = StatusCode::from_u16(code(status.code()).1).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let headers = answer.headers_mut();
+pub(super) fn from_status(calls: &Calls, status: &Status) -> HttpResponse {
+    let mut response = Response::new(Body::from(body(calls, status).to_string()));
+    *response.status_mut() = StatusCode::from_u16(code(status.code()).1).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     if status.code() == Code::Unauthenticated {
         headers.insert(
@@ -56,19 +56,19 @@ pub(super) fn answer(calls: &Calls, status: &Status) -> Answer {
         let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
         headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds));
     }
-    answer
+    response
 }
 
 /// Builds a 404 response for an unknown path. gRPC would use the HTTP status 200, which `curl` would treat as success.
-pub(super) fn nowhere(calls: &Calls, path: &str) -> Answer {
+pub(super) fn not_found(calls: &Calls, path: &str) -> HttpResponse {
     let why = format!(
         "{} is not a method of the HTTP API; see {} for the available methods",
         shown(path),
         super::OPENAPI
     );
-    let mut answer = answer(calls, &to_status(Error::Unsupported(why)));
-    *answer.status_mut() = StatusCode::NOT_FOUND;
-    answer
+    let mut response = from_status(calls, &to_status(Error::Unsupported(why)));
+    *response.status_mut() = StatusCode::NOT_FOUND;
+    response
 }
 
 pub(super) fn body(calls: &Calls, status: &Status) -> Value {

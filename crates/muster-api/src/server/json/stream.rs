@@ -11,27 +11,32 @@ use tokio::time::interval;
 use tonic::Status;
 use tonic::codegen::http::header::{self, HeaderValue};
 
-use super::answer::{failure, forget_grpc};
-use super::ask::{Form, HEADER};
+use super::answer::{failure, remove_grpc_headers};
+use super::ask::{HEADER, ResponseFormat};
 use super::calls::Call;
-use super::{Answer, JsonGateway, refusal};
+use super::{HttpResponse, JsonGateway, refusal};
 use crate::server::status::to_status;
 
 /// The keepalive interval of an idle stream, so that neither this node nor a proxy closes the connection.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-pub(super) fn many(door: Arc<JsonGateway>, call: Call, form: Form, answer: Answer) -> Answer {
-    let (mut parts, mut body) = answer.into_parts();
+pub(super) fn to_json_stream(
+    gateway: Arc<JsonGateway>,
+    call: Call,
+    form: ResponseFormat,
+    response: HttpResponse,
+) -> HttpResponse {
+    let (mut parts, mut body) = response.into_parts();
     let mut end = failure(&parts.headers);
     // Connect clients and `EventSource` read errors from the body. Other clients check the HTTP status.
-    if let (Form::Lines, Some(status)) = (form, &end) {
-        return refusal::answer(&door.calls, status);
+    if let (ResponseFormat::Lines, Some(status)) = (form, &end) {
+        return refusal::from_status(&gateway.calls, status);
     }
-    forget_grpc(&mut parts.headers);
+    remove_grpc_headers(&mut parts.headers);
     let kind = match form {
-        Form::Events => "text/event-stream",
-        Form::Connect => "application/connect+json",
-        Form::Lines | Form::One => "application/x-ndjson",
+        ResponseFormat::Events => "text/event-stream",
+        ResponseFormat::Connect => "application/connect+json",
+        ResponseFormat::Lines | ResponseFormat::One => "application/x-ndjson",
     };
     parts
         .headers
@@ -39,15 +44,15 @@ pub(super) fn many(door: Arc<JsonGateway>, call: Call, form: Form, answer: Answe
     parts
         .headers
         .insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    let answers = async_stream::stream! {
+    let chunks = async_stream::stream! {
         let mut arrived = BytesMut::new();
-        let mut quiet = interval(SIGN_OF_LIFE);
+        let mut quiet = interval(KEEPALIVE_INTERVAL);
         quiet.reset();
         while end.is_none() {
             let frame = tokio::select! {
                 frame = body.frame() => frame,
-                _ = quiet.tick(), if form != Form::Connect => {
-                    yield Ok::<Bytes, std::convert::Infallible>(Bytes::from_static(if form == Form::Events { b":\n\n" } else { b"\n" }));
+                _ = quiet.tick(), if form != ResponseFormat::Connect => {
+                    yield Ok::<Bytes, std::convert::Infallible>(Bytes::from_static(if form == ResponseFormat::Events { b":\n\n" } else { b"\n" }));
                     continue;
                 }
             };
@@ -61,18 +66,18 @@ pub(super) fn many(door: Arc<JsonGateway>, call: Call, form: Form, answer: Answe
             }
             while let Some(message) = next(&mut arrived) {
                 quiet.reset();
-                match door.calls.write(&call.output, &message) {
-                    Ok(text) => yield Ok(written(form, &text)),
+                match gateway.calls.write(&call.output, &message) {
+                    Ok(text) => yield Ok(encode_message(form, &text)),
                     Err(error) => end = Some(to_status(error)),
                 }
             }
         }
-        let error = end.map(|status| refusal::body(&door.calls, &status));
-        if let Some(last) = last(form, error) {
+        let error = end.map(|status| refusal::body(&gateway.calls, &status));
+        if let Some(last) = encode_end(form, error) {
             yield Ok(last);
         }
     };
-    Answer::from_parts(parts, Body::from_stream(answers))
+    HttpResponse::from_parts(parts, Body::from_stream(chunks))
 }
 
 /// Removes and returns the next complete gRPC message from the buffer.
@@ -86,25 +91,25 @@ fn next(arrived: &mut BytesMut) -> Option<BytesMut> {
     Some(arrived.split_to(length))
 }
 
-fn written(form: Form, text: &str) -> Bytes {
+fn encode_message(form: ResponseFormat, text: &str) -> Bytes {
     match form {
-        Form::Events => format!("data: {text}\n\n").into(),
-        Form::Connect => framed(0, text),
-        Form::Lines | Form::One => format!("{text}\n").into(),
+        ResponseFormat::Events => format!("data: {text}\n\n").into(),
+        ResponseFormat::Connect => framed(0, text),
+        ResponseFormat::Lines | ResponseFormat::One => format!("{text}\n").into(),
     }
 }
 
-fn last(form: Form, error: Option<serde_json::Value>) -> Option<Bytes> {
+fn encode_end(form: ResponseFormat, error: Option<serde_json::Value>) -> Option<Bytes> {
     match (form, error) {
-        (Form::Connect, error) => Some(framed(
+        (ResponseFormat::Connect, error) => Some(framed(
             2,
             &error
                 .map_or_else(|| json!({}), |error| json!({ "error": error }))
                 .to_string(),
         )),
-        (Form::Events, Some(error)) => Some(format!("event: failed\ndata: {error}\n\n").into()),
+        (ResponseFormat::Events, Some(error)) => Some(format!("event: failed\ndata: {error}\n\n").into()),
         // Without an explicit end event, `EventSource` would reconnect.
-        (Form::Events, None) => Some(Bytes::from_static(b"event: end\ndata: {}\n\n")),
+        (ResponseFormat::Events, None) => Some(Bytes::from_static(b"event: end\ndata: {}\n\n")),
         (_, Some(error)) => Some(format!("{}\n", json!({ "error": error })).into()),
         (_, None) => None,
     }

@@ -121,11 +121,11 @@ service! {{
     wait_job WaitJobRequest WaitJobResponse;
 }
 
-async fn ask(request: Request<Body>) -> (StatusCode, String) {
-    ask_with(&ApiOptions::default(), request).await
+async fn send(request: Request<Body>) -> (StatusCode, String) {
+    send_with(&ApiOptions::default(), request).await
 }
 
-async fn ask_with(options: &ApiOptions, request: Request<Body>) -> (StatusCode, String) {
+async fn send_with(options: &ApiOptions, request: Request<Body>) -> (StatusCode, String) {
     let layer = JsonLayer::new(options).expect("descriptors");
     let services = Routes::new(JobServiceServer::new(Echo)).into_axum_router().layer(layer);
     let answer = services.oneshot(request).await.expect("an answer");
@@ -149,15 +149,15 @@ fn get(path: &str) -> Request<Body> {
         .expect("a request")
 }
 
-async fn done(request: Request<Body>) -> String {
-    let (status, text) = ask(request).await;
+async fn expect_ok(request: Request<Body>) -> String {
+    let (status, text) = send(request).await;
     assert_eq!(status, StatusCode::OK, "{text}");
     text
 }
 
 /// Sends a request, and returns the HTTP status, code, reason and message of the error response.
-async fn refused(request: Request<Body>) -> (u16, String, String, String) {
-    let (status, text) = ask(request).await;
+async fn expect_error(request: Request<Body>) -> (u16, String, String, String) {
+    let (status, text) = send(request).await;
     let error: Value = serde_json::from_str(&text).expect("an error as JSON");
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let reason = text(&error["details"][0]["debug"]["reason"]);
@@ -171,7 +171,7 @@ async fn request_payloads_are_preserved_verbatim() {
         {"kind": "a", "payload": {"contentType": "text/plain", "data": "aGk="}},
         {"kind": "a", "payload": {"json": 1, "content_type": "application/vnd.a+json"}}
     ]}"#;
-    let answer: Value = serde_json::from_str(&done(post("EnqueueMany", body)).await).expect("JSON");
+    let answer: Value = serde_json::from_str(&expect_ok(post("EnqueueMany", body)).await).expect("JSON");
     let ids: Vec<_> = answer["results"]
         .as_array()
         .expect("results")
@@ -186,12 +186,12 @@ async fn request_payloads_are_preserved_verbatim() {
 async fn response_payloads_are_preserved_verbatim() {
     let request = get("/muster.v1.JobService/GetJob?id=json&connect=v1&encoding=json");
     let expected = r#""json":{"b": 12.10, "a": 9007199254740993}"#;
-    let text = done(request).await;
+    let text = expect_ok(request).await;
     assert!(
         text.contains(expected) && text.contains(r#""changedIndex":"7""#),
         "{text}"
     );
-    let text = done(post("GetJob", r#"{"id": "text"}"#)).await;
+    let text = expect_ok(post("GetJob", r#"{"id": "text"}"#)).await;
     assert!(
         text.contains(r#""data":"MTI=""#) && !text.contains(r#""json""#),
         "{text}"
@@ -200,7 +200,7 @@ async fn response_payloads_are_preserved_verbatim() {
 
 #[tokio::test]
 async fn streams_use_requested_format() {
-    let lines = done(post("WatchJob", r#"{"id":"1"}"#)).await;
+    let lines = expect_ok(post("WatchJob", r#"{"id":"1"}"#)).await;
     let lines: Vec<_> = lines.lines().collect();
     assert_eq!(
         lines[..2],
@@ -211,7 +211,7 @@ async fn streams_use_requested_format() {
     request
         .headers_mut()
         .insert("accept", "text/event-stream".parse().expect("a header"));
-    let events = done(request).await;
+    let events = expect_ok(request).await;
     assert!(
         events.starts_with("data: {\"job\":{\"id\":\"1\"}}\n\n") && events.contains("event: failed\n"),
         "{events}"
@@ -221,7 +221,7 @@ async fn streams_use_requested_format() {
     request
         .headers_mut()
         .insert("content-type", "application/connect+json".parse().expect("a header"));
-    let framed = done(request).await;
+    let framed = expect_ok(request).await;
     assert!(
         framed.starts_with("\0\0\0\0\x12{\"job\":{\"id\":\"1\"}}\0") && framed.contains("\x02\0\0"),
         "{framed:?}"
@@ -230,18 +230,18 @@ async fn streams_use_requested_format() {
 
 #[tokio::test]
 async fn rejected_stream_has_http_status_of_its_error() {
-    let (status, code, ..) = refused(post("WatchJobs", "{}")).await;
+    let (status, code, ..) = expect_error(post("WatchJobs", "{}")).await;
     assert_eq!((status, code.as_str()), (501, "unimplemented"));
 }
 
 #[tokio::test]
 async fn error_responses_explain_the_cause() {
-    let (status, code, reason, _) = refused(post("GetJob", r#"{"id":"other"}"#)).await;
+    let (status, code, reason, _) = expect_error(post("GetJob", r#"{"id":"other"}"#)).await;
     assert_eq!(
         (status, code.as_str(), reason.as_str()),
         (404, "not_found", "JOB_NOT_FOUND")
     );
-    for (body, said) in [
+    for (body, expected_text) in [
         ("{\"jobs\": [\n{\"payload\": {\"json\": [1]}, \"knid\": 1}]}", "line 2"),
         ("{", "EOF"),
         (
@@ -258,12 +258,12 @@ async fn error_responses_explain_the_cause() {
             "json is set together with data",
         ),
     ] {
-        let (status, code, _, message) = refused(post("EnqueueMany", body)).await;
+        let (status, code, _, message) = expect_error(post("EnqueueMany", body)).await;
         assert_eq!((status, code.as_str()), (400, "invalid_argument"), "{message}");
-        assert!(message.contains(said), "{message}");
+        assert!(message.contains(expected_text), "{message}");
     }
     let long = format!("{{\"jobs\": [{}]}}", vec![r#"{"kind":"a"}"#; 100_000].join(","));
-    let (_, _, reason, message) = refused(post("EnqueueMany", &long)).await;
+    let (_, _, reason, message) = expect_error(post("EnqueueMany", &long)).await;
     assert_eq!(reason, "REQUEST_TOO_LARGE", "{message}");
     let large = format!(
         r#"{{"jobs": [{{"payload": {{"data": "{}"}}}}]}}"#,
@@ -271,7 +271,7 @@ async fn error_responses_explain_the_cause() {
     );
     let mut request = post("EnqueueMany", &large);
     request.headers_mut().insert("content-length", large.len().into());
-    assert_eq!(ask(request).await.0, 200, "base64 is a payload too");
+    assert_eq!(send(request).await.0, 200, "base64 is a payload too");
 }
 
 #[tokio::test]
@@ -280,7 +280,7 @@ async fn cross_site_requests_are_rejected() {
     request
         .headers_mut()
         .insert("host", "evil.example".parse().expect("a header"));
-    assert_eq!(refused(request).await.2, "HOST_REFUSED");
+    assert_eq!(expect_error(request).await.2, "HOST_REFUSED");
     let form = |origin: bool| {
         let mut request = post("GetJob", r#"{"id":"text"}"#);
         let kind = "application/x-www-form-urlencoded".parse().expect("a header");
@@ -293,23 +293,23 @@ async fn cross_site_requests_are_rejected() {
         request
     };
     assert!(
-        refused(form(true)).await.3.contains("content-type is"),
+        expect_error(form(true)).await.3.contains("content-type is"),
         "a form of another site"
     );
-    done(form(false)).await;
+    expect_ok(form(false)).await;
     let mut request = get("/muster.v1.JobService/CancelJob?id=1");
     assert!(
-        refused(request).await.3.contains("method is \"GET\""),
+        expect_error(request).await.3.contains("method is \"GET\""),
         "it changes something"
     );
     request = post("CancelJob", "{}");
     *request.method_mut() = Method::PUT;
-    assert!(refused(request).await.3.contains("method is \"PUT\""));
+    assert!(expect_error(request).await.3.contains("method is \"PUT\""));
 }
 
 #[tokio::test]
 async fn openapi_description_is_complete() {
-    let document: Value = serde_json::from_str(&done(get("/openapi.json")).await).expect("JSON");
+    let document: Value = serde_json::from_str(&expect_ok(get("/openapi.json")).await).expect("JSON");
     let calls = Calls::new().expect("descriptors");
     let public = calls
         .pool
@@ -347,21 +347,23 @@ async fn openapi_description_is_complete() {
 
 #[tokio::test]
 async fn query_string_accepts_scalar_fields() {
-    let text = done(get("/muster.v1.JobService/ListJobs?notRedriven=true&page_size=7")).await;
+    let text = expect_ok(get("/muster.v1.JobService/ListJobs?notRedriven=true&page_size=7")).await;
     assert_eq!(text, r#"{"nextPageToken":"true 7"}"#);
-    let message = refused(get("/muster.v1.JobService/ListJobs?notRedriven=yes")).await.3;
+    let message = expect_error(get("/muster.v1.JobService/ListJobs?notRedriven=yes"))
+        .await
+        .3;
     assert!(message.contains("true or false"), "{message}");
 }
 
 #[tokio::test]
 async fn request_may_have_bom_and_crlf() {
-    done(post("GetJob", "\u{feff}{\r\n\"id\": \"text\"}\r\n")).await;
+    expect_ok(post("GetJob", "\u{feff}{\r\n\"id\": \"text\"}\r\n")).await;
 }
 
 #[tokio::test]
 async fn unknown_path_returns_404() {
     for request in [post("Enque", "{}"), post("EnqueueStream", "{}"), get("/nowhere")] {
-        let (status, _, reason, _) = refused(request).await;
+        let (status, _, reason, _) = expect_error(request).await;
         assert_eq!((status, &*reason), (404, "CALL_UNSUPPORTED"));
     }
 }
@@ -374,25 +376,25 @@ async fn read_only_mode_rejects_only_browser_writes() {
         request.headers_mut().insert("origin", origin);
         request
     };
-    done(of_browser("EnqueueMany")).await;
+    expect_ok(of_browser("EnqueueMany")).await;
     let options = ApiOptions {
         dashboard_read_only: true,
         ..ApiOptions::default()
     };
-    let (status, text) = ask_with(&options, of_browser("EnqueueMany")).await;
+    let (status, text) = send_with(&options, of_browser("EnqueueMany")).await;
     assert!(
         status == StatusCode::FORBIDDEN && text.contains("dashboard_read_only"),
         "{text}"
     );
     for request in [of_browser("ListJobs"), post("EnqueueMany", "{}")] {
-        assert_eq!(ask_with(&options, request).await.0, StatusCode::OK);
+        assert_eq!(send_with(&options, request).await.0, StatusCode::OK);
     }
 }
 
 #[tokio::test]
 async fn deeply_nested_messages_are_rejected() {
     let job = [&r#"{"onCancel":"#.repeat(5_000), "{}", &"}".repeat(5_000)].concat();
-    let (status, _, reason, message) = refused(post("Enqueue", &format!(r#"{{"job":{job}}}"#))).await;
+    let (status, _, reason, message) = expect_error(post("Enqueue", &format!(r#"{{"job":{job}}}"#))).await;
     assert_eq!((status, &*reason), (400, "REQUEST_UNREADABLE"));
     assert!(message.contains("at most 12 levels"), "{message}");
 }
@@ -407,7 +409,7 @@ async fn oversized_requests_are_rejected_early() {
     ] {
         let mut request = post(call, &body);
         request.headers_mut().insert("content-length", body.len().into());
-        let (status, _, reason, message) = refused(request).await;
+        let (status, _, reason, message) = expect_error(request).await;
         assert_eq!((status, &*reason), (400, "REQUEST_TOO_LARGE"));
         assert!(message.contains(found), "{message}");
     }

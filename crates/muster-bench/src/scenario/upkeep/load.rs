@@ -26,7 +26,7 @@ impl Load {
         let mut clock = Clock::start(rate).context("starting a clock")?;
         let calls = Calls::default();
         let (stop, mut stopped) = oneshot::channel();
-        let (client, bytes, noted) = (bench.client.clone(), bench.args.payload_bytes, calls.clone());
+        let (client, bytes, recorded) = (bench.client.clone(), bench.args.payload_bytes, calls.clone());
         let task = tokio::spawn(async move {
             loop {
                 // Latency is measured from when a call was due, even if the call is made late.
@@ -34,11 +34,14 @@ impl Load {
                     due = clock.tick() => due,
                     _ = &mut stopped => return,
                 };
-                let (client, noted) = (client.clone(), noted.clone());
+                let (client, recorded) = (client.clone(), recorded.clone());
                 tokio::spawn(async move {
                     let called = client.enqueue_raw(payload(bytes, due, due), to("bench-backlog")).await;
                     let took = called.is_ok().then(|| due.elapsed());
-                    noted.lock().unwrap_or_else(PoisonError::into_inner).push((due, took));
+                    recorded
+                        .lock()
+                        .unwrap_or_else(PoisonError::into_inner)
+                        .push((due, took));
                 });
             }
         });
@@ -47,11 +50,11 @@ impl Load {
 
     /// Returns the latency quantiles and the failure count of the calls that were due between `from` and `to`.
     pub(crate) fn between(&self, from: Instant, to: Instant) -> Result<(Option<Quantiles>, u64)> {
-        self.of(|due| (from..to).contains(&due))
+        self.matching(|due| (from..to).contains(&due))
     }
 
     /// Returns the latency quantiles and the failure count of the calls whose due time satisfies `chosen`.
-    pub(crate) fn of(&self, chosen: impl Fn(Instant) -> bool) -> Result<(Option<Quantiles>, u64)> {
+    pub(crate) fn matching(&self, chosen: impl Fn(Instant) -> bool) -> Result<(Option<Quantiles>, u64)> {
         let mut times = Times::new()?;
         let mut failed = 0;
         let calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);

@@ -17,14 +17,14 @@ use super::{Bench, bar, payload, to};
 use crate::cluster::Cluster;
 
 /// The maximum time to wait for a node or a cluster to recover.
-const BACK: Duration = Duration::from_mins(5);
+const RECOVERY_TIMEOUT: Duration = Duration::from_mins(5);
 /// The number of jobs per call while filling a queue.
 const BATCH: u64 = 1_000;
-const LANES: u64 = 8;
+const FILL_CALLERS: u64 = 8;
 
 /// Returns the configuration tables that these scenarios need: backups, and a short log so that purges and snapshots
 /// occur.
-pub(crate) fn tables(dir: &std::path::Path) -> String {
+pub(crate) fn config_tables(dir: &std::path::Path) -> String {
     format!(
         "\n[raft]\nlog_keep_bytes = \"16MiB\"\n\n[backup]\nurl = '{}'\nunsigned = true\ninterval = \"0s\"\n",
         dir.join("backups").display()
@@ -43,7 +43,7 @@ impl Bench {
         let bar = bar("filling the queue", missing);
         let left = Arc::new(std::sync::atomic::AtomicU64::new(missing));
         let mut lanes = JoinSet::new();
-        for _ in 0..LANES {
+        for _ in 0..FILL_CALLERS {
             let (client, left, bar, bytes) = (self.client.clone(), left.clone(), bar.clone(), self.args.payload_bytes);
             lanes.spawn(async move {
                 loop {
@@ -70,7 +70,7 @@ impl Bench {
 }
 
 /// Returns the spawned cluster, or an error if there is none or it has fewer than three nodes.
-pub(crate) fn own(cluster: Option<&mut Cluster>) -> Result<&mut Cluster> {
+pub(crate) fn require_spawned(cluster: Option<&mut Cluster>) -> Result<&mut Cluster> {
     let Some(cluster) = cluster else {
         bail!("this scenario kills nodes, so it requires --spawn")
     };
@@ -98,7 +98,7 @@ async fn follower(bench: &Bench) -> Result<usize> {
 /// Waits until a node has applied the log entry at `index`.
 pub(crate) async fn until_applied(address: &str, index: u64) -> Result<()> {
     let client = client_of(address)?;
-    let deadline = Instant::now() + BACK;
+    let deadline = Instant::now() + RECOVERY_TIMEOUT;
     loop {
         if let Ok(status) = client.node_status(address).await
             && status.applied_index >= index
@@ -107,7 +107,7 @@ pub(crate) async fn until_applied(address: &str, index: u64) -> Result<()> {
         }
         ensure!(
             Instant::now() < deadline,
-            "{address} did not reach log index {index} within {BACK:?}"
+            "{address} did not reach log index {index} within {RECOVERY_TIMEOUT:?}"
         );
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -115,7 +115,10 @@ pub(crate) async fn until_applied(address: &str, index: u64) -> Result<()> {
 
 /// Waits until the cluster acknowledges an enqueue.
 async fn until_acknowledged(addresses: &[String]) -> Result<()> {
-    let client = Client::builder().addresses(addresses).deadline(BACK).connect_lazy()?;
+    let client = Client::builder()
+        .addresses(addresses)
+        .deadline(RECOVERY_TIMEOUT)
+        .connect_lazy()?;
     let now = Instant::now();
     let first = client.enqueue_raw(payload(32, now, now), to("bench-first")).await;
     first.map(drop).context("waiting for the first acknowledgement")

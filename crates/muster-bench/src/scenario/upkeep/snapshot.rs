@@ -7,21 +7,21 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use super::load::Load;
-use super::{follower, own, until_applied};
+use super::{follower, require_spawned, until_applied};
 use crate::cluster::Cluster;
 use crate::report::Operation;
 use crate::scenario::{Bench, bar};
 
-const TIMES: usize = 3;
+const REPETITIONS: usize = 3;
 /// The rate of the background load, in calls per second.
 const RATE: u32 = 500;
 /// The length of one measurement period, such as the baseline before a snapshot.
-const SPAN: Duration = Duration::from_secs(10);
+const PERIOD: Duration = Duration::from_secs(10);
 /// The number of periods in which calls near a purge are compared with all other calls.
-const SPANS: u32 = 18;
+const PERIODS: u32 = 18;
 /// A call counts as near a purge if it was due between this long before the purge started and this long after it
 /// finished.
-const ABOUT: Duration = Duration::from_millis(500);
+const PURGE_MARGIN: Duration = Duration::from_millis(500);
 /// The message that a node logs after it has built a snapshot and purged its log.
 const PURGED: &str = "purged the log";
 /// The number of jobs by which a node falls behind. They produce more log than the nodes retain.
@@ -31,7 +31,7 @@ const BEHIND: u64 = 150_000;
 type Window = (Instant, Instant);
 
 pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Result<Vec<Operation>> {
-    let cluster = own(cluster)?;
+    let cluster = require_spawned(cluster)?;
     bench.fill(bench.args.jobs).await?;
     let p99 = |when: &str| Operation::new(&format!("p99 of enqueue at {RATE}/s, {when}"), "ms");
     let mut install = Operation::new(
@@ -44,7 +44,7 @@ pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Res
         p99("after it"),
     );
     let mut received = 0;
-    for _ in 0..TIMES {
+    for _ in 0..REPETITIONS {
         let node = follower(bench).await?;
         cluster.kill(node)?;
         let purged = purges(cluster);
@@ -56,29 +56,29 @@ pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Res
             .context("getting the cluster status")?
             .available;
         bench.fill(target.max(queued + BEHIND)).await?;
-        let deadline = Instant::now() + super::BACK;
+        let deadline = Instant::now() + super::RECOVERY_TIMEOUT;
         while purges(cluster) <= purged {
             ensure!(Instant::now() < deadline, "no node purged its log");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         let load = Load::start(bench, RATE)?;
-        tokio::time::sleep(SPAN / 5).await;
+        tokio::time::sleep(PERIOD / 5).await;
         let quiet = Instant::now();
-        tokio::time::sleep(SPAN).await;
+        tokio::time::sleep(PERIOD).await;
         let status = bench
             .client
             .cluster_status()
             .await
             .context("getting the last log index")?;
-        let begun = Instant::now();
+        let started = Instant::now();
         cluster.spawn(node)?;
         until_applied(&cluster.addresses[node], status.applied_index).await?;
-        let ended = Instant::now();
-        tokio::time::sleep(SPAN).await;
-        install.values.push((ended - begun).as_secs_f64());
-        before.add_p99(load.between(quiet, begun)?);
-        during.add_p99(load.between(begun, ended)?);
-        after.add_p99(load.between(ended, ended + SPAN)?);
+        let finished = Instant::now();
+        tokio::time::sleep(PERIOD).await;
+        install.values.push((finished - started).as_secs_f64());
+        before.add_p99(load.between(quiet, started)?);
+        during.add_p99(load.between(started, finished)?);
+        after.add_p99(load.between(finished, finished + PERIOD)?);
         load.stop().await;
         received += usize::from(cluster.log_text(node).contains("snapshot received"));
     }
@@ -93,35 +93,35 @@ pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Res
 async fn purge(bench: &Bench, cluster: &Cluster) -> Result<Vec<Operation>> {
     let load = Load::start(bench, 4 * RATE)?;
     let p99 = |which: &str| Operation::new(&format!("p99 of enqueue at {}/s, {which}", 4 * RATE), "ms");
-    let (mut about, mut others) = (
+    let (mut near_purge, mut others) = (
         p99("in the second around a snapshot and purge of some node"),
         p99("at all other times"),
     );
     let mut part = Operation::new("part of the time in which a node does either", "%");
-    tokio::time::sleep(SPAN / 5).await;
+    tokio::time::sleep(PERIOD / 5).await;
     let anchor = (Instant::now(), Timestamp::now());
-    let bar = bar("measuring latency during log purges", SPANS.into());
-    for _ in 0..SPANS {
-        tokio::time::sleep(SPAN).await;
+    let bar = bar("measuring latency during log purges", PERIODS.into());
+    for _ in 0..PERIODS {
+        tokio::time::sleep(PERIOD).await;
         bar.inc(1);
     }
     bar.finish_and_clear();
-    tokio::time::sleep(SPAN / 5).await;
+    tokio::time::sleep(PERIOD / 5).await;
     let windows = purge_windows(cluster, anchor)?;
     ensure!(!windows.is_empty(), "no node purged its log");
     let near = |due: Instant, by: Duration| windows.iter().any(|(from, to)| due + by >= *from && due <= *to + by);
-    for span in 0..SPANS {
-        let from = anchor.0 + SPAN * span;
-        let own = |due: Instant| (from..from + SPAN).contains(&due);
-        about.add_p99(load.of(|due| own(due) && near(due, ABOUT))?);
-        others.add_p99(load.of(|due| own(due) && !near(due, ABOUT))?);
-        let millis = SPAN.as_millis() as u64;
+    for period in 0..PERIODS {
+        let from = anchor.0 + PERIOD * period;
+        let in_period = |due: Instant| (from..from + PERIOD).contains(&due);
+        near_purge.add_p99(load.matching(|due| in_period(due) && near(due, PURGE_MARGIN))?);
+        others.add_p99(load.matching(|due| in_period(due) && !near(due, PURGE_MARGIN))?);
+        let millis = PERIOD.as_millis() as u64;
         let covered = (0..millis).map(|at| from + Duration::from_millis(at));
         let covered = covered.filter(|at| near(*at, Duration::ZERO)).count();
         part.values.push(100.0 * covered as f64 / millis as f64);
     }
     load.stop().await;
-    Ok(vec![about, others, part])
+    Ok(vec![near_purge, others, part])
 }
 
 /// Returns the start and end of each purge that finished after `anchor`, which gives one point in time on both the
@@ -132,15 +132,15 @@ fn purge_windows(cluster: &Cluster, anchor: (Instant, Timestamp)) -> Result<Vec<
         let text = cluster.log_text(node);
         for line in text.lines().filter(|line| line.contains(PURGED)) {
             let words: Vec<&str> = line.split_whitespace().collect();
-            let ended: Timestamp = words.first().context("a log line has no timestamp")?.parse()?;
+            let finished: Timestamp = words.first().context("a log line has no timestamp")?.parse()?;
             let took = words.iter().find_map(|word| word.strip_prefix("took_ms="));
             let took: u64 = took.context("a purge log line has no took_ms field")?.parse()?;
             // Skip purges that finished before the anchor.
-            let Ok(after) = Duration::try_from(ended.duration_since(anchor.1)) else {
+            let Ok(after) = Duration::try_from(finished.duration_since(anchor.1)) else {
                 continue;
             };
-            let ended = anchor.0 + after;
-            windows.push((ended - Duration::from_millis(took), ended));
+            let finished = anchor.0 + after;
+            windows.push((finished - Duration::from_millis(took), finished));
         }
     }
     Ok(windows)

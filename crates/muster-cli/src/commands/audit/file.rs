@@ -86,7 +86,7 @@ struct Summary {
 pub(super) fn verify(output: Output, path: &Path, rules: &Rules) -> Result<(), Failure> {
     let action = format!("verify {}", path.display());
     let text = muster_text::file::read(path).map_err(|error| Failure::usage(&action, error.to_string()))?;
-    let summary = check(&text, rules).map_err(|why| Failure::undone(action, why))?;
+    let summary = check(&text, rules).map_err(|why| Failure::not_applied(action, why))?;
     let Summary {
         verified,
         skipped,

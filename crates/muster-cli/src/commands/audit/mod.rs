@@ -13,10 +13,10 @@ use crate::commands::Run;
 use crate::failure::Failure;
 use crate::input::parse;
 use crate::output::human;
-use crate::output::lines::Lines;
+use crate::output::lines::LineWriter;
 
 /// The maximum number of records to request per call.
-const PAGE: u32 = 1_000;
+const PAGE_SIZE: u32 = 1_000;
 
 /// Subcommands for the audit log.
 #[derive(Debug, Subcommand)]
@@ -125,7 +125,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     match verb {
         Verb::List { which, limit } => list(run, which.search(run), limit).await,
         Verb::Export { file, which, format } => {
-            let mut lines = Lines::open("export the audit log", file.as_deref())?;
+            let mut lines = LineWriter::open("export the audit log", file.as_deref())?;
             export(run, which.search(run), format, &mut lines).await?;
             lines.finish()
         }
@@ -162,7 +162,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 async fn list(run: &Run, mut search: AuditSearch, limit: u32) -> Result<(), Failure> {
     let mut records: Vec<AuditRecord> = Vec::new();
     loop {
-        search.page_size = (limit - records.len() as u32).min(PAGE);
+        search.page_size = (limit - records.len() as u32).min(PAGE_SIZE);
         let page = run.client.audit(&search).await;
         let page = page.map_err(|error| Failure::new("list the audit log", error))?;
         records.extend(page.records);
@@ -176,8 +176,13 @@ async fn list(run: &Run, mut search: AuditSearch, limit: u32) -> Result<(), Fail
     Ok(())
 }
 
-async fn export(run: &Run, mut search: AuditSearch, format: ExportFormat, lines: &mut Lines) -> Result<(), Failure> {
-    (search.oldest_first, search.page_size) = (true, PAGE);
+async fn export(
+    run: &Run,
+    mut search: AuditSearch,
+    format: ExportFormat,
+    lines: &mut LineWriter,
+) -> Result<(), Failure> {
+    (search.oldest_first, search.page_size) = (true, PAGE_SIZE);
     if format == ExportFormat::Csv {
         lines.write(&COLUMNS.join(","))?;
     }
@@ -199,7 +204,7 @@ async fn export(run: &Run, mut search: AuditSearch, format: ExportFormat, lines:
 
 async fn verify(run: &Run, known: Option<(u64, String)>) -> Result<(), Failure> {
     let failed = |error| Failure::new("verify the audit log", error);
-    let wrong = |what: String| Failure::undone("verify the audit log", what);
+    let wrong = |what: String| Failure::not_applied("verify the audit log", what);
     let info = run.client.audit_log().await.map_err(failed)?;
     let mut checked: Option<AuditChecked> = None;
     loop {

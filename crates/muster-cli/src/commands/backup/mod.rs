@@ -22,7 +22,7 @@ use crate::input::global::Format;
 use crate::input::parse;
 
 /// Timeout for the leader's response once another node has responded.
-const LEADER: Duration = Duration::from_secs(3);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The first step of every operation on a backup location.
 const LISTING: &str = "listing backups";
 
@@ -60,7 +60,7 @@ struct Decryption {
 }
 
 impl Decryption {
-    fn of(&self, location: Location) -> muster_object_storage::Result<Location> {
+    fn apply_to(&self, location: Location) -> muster_object_storage::Result<Location> {
         let mut keys = Vec::new();
         for file in &self.decrypt_key {
             keys.extend(DecryptKey::load(file)?);
@@ -153,12 +153,12 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 
 async fn create(run: &Run) -> Result<(), Failure> {
     let bar = Bar::new(run.output.format);
-    let made = run
+    let created = run
         .client
         .create_backup(|progress| bar.show(&progress.step, progress.done, progress.total));
-    let made = made.await.map_err(|error| Failure::new("create a backup", error));
+    let created = created.await.map_err(|error| Failure::new("create a backup", error));
     drop(bar);
-    let backup = made.map_err(|failure| failure.if_unknown("check `muster backup list` before you retry"))?;
+    let backup = created.map_err(|failure| failure.if_unknown("check `muster backup list` before you retry"))?;
     run.output.text(created_json(&backup), &created_text(&backup));
     Ok(())
 }
@@ -176,27 +176,28 @@ async fn status(run: &Run) -> Result<(), Failure> {
 }
 
 /// Connects to the leader, which archives the log. Returns `None` unless the leader is a different node.
-async fn leader(run: &Run, asked: u64) -> Option<Client> {
+async fn leader(run: &Run, queried_node: u64) -> Option<Client> {
     let status = run.client.cluster_status().await.ok()?;
-    let leads = |member: &&MemberInfo| Some(member.node_id) == status.leader_id && member.node_id != asked;
-    let leader = status.members.iter().find(leads)?;
-    run.access.client_at(&leader.api_address, LEADER).ok()
+    let is_other_leader =
+        |member: &&MemberInfo| Some(member.node_id) == status.leader_id && member.node_id != queried_node;
+    let leader = status.members.iter().find(is_other_leader)?;
+    run.access.client_at(&leader.api_address, LEADER_TIMEOUT).ok()
 }
 
 async fn list(run: &Run, source: &Source) -> Result<(), Failure> {
     let action = "list backups";
     let (location, trust) = source.open(action)?;
-    let wrong = |error| failed(action, &error);
+    let to_failure = |error| failed(action, &error);
     let bar = Bar::new(run.output.format);
     bar.show(LISTING, 0, 0);
-    let mut clusters = location.clusters().await.map_err(wrong)?;
+    let mut clusters = location.clusters().await.map_err(to_failure)?;
     if let Some(only) = source.from_cluster {
         clusters.retain(|cluster| *cluster == only);
     }
     let mut catalogs = Vec::new();
     for cluster in clusters {
         let catalog = Catalog::load(&location.repository(cluster), &trust).await;
-        catalogs.push((cluster, catalog.map_err(wrong)?));
+        catalogs.push((cluster, catalog.map_err(to_failure)?));
     }
     drop(bar);
     let (mut values, mut bad) = (Vec::new(), 0);
@@ -233,10 +234,14 @@ async fn verify(run: &Run, args: &VerifyArgs) -> Result<(), Failure> {
         |id| format!("verify backup {id}"),
     );
     let (location, trust) = args.source.open(&action)?;
-    let wrong = |error| failed(&action, &error);
-    let location = args.decryption.of(location).map_err(wrong)?;
+    let to_failure = |error| failed(&action, &error);
+    let location = args.decryption.apply_to(location).map_err(to_failure)?;
     let named = args.backup.as_deref();
-    let cluster = args.source.cluster(run, &location, named, true).await.map_err(wrong)?;
+    let cluster = args
+        .source
+        .cluster(run, &location, named, true)
+        .await
+        .map_err(to_failure)?;
     let repository = location.repository(cluster);
     let bar = Bar::new(run.output.format);
     bar.show(LISTING, 0, 0);
@@ -250,11 +255,11 @@ async fn verify(run: &Run, args: &VerifyArgs) -> Result<(), Failure> {
         .map(|config| config.payloads)
         .unwrap_or_default();
     options.url = args.payloads_url.clone().or(options.url);
-    let payloads = Payloads::open(&options).map_err(wrong)?;
+    let payloads = Payloads::open(&options).map_err(to_failure)?;
     let verified =
         muster_object_storage::verify(&repository, named, &trust, payloads.as_ref(), &scratch, &bar.sink()).await;
     drop(bar);
-    let verified = verified.map_err(wrong)?;
+    let verified = verified.map_err(to_failure)?;
     run.output.text(verified_json(&verified), &verified_text(&verified));
     Ok(())
 }
@@ -268,10 +273,14 @@ async fn restore(run: &Run, args: &RestoreArgs) -> Result<(), Failure> {
     } else {
         args.node.clone()
     };
-    let wrong = |error| failed(action, &error);
-    let location = args.decryption.of(location).map_err(wrong)?;
+    let to_failure = |error| failed(action, &error);
+    let location = args.decryption.apply_to(location).map_err(to_failure)?;
     let named = args.backup.as_deref();
-    let from_cluster = args.source.cluster(run, &location, named, false).await.map_err(wrong)?;
+    let from_cluster = args
+        .source
+        .cluster(run, &location, named, false)
+        .await
+        .map_err(to_failure)?;
     let request = RestoreRequest {
         location,
         from_cluster: Some(from_cluster),
@@ -287,7 +296,7 @@ async fn restore(run: &Run, args: &RestoreArgs) -> Result<(), Failure> {
     bar.show(LISTING, 0, 0);
     let restored = muster_object_storage::restore(&request, &bar.sink()).await;
     drop(bar);
-    let restored = restored.map_err(wrong)?;
+    let restored = restored.map_err(to_failure)?;
     let rest: Vec<u64> = config
         .nodes
         .iter()
@@ -302,7 +311,7 @@ async fn restore(run: &Run, args: &RestoreArgs) -> Result<(), Failure> {
 async fn prune(run: &Run, args: &PruneArgs) -> Result<(), Failure> {
     let action = "remove old backups";
     let (location, trust) = args.source.open(action)?;
-    let wrong = |error| failed(action, &error);
+    let to_failure = |error| failed(action, &error);
     let configured = args.source.config.load_if_present(action)?;
     let default = configured.map_or_else(
         || muster_object_storage::BackupOptions::default().retention(),
@@ -312,12 +321,16 @@ async fn prune(run: &Run, args: &PruneArgs) -> Result<(), Failure> {
         keep: args.keep.map_or(default.keep, |keep| keep as usize),
         keep_for: args.keep_for.unwrap_or(default.keep_for),
     };
-    let cluster = args.source.cluster(run, &location, None, false).await.map_err(wrong)?;
+    let cluster = args
+        .source
+        .cluster(run, &location, None, false)
+        .await
+        .map_err(to_failure)?;
     let bar = Bar::new(run.output.format);
     bar.show(if args.dry_run { LISTING } else { "removing old backups" }, 0, 0);
     let pruned = muster_object_storage::prune(&location.repository(cluster), retention, &trust, args.dry_run)
         .await
-        .map_err(wrong)?;
+        .map_err(to_failure)?;
     drop(bar);
     run.output.text(
         pruned_json(cluster, &pruned, args.dry_run),
@@ -328,13 +341,13 @@ async fn prune(run: &Run, args: &PruneArgs) -> Result<(), Failure> {
 
 fn keygen(run: &Run, file: &Path, encryption: bool) -> Result<(), Failure> {
     let action = format!("create the key {}", file.display());
-    let wrong = |error| failed(&action, &error);
+    let to_failure = |error| failed(&action, &error);
     let mut name = file.as_os_str().to_owned();
     name.push(".pub");
-    let beside = PathBuf::from(name);
-    let (secret, public) = (file.display(), beside.display());
+    let public_path = PathBuf::from(name);
+    let (secret, public) = (file.display(), public_path.display());
     let (key, text, value) = if encryption {
-        let key = DecryptKey::create(file).map_err(wrong)?.encrypt_key().to_string();
+        let key = DecryptKey::create(file).map_err(to_failure)?.encrypt_key().to_string();
         let text = format!(
             "{secret} decrypts backups. Store it securely, away from the cluster: encrypted backups cannot be \
              restored without it\n{public} encrypts backups. Set [backup] encrypt_to on every node to its contents:\n\
@@ -344,7 +357,7 @@ fn keygen(run: &Run, file: &Path, encryption: bool) -> Result<(), Failure> {
             json!({ "decrypt_key": secret.to_string(), "encrypt_key_file": public.to_string(), "encrypt_key": key });
         (key, text, value)
     } else {
-        let key = SigningKey::create(file).map_err(wrong)?.verify_key().to_string();
+        let key = SigningKey::create(file).map_err(to_failure)?.verify_key().to_string();
         let text = format!(
             "{secret} signs backups. Give it only to the nodes, as [backup] sign_key\n{public} verifies backups. \
              Store a copy away from the cluster\n{key}"
@@ -352,7 +365,7 @@ fn keygen(run: &Run, file: &Path, encryption: bool) -> Result<(), Failure> {
         let value = json!({ "sign_key": secret.to_string(), "verify_key_file": public.to_string(), "verify_key": key });
         (key, text, value)
     };
-    std::fs::write(&beside, format!("{key}\n"))
+    std::fs::write(&public_path, format!("{key}\n"))
         .map_err(|error| Failure::local(&action, format!("{public}: {error}"), exit::FAILED))?;
     run.output.text(value, &text);
     Ok(())

@@ -140,7 +140,7 @@ pub(super) fn listed_row(listed: &Listed) -> Vec<String> {
             format!("{:.0}", manifest.created),
             manifest.node.to_string(),
             human::count(manifest.position.index),
-            instant(manifest.time_of_day()),
+            timestamp(manifest.time_of_day()),
             human::count(manifest.jobs.total()),
             human::size(manifest.bytes),
             signed_by.map_or_else(|| "unsigned".to_owned(), |key| key.to_string()[..12].to_owned()),
@@ -154,7 +154,7 @@ pub(super) fn listed_row(listed: &Listed) -> Vec<String> {
     }
 }
 
-fn instant(ms: u64) -> String {
+fn timestamp(ms: u64) -> String {
     scripts::rfc3339(SystemTime::UNIX_EPOCH + Duration::from_millis(ms)).unwrap_or_default()
 }
 
@@ -180,7 +180,7 @@ pub(super) fn catalog_json(cluster: u128, catalog: &Catalog) -> Value {
             "node": manifest.node,
             "log_index": manifest.position.index,
             "term": manifest.position.term,
-            "state_as_of": instant(manifest.time_of_day()),
+            "state_as_of": timestamp(manifest.time_of_day()),
             "state_hash": format!("{:016x}", manifest.state_hash),
             "jobs": manifest.jobs,
             "files": manifest.files.len(),
@@ -264,7 +264,7 @@ pub(super) fn restored_json(restored: &Restored) -> Value {
         "replayed_entries": restored.replayed,
         "log_index": restored.position.index,
         "term": restored.position.term,
-        "state_as_of": instant(restored.time_of_day),
+        "state_as_of": timestamp(restored.time_of_day),
         "state_hash": format!("{:016x}", restored.state_hash),
         "jobs": restored.jobs,
         "archive_end": restored.archive_end,
@@ -286,7 +286,7 @@ pub(super) fn restored_text(restored: &Restored, config: &ConfigFile, rest: &[u6
         restored.backup.id,
         restored.from_cluster,
         human::count(restored.replayed),
-        instant(restored.time_of_day),
+        timestamp(restored.time_of_day),
         human::count(restored.position.index),
         restored.state_hash,
         human::count(jobs.scheduled),

@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::output::human;
 
 /// Maximum number of jobs in flight.
-const AT_ONCE: usize = 5_000;
+const IN_FLIGHT_MAX: usize = 5_000;
 /// The maximum size of the input file. The whole file is read first, so that no job is added if even its last line is
 /// invalid.
 const BYTES_MAX: u64 = 1 << 30;
@@ -28,7 +28,7 @@ pub struct AddArgs {
     #[arg(value_name = "BATCH")]
     into: JobId,
     /// File with a JSON payload on each line, or - for standard input
-    #[arg(long, value_name = "FILE|-", conflicts_with_all = SINGLE)]
+    #[arg(long, value_name = "FILE|-", conflicts_with_all = SINGLE_JOB_OPTIONS)]
     payloads: PathBuf,
     /// Seal the batch after adding the jobs
     #[arg(long)]
@@ -38,10 +38,10 @@ pub struct AddArgs {
 }
 
 /// The options that apply only to a single job.
-const SINGLE: [&str; 5] = ["payload", "content_type", "key", "batch", "wait"];
+const SINGLE_JOB_OPTIONS: [&str; 5] = ["payload", "content_type", "key", "batch", "wait"];
 
 fn hide_single(arg: clap::Arg) -> clap::Arg {
-    if SINGLE.contains(&arg.get_id().as_str()) {
+    if SINGLE_JOB_OPTIONS.contains(&arg.get_id().as_str()) {
         arg.hide(true)
     } else {
         arg
@@ -88,8 +88,8 @@ pub(crate) async fn run(run: &Run, mut args: AddArgs) -> Result<(), Failure> {
     let text = read(&args.payloads).map_err(|error| unreadable(error.to_string()))?;
     let lines = payloads(&text).map_err(unreadable)?;
     let mut added = 0;
-    for part in lines.chunks(AT_ONCE) {
-        let described = part.iter().map(|(number, line)| {
+    for part in lines.chunks(IN_FLIGHT_MAX) {
+        let requests = part.iter().map(|(number, line)| {
             let job = RawJob {
                 payload: line.as_bytes().to_vec().into(),
                 content_type: "application/json".to_owned(),
@@ -97,21 +97,21 @@ pub(crate) async fn run(run: &Run, mut args: AddArgs) -> Result<(), Failure> {
             };
             (job, options.clone().batch(batch).id(first.plus(*number)))
         });
-        let described: Vec<_> = described.collect();
-        let outcomes = run.client.enqueue_many_raw(described).await;
+        let requests: Vec<_> = requests.collect();
+        let outcomes = run.client.enqueue_many_raw(requests).await;
         added += outcomes.iter().flatten().filter(|job| !job.existed).count() as u64;
-        let refused = part
+        let rejected = part
             .iter()
             .zip(outcomes)
             .find_map(|((number, _), outcome)| Some((number, outcome.err()?)));
-        if let Some((number, error)) = refused {
+        if let Some((number, error)) = rejected {
             let advice = format!(
                 "{} job(s) were added; to add only the remaining ones, rerun the command with --id {first}",
                 human::count(added)
             );
             let failure = Failure::new(format!("add line {number} to batch {batch}"), error);
             return Err(if added > 0 {
-                failure.advise(advice)
+                failure.with_hint(advice)
             } else {
                 failure.if_unknown(advice)
             });

@@ -19,8 +19,8 @@ use crate::output::human;
 use crate::views::batches;
 
 /// The interval between progress reports while waiting for a batch.
-const TELL: Duration = Duration::from_secs(3);
-const SAFE: &str = "it is safe to retry the command";
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
+const RETRY_HINT: &str = "it is safe to retry the command";
 
 /// Subcommands for batches.
 #[derive(Debug, Subcommand)]
@@ -159,7 +159,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Wait { id } => wait(run, id).await?,
         Verb::Cancel { id, grace } => {
             let jobs = client.cancel_batch(id, grace).await;
-            let jobs = jobs.map_err(|error| Failure::new(format!("cancel batch {id}"), error).if_unknown(SAFE))?;
+            let jobs =
+                jobs.map_err(|error| Failure::new(format!("cancel batch {id}"), error).if_unknown(RETRY_HINT))?;
             run.output.text(
                 json!({ "id": id, "jobs": jobs }),
                 &format!("jobs being cancelled: {}", human::count(jobs)),
@@ -167,7 +168,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         }
         Verb::Retry { id } => {
             let jobs = client.retry_batch(id).await;
-            let jobs = jobs.map_err(|error| Failure::new(format!("retry batch {id}"), error).if_unknown(SAFE))?;
+            let jobs = jobs.map_err(|error| Failure::new(format!("retry batch {id}"), error).if_unknown(RETRY_HINT))?;
             run.output.text(
                 json!({ "id": id, "jobs": jobs }),
                 &format!(
@@ -215,11 +216,11 @@ pub(super) async fn seal(run: &Run, id: JobId) -> Result<(), Failure> {
 }
 
 async fn wait(run: &Run, id: JobId) -> Result<(), Failure> {
-    let (action, begun, mut told) = (format!("wait for batch {id}"), Instant::now(), String::new());
+    let (action, started, mut last_reported) = (format!("wait for batch {id}"), Instant::now(), String::new());
     let left = || {
-        run.global
-            .timeout
-            .map_or(TELL, |time| time.saturating_sub(begun.elapsed()).min(TELL))
+        run.global.timeout.map_or(PROGRESS_INTERVAL, |time| {
+            time.saturating_sub(started.elapsed()).min(PROGRESS_INTERVAL)
+        })
     };
     let batch = loop {
         let batch = run
@@ -232,9 +233,9 @@ async fn wait(run: &Run, id: JobId) -> Result<(), Failure> {
         }
         let advice = batches::advice(&batch).map(|advice| format!("; {advice}"));
         let text = batches::progress(&batch) + &advice.unwrap_or_default();
-        if text != told {
+        if text != last_reported {
             run.output.remark(&text);
-            told = text;
+            last_reported = text;
         }
     };
     run.output.text(json!(batch), &batches::page(&batch, SystemTime::now()));
@@ -243,7 +244,7 @@ async fn wait(run: &Run, id: JobId) -> Result<(), Failure> {
         _ if batch.ended_at.is_none() => {
             let failure = Failure::local(action, "the batch has not finished yet", exit::NOT_ENDED);
             let advice = format!("to continue waiting: muster batch wait {id}");
-            Err(failure.because("BATCH_NOT_ENDED").of_job(id).advise(advice))
+            Err(failure.with_reason("BATCH_NOT_ENDED").with_job(id).with_hint(advice))
         }
         state => {
             let failure = Failure::local(
@@ -251,7 +252,7 @@ async fn wait(run: &Run, id: JobId) -> Result<(), Failure> {
                 format!("the batch finished in state {}", state.as_str()),
                 exit::NOT_SUCCEEDED,
             );
-            Err(failure.because("BATCH_NOT_SUCCEEDED").of_job(id))
+            Err(failure.with_reason("BATCH_NOT_SUCCEEDED").with_job(id))
         }
     }
 }

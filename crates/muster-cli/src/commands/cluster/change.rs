@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use muster_client::Error;
 use serde_json::json;
 
-use super::{Run, Wait, follow, patiently};
+use super::{Run, Wait, follow, with_slow_notice};
 use crate::failure::Failure;
 
 fn failed(action: &str, error: Error) -> Failure {
@@ -14,31 +14,31 @@ fn failed(action: &str, error: Error) -> Failure {
 
 pub(super) async fn remove(run: &Run, node: u64, wait: Wait) -> Result<(), Failure> {
     let action = format!("remove node {node}");
-    let begun = patiently(run, run.client.remove_node(node)).await;
-    follow(run, &action, begun, wait).await?;
-    warn_of_few(run).await;
+    let started = with_slow_notice(run, run.client.remove_node(node)).await;
+    follow(run, &action, started, wait).await?;
+    warn_if_few_voters(run).await;
     Ok(())
 }
 
 pub(super) async fn promote(run: &Run, node: u64, wait: Wait) -> Result<(), Failure> {
-    let begun = patiently(run, run.client.promote_node(node)).await;
-    follow(run, &format!("promote node {node}"), begun, wait).await
+    let started = with_slow_notice(run, run.client.promote_node(node)).await;
+    follow(run, &format!("promote node {node}"), started, wait).await
 }
 
 pub(super) async fn demote(run: &Run, node: u64, wait: Wait) -> Result<(), Failure> {
-    let begun = patiently(run, run.client.demote_node(node)).await;
-    follow(run, &format!("demote node {node}"), begun, wait).await?;
-    warn_of_few(run).await;
+    let started = with_slow_notice(run, run.client.demote_node(node)).await;
+    follow(run, &format!("demote node {node}"), started, wait).await?;
+    warn_if_few_voters(run).await;
     Ok(())
 }
 
 pub(super) async fn set_address(run: &Run, node: u64, peer: &str, api: &str, wait: Wait) -> Result<(), Failure> {
-    let begun = patiently(run, run.client.set_node_address(node, peer, api)).await;
-    follow(run, &format!("set the address of node {node}"), begun, wait).await
+    let started = with_slow_notice(run, run.client.set_node_address(node, peer, api)).await;
+    follow(run, &format!("set the address of node {node}"), started, wait).await
 }
 
-async fn follow(run: &Run, action: &str, begun: Result<u64, Error>, wait: Wait) -> Result<(), Failure> {
-    let id = begun.map_err(|error| failed(action, error))?;
+async fn follow(run: &Run, action: &str, started: Result<u64, Error>, wait: Wait) -> Result<(), Failure> {
+    let id = started.map_err(|error| failed(action, error))?;
     match id {
         0 => run.output.text(json!({ "change_id": 0 }), "nothing to change"),
         id if wait.no_wait => run
@@ -51,14 +51,14 @@ async fn follow(run: &Run, action: &str, begun: Result<u64, Error>, wait: Wait) 
 
 pub(super) async fn abort(run: &Run, reason: &str, wait: Wait) -> Result<(), Failure> {
     let action = "abort the membership change";
-    let status = patiently(run, run.client.cluster_status()).await;
+    let status = with_slow_notice(run, run.client.cluster_status()).await;
     let known = status.map_err(|error| failed(action, error))?.change;
     let id = known.map_or(0, |change| change.id);
     match run.client.abort_change(id, reason).await {
         Err(error) if id == 0 && error.reason().is_some_and(|reason| reason.reason == "NO_SUCH_CHANGE") => {
             return abort_join(run, action, error).await;
         }
-        asked => asked.map_err(|error| failed(action, error))?,
+        result => result.map_err(|error| failed(action, error))?,
     }
     // 0 means that the first node queried did not know about the change yet.
     if wait.no_wait || id == 0 {
@@ -68,7 +68,7 @@ pub(super) async fn abort(run: &Run, reason: &str, wait: Wait) -> Result<(), Fai
         );
         return Ok(());
     }
-    follow::end(run, action, id).await
+    follow::aborted_change(run, action, id).await
 }
 
 /// Aborts an `add` or `replace` whose node has not joined yet. The membership is still unchanged at that point, so only
@@ -89,7 +89,7 @@ async fn abort_join(run: &Run, action: &str, no_change: Error) -> Result<(), Fai
             );
             Ok(())
         }
-        _ => Err(Failure::undone(
+        _ => Err(Failure::not_applied(
             action,
             format!(
                 "no membership change is in progress, but nodes {nodes:?} have join tokens; to cancel one join, run: \
@@ -101,7 +101,7 @@ async fn abort_join(run: &Run, action: &str, no_change: Error) -> Result<(), Fai
 
 pub(super) async fn drain(run: &Run, node: u64, note: &str, wait: Wait) -> Result<(), Failure> {
     let action = format!("drain node {node}");
-    let drained = patiently(run, run.client.drain_node(node, note)).await;
+    let drained = with_slow_notice(run, run.client.drain_node(node, note)).await;
     drained.map_err(|error| Failure::new(&action, error).if_unknown("it is safe to retry the command"))?;
     if !wait.no_wait {
         follow::drain(run, &action, node).await?;
@@ -115,7 +115,7 @@ pub(super) async fn drain(run: &Run, node: u64, note: &str, wait: Wait) -> Resul
 }
 
 pub(super) async fn undrain(run: &Run, node: u64) -> Result<(), Failure> {
-    let undrained = patiently(run, run.client.undrain_node(node)).await;
+    let undrained = with_slow_notice(run, run.client.undrain_node(node)).await;
     undrained.map_err(|error| {
         Failure::new(format!("undrain node {node}"), error).if_unknown("it is safe to retry the command")
     })?;
@@ -126,15 +126,15 @@ pub(super) async fn undrain(run: &Run, node: u64) -> Result<(), Failure> {
 
 pub(super) async fn transfer_leader(run: &Run, node: u64) -> Result<(), Failure> {
     let action = format!("transfer leadership to node {node}");
-    let taken = patiently(run, run.client.transfer_leader(node)).await;
-    taken.map_err(|error| failed(&action, error))?;
+    let transferred = with_slow_notice(run, run.client.transfer_leader(node)).await;
+    transferred.map_err(|error| failed(&action, error))?;
     run.output
         .text(json!({ "leader_id": node }), &format!("node {node} is now the leader"));
     Ok(())
 }
 
 /// Warns about reduced fault tolerance when the cluster shrinks.
-async fn warn_of_few(run: &Run) {
+async fn warn_if_few_voters(run: &Run) {
     let Ok(status) = run.client.cluster_status().await else {
         return;
     };

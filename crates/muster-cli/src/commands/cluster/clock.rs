@@ -20,11 +20,11 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     let Verb::Reset = verb;
     let ahead = run.client.reset_clock().await;
     let ahead = ahead.map_err(|error| Failure::new("reset the cluster's clock", error))?;
-    run.output.text(json!({ "ahead_ms": ahead }), &told(ahead));
+    run.output.text(json!({ "ahead_ms": ahead }), &describe_reset(ahead));
     Ok(())
 }
 
-fn told(ahead: i64) -> String {
+fn describe_reset(ahead: i64) -> String {
     let by = human::duration(Duration::from_millis(ahead.unsigned_abs()));
     match ahead {
         0 => "the cluster's clock is correct; nothing was changed\n".to_owned(),
@@ -39,8 +39,8 @@ mod tests {
 
     #[test]
     fn message_reports_clock_offset() {
-        assert!(told(0).contains("nothing was changed"));
-        assert!(told(3_600_000).contains("was 1h ahead"));
-        assert!(told(-90_000).contains("was 1m30s behind"));
+        assert!(describe_reset(0).contains("nothing was changed"));
+        assert!(describe_reset(3_600_000).contains("was 1h ahead"));
+        assert!(describe_reset(-90_000).contains("was 1m30s behind"));
     }
 }

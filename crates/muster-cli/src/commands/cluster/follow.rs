@@ -13,23 +13,23 @@ use crate::output::human;
 use crate::views::cluster;
 
 /// The interval at which the cluster status is polled.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time within which every reachable node learns of a change and a new leader is elected.
-const LAG: Duration = Duration::from_secs(3);
+const PROPAGATION_DELAY: Duration = Duration::from_secs(3);
 
 /// Reports progress to the user.
 struct ProgressReporter<'a> {
     run: &'a Run,
     bar: Option<ProgressBar>,
-    said: String,
+    last_message: String,
     /// When the cluster was last seen to have a leader.
-    led_at: Instant,
+    leader_seen_at: Instant,
 }
 
 impl<'a> ProgressReporter<'a> {
     fn new(run: &'a Run) -> Self {
-        let moving = run.output.format == Format::Table && std::io::stderr().is_terminal();
-        let bar = moving.then(|| {
+        let animated = run.output.format == Format::Table && std::io::stderr().is_terminal();
+        let bar = animated.then(|| {
             let bar = ProgressBar::new_spinner();
             if let Ok(style) = ProgressStyle::with_template("{spinner} {elapsed} {msg}") {
                 bar.set_style(style);
@@ -40,38 +40,38 @@ impl<'a> ProgressReporter<'a> {
         Self {
             run,
             bar,
-            said: String::new(),
-            led_at: Instant::now(),
+            last_message: String::new(),
+            leader_seen_at: Instant::now(),
         }
     }
 
-    fn say(&mut self, text: &str) {
+    fn report(&mut self, text: &str) {
         if let Some(bar) = &self.bar {
             bar.set_message(muster_print::escape_line(text).into_owned());
             return;
         }
         // Compare only the text before the first comma, so that lines that differ only in a count do not flood the
         // output.
-        let begin = text.split(',').next().unwrap_or_default();
-        if !begin.is_empty() && begin != self.said {
-            begin.clone_into(&mut self.said);
+        let prefix = text.split(',').next().unwrap_or_default();
+        if !prefix.is_empty() && prefix != self.last_message {
+            prefix.clone_into(&mut self.last_message);
             self.run.output.remark(text);
         }
     }
 
     /// Returns whether the cluster is stalled, meaning unreachable or without a leader. A stall is reported only if it
     /// persists, because many changes include an election.
-    fn stands_still(&mut self, status: Option<&ClusterStatus>) -> bool {
+    fn is_stalled(&mut self, status: Option<&ClusterStatus>) -> bool {
         let why = match status {
             Some(status) if status.leader_id.is_some() => {
-                self.led_at = Instant::now();
+                self.leader_seen_at = Instant::now();
                 return false;
             }
             Some(_) => "waiting for a leader, which requires a majority of the nodes; see `muster cluster status`",
             None => "waiting for a node to respond",
         };
-        if self.led_at.elapsed() >= LAG {
-            self.say(why);
+        if self.leader_seen_at.elapsed() >= PROPAGATION_DELAY {
+            self.report(why);
         }
         true
     }
@@ -85,28 +85,28 @@ impl Drop for ProgressReporter<'_> {
     }
 }
 
-async fn look(run: &Run) -> Option<ClusterStatus> {
+async fn poll_status(run: &Run) -> Option<ClusterStatus> {
     // Ignore errors: many membership changes involve a leader change, and a later poll reaches the new leader.
     run.client.cluster_status().await.ok()
 }
 
 /// Waits until a membership change has finished and prints its outcome. Fails unless the change was applied.
 pub(super) async fn change(run: &Run, action: &str, id: u64) -> Result<(), Failure> {
-    let change = until_over(run, id).await;
+    let change = wait_until_finished(run, id).await;
     show(run, &change);
     if change.is_done() {
         return Ok(());
     }
-    Err(Failure::undone(action, undone(&change)))
+    Err(Failure::not_applied(action, failure_reason(&change)))
 }
 
 /// Waits until an aborted membership change has finished and prints its outcome. Fails if the change was applied
 /// regardless.
-pub(super) async fn end(run: &Run, action: &str, id: u64) -> Result<(), Failure> {
-    let change = until_over(run, id).await;
+pub(super) async fn aborted_change(run: &Run, action: &str, id: u64) -> Result<(), Failure> {
+    let change = wait_until_finished(run, id).await;
     show(run, &change);
     if change.is_done() {
-        return Err(Failure::undone(
+        return Err(Failure::not_applied(
             action,
             "the change was too far along to be rolled back, so it was completed".to_owned(),
         ));
@@ -114,14 +114,14 @@ pub(super) async fn end(run: &Run, action: &str, id: u64) -> Result<(), Failure>
     Ok(())
 }
 
-async fn until_over(run: &Run, id: u64) -> MembershipChange {
-    let mut teller = ProgressReporter::new(run);
+async fn wait_until_finished(run: &Run, id: u64) -> MembershipChange {
+    let mut reporter = ProgressReporter::new(run);
     loop {
-        let status = look(run).await;
-        let stands_still = teller.stands_still(status.as_ref());
+        let status = poll_status(run).await;
+        let is_stalled = reporter.is_stalled(status.as_ref());
         if let Some(status) = status {
-            if let Some(ended) = status.last_change.clone().filter(|ended| ended.id == id) {
-                return ended;
+            if let Some(finished) = status.last_change.clone().filter(|finished| finished.id == id) {
+                return finished;
             }
             let mut changes = status.change.iter().chain(&status.last_change);
             if changes.any(|change| change.id > id) {
@@ -133,22 +133,22 @@ async fn until_over(run: &Run, id: u64) -> MembershipChange {
                     ..MembershipChange::default()
                 };
             }
-            if let Some(change) = status.change.filter(|change| change.id == id && !stands_still) {
-                teller.say(&change.stage);
+            if let Some(change) = status.change.filter(|change| change.id == id && !is_stalled) {
+                reporter.report(&change.stage);
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Waits until a new node has presented its join token and become a member. Fails if the token expires or is revoked
 /// first.
 pub(super) async fn join(run: &Run, action: &str, node: u64, expires_at: Option<SystemTime>) -> Result<(), Failure> {
-    let Some(id) = begun(run, node).await else {
+    let Some(id) = wait_for_join_start(run, node).await else {
         let expired = expires_at.is_some_and(|at| SystemTime::now() >= at);
         let why = if expired { "expired" } else { "was revoked" };
         let text = format!("the join token {why} before node {node} used it; run the command again to get a new one");
-        return Err(Failure::undone(action, text));
+        return Err(Failure::not_applied(action, text));
     };
     if id == 0 {
         run.output.text(
@@ -162,14 +162,14 @@ pub(super) async fn join(run: &Run, action: &str, node: u64, expires_at: Option<
 
 /// Waits until a node starts to join, and returns the id of its membership change. Returns 0 if the change has already
 /// finished and the node is a member, and `None` if the node's token is no longer valid.
-async fn begun(run: &Run, node: u64) -> Option<u64> {
-    let mut teller = ProgressReporter::new(run);
-    let mut useless_since: Option<Instant> = None;
+async fn wait_for_join_start(run: &Run, node: u64) -> Option<u64> {
+    let mut reporter = ProgressReporter::new(run);
+    let mut token_missing_since: Option<Instant> = None;
     loop {
         // Fetch the tokens before the status, so that a token used between the two calls shows up as a change in the
         // status.
         let tokens = run.client.join_tokens().await.ok();
-        let status = look(run).await;
+        let status = poll_status(run).await;
         if let Some(status) = &status {
             let ours = |change: &&MembershipChange| {
                 change.node_id == node && (change.change.starts_with("add") || change.change.starts_with("replace"))
@@ -184,47 +184,50 @@ async fn begun(run: &Run, node: u64) -> Option<u64> {
         match tokens {
             // The token is gone, but the node that reported the status may lag behind, so allow it time to catch up.
             Some(tokens) if tokens.iter().all(|token| token.node_id != node) => {
-                if useless_since.get_or_insert_with(Instant::now).elapsed() >= LAG {
+                if token_missing_since.get_or_insert_with(Instant::now).elapsed() >= PROPAGATION_DELAY {
                     return None;
                 }
             }
-            _ => useless_since = None,
+            _ => token_missing_since = None,
         }
-        if !teller.stands_still(status.as_ref()) {
-            teller.say(&format!("waiting for node {node} to join with its token"));
+        if !reporter.is_stalled(status.as_ref()) {
+            reporter.report(&format!("waiting for node {node} to join with its token"));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Waits until a drained node is not the leader and has no worker sessions.
 pub(super) async fn drain(run: &Run, action: &str, node: u64) -> Result<(), Failure> {
-    let mut teller = ProgressReporter::new(run);
+    let mut reporter = ProgressReporter::new(run);
     loop {
-        let status = look(run).await;
-        if !teller.stands_still(status.as_ref())
+        let status = poll_status(run).await;
+        if !reporter.is_stalled(status.as_ref())
             && let Some(status) = status
         {
             let Some(member) = status.members.iter().find(|member| member.node_id == node) else {
-                return Err(Failure::undone(action, format!("node {node} is no longer a member")));
+                return Err(Failure::not_applied(
+                    action,
+                    format!("node {node} is no longer a member"),
+                ));
             };
             if !member.drained {
-                return Err(Failure::undone(
+                return Err(Failure::not_applied(
                     action,
                     "the node was undrained in the meantime".to_owned(),
                 ));
             }
             match (member.role, member.worker_sessions) {
-                ("leader", _) => teller.say("transferring leadership"),
+                ("leader", _) => reporter.report("transferring leadership"),
                 (_, 0) => return Ok(()),
-                (_, sessions) => teller.say(&format!("waiting for workers to disconnect, {sessions} remaining")),
+                (_, sessions) => reporter.report(&format!("waiting for workers to disconnect, {sessions} remaining")),
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn undone(change: &MembershipChange) -> String {
+fn failure_reason(change: &MembershipChange) -> String {
     if change.outcome == "undone" {
         format!("the change was rolled back: {}", change.reason)
     } else {

@@ -6,7 +6,7 @@ use std::fmt::Write;
 use muster_client::{BackupStatus, MemberInfo, NewNode};
 use muster_server::ServerConfig;
 
-use super::{Joining, Run, follow, patiently};
+use super::{Joining, Run, follow, with_slow_notice};
 use crate::failure::Failure;
 
 pub(super) async fn add(run: &Run, node: u64, joining: Joining, learner: bool) -> Result<(), Failure> {
@@ -40,9 +40,9 @@ async fn join(run: &Run, new: NewNode, joining: Joining, action: String) -> Resu
     let node = new.node_id;
     // Checked first, to avoid creating a token that is never printed or that no node could use.
     let safe = |error| Failure::new(&action, error).if_unknown("it is safe to retry the command");
-    let status = patiently(run, run.client.cluster_status()).await.map_err(safe)?;
+    let status = with_slow_notice(run, run.client.cluster_status()).await.map_err(safe)?;
     let unusable = |reason: String| Failure::usage(&action, reason);
-    free_addresses(&status.members, &new).map_err(unusable)?;
+    check_addresses_unused(&status.members, &new).map_err(unusable)?;
     let backups = run.client.backup_status().await.map_err(safe)?;
     // If clients connect over TLS, the nodes also use TLS between themselves.
     let is_encrypted = run
@@ -51,7 +51,7 @@ async fn join(run: &Run, new: NewNode, joining: Joining, action: String) -> Resu
         .iter()
         .any(|address| address.starts_with("https://"));
     let tls = is_encrypted || !joining.api.is_loopback() || !joining.peer.is_loopback();
-    let mut file = file(&status.members, &backups, &new, &joining);
+    let mut file = generate_config(&status.members, &backups, &new, &joining);
     if tls {
         file.push_str(
             "\n  [tls]    # copy this section from the other nodes; the node obtains its certificate automatically\n",
@@ -82,13 +82,13 @@ Then start the node with its single-use join token:
 
 /// Returns whether `member` will remain in the cluster alongside the new node. A member with the same id is ignored
 /// here, because the cluster reports that conflict.
-fn stays(member: &MemberInfo, new: &NewNode) -> bool {
+fn is_remaining_member(member: &MemberInfo, new: &NewNode) -> bool {
     Some(member.node_id) != new.replaces && member.node_id != new.node_id
 }
 
 /// Rejects the address of a member, even a stopped one, unless the new node replaces that member.
-fn free_addresses(members: &[MemberInfo], new: &NewNode) -> Result<(), String> {
-    for member in members.iter().filter(|member| stays(member, new)) {
+fn check_addresses_unused(members: &[MemberInfo], new: &NewNode) -> Result<(), String> {
+    for member in members.iter().filter(|member| is_remaining_member(member, new)) {
         for address in [&new.api_address, &new.peer_address] {
             if [&member.api_address, &member.peer_address].contains(&address) {
                 return Err(format!(
@@ -103,11 +103,11 @@ fn free_addresses(members: &[MemberInfo], new: &NewNode) -> Result<(), String> {
 }
 
 /// Generates a `cluster.toml` for the new node.
-fn file(members: &[MemberInfo], backups: &BackupStatus, new: &NewNode, joining: &Joining) -> String {
+fn generate_config(members: &[MemberInfo], backups: &BackupStatus, new: &NewNode, joining: &Joining) -> String {
     let mut file = "  cluster = \"demo\"    # use the same name as the other nodes\n".to_owned();
     let nodes = members
         .iter()
-        .filter(|member| stays(member, new) && member.reachable != Some(false))
+        .filter(|member| is_remaining_member(member, new) && member.reachable != Some(false))
         .map(|member| (member.node_id, &member.api_address, &member.peer_address))
         .chain([(new.node_id, &new.api_address, &new.peer_address)]);
     for (id, api, peer) in nodes {
@@ -180,7 +180,7 @@ mod tests {
     fn generated_config_is_valid() {
         let members = [1, 2, 3].map(member);
         let mut joining = joining("127.0.0.1:7004", "127.0.0.1:7104");
-        let plain = file(&members, &BackupStatus::default(), &new(&joining, None), &joining);
+        let plain = generate_config(&members, &BackupStatus::default(), &new(&joining, None), &joining);
         let config = ServerConfig::parse(&plain).unwrap();
         let ids: Vec<_> = config.nodes.iter().map(|node| node.id).collect();
         assert_eq!(ids, [1, 3, 4], "node 2 does not answer");
@@ -192,7 +192,7 @@ mod tests {
             signed_by: Some("ab".into()),
             ..BackupStatus::default()
         };
-        let config = ServerConfig::parse(&file(&members, &backups, &new(&joining, None), &joining)).unwrap();
+        let config = ServerConfig::parse(&generate_config(&members, &backups, &new(&joining, None), &joining)).unwrap();
         assert_eq!(config.nodes[2].metrics, joining.metrics);
         assert_eq!(config.backup.url, backups.location);
         assert_eq!(config.backup.sign_key, Some("backup.key".into()));
@@ -201,17 +201,18 @@ mod tests {
             .unwrap()
             .encrypt_key();
         backups.encrypted_to = Some(key.to_string());
-        let config = ServerConfig::parse(&file(&members, &backups, &new(&joining, None), &joining)).unwrap();
+        let config = ServerConfig::parse(&generate_config(&members, &backups, &new(&joining, None), &joining)).unwrap();
         assert_eq!(config.backup.encrypt_to, Some(key));
         backups.signed_by = None;
-        let config = ServerConfig::parse(&file(&members, &backups, &new(&joining, None), &joining)).unwrap();
+        let config = ServerConfig::parse(&generate_config(&members, &backups, &new(&joining, None), &joining)).unwrap();
         assert!(config.backup.unsigned);
     }
 
     #[test]
     fn address_cannot_be_used_twice() {
         let members = [1, 2, 3].map(member);
-        let free = |api: &str, peer: &str, replaces| free_addresses(&members, &new(&joining(api, peer), replaces));
+        let free =
+            |api: &str, peer: &str, replaces| check_addresses_unused(&members, &new(&joining(api, peer), replaces));
         assert_eq!(free("127.0.0.1:7004", "127.0.0.1:7104", None), Ok(()));
         let taken = free("127.0.0.1:7002", "127.0.0.1:7104", None).unwrap_err();
         assert!(taken.contains("127.0.0.1:7002 is an address of node 2") && taken.contains("replace 2 4"));
@@ -219,7 +220,7 @@ mod tests {
         assert_eq!(free("127.0.0.1:7002", "127.0.0.1:7102", Some(2)), Ok(()));
         // Identical API and peer addresses produce an invalid configuration.
         let twice = joining("127.0.0.1:7004", "127.0.0.1:7004");
-        let file = file(&members, &BackupStatus::default(), &new(&twice, None), &twice);
+        let file = generate_config(&members, &BackupStatus::default(), &new(&twice, None), &twice);
         assert!(ServerConfig::parse(&file).unwrap_err().contains("127.0.0.1:7004"));
     }
 }

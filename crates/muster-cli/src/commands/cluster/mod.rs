@@ -22,7 +22,7 @@ use crate::output::human;
 use crate::views::cluster;
 
 /// Delay before the command reports that it is still waiting.
-const SILENCE: Duration = Duration::from_secs(1);
+const SLOW_CALL_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// Subcommands for the cluster.
 #[derive(Debug, Subcommand)]
@@ -177,12 +177,14 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 }
 
 async fn status(run: &Run) -> Result<(), Failure> {
-    let mut status = patiently(run, run.client.cluster_status()).await.map_err(|error| {
-        Failure::new("get the cluster status", error).if_unreachable(
-            "start a node, or pass the address of a running node with --address; a new node responds only after it \
+    let mut status = with_slow_notice(run, run.client.cluster_status())
+        .await
+        .map_err(|error| {
+            Failure::new("get the cluster status", error).if_unreachable(
+                "start a node, or pass the address of a running node with --address; a new node responds only after it \
              has found its peers, so check its log",
-        )
-    })?;
+            )
+        })?;
     // Only the leader knows the other nodes' log positions and reachability.
     let mut members = status.members.iter();
     let leader = members.find(|member| Some(member.node_id) == status.leader_id && member.node_id != status.node_id);
@@ -206,11 +208,11 @@ async fn status(run: &Run) -> Result<(), Failure> {
 }
 
 /// Waits for a call, and prints the addresses that have not responded if it is slow.
-async fn patiently<T>(run: &Run, call: impl Future<Output = T>) -> T {
+async fn with_slow_notice<T>(run: &Run, call: impl Future<Output = T>) -> T {
     let mut call = std::pin::pin!(call);
     tokio::select! {
-        answer = &mut call => return answer,
-        () = tokio::time::sleep(SILENCE) => {}
+        response = &mut call => return response,
+        () = tokio::time::sleep(SLOW_CALL_THRESHOLD) => {}
     }
     run.output.remark(&format!(
         "no response yet from {}; waiting up to {}",

@@ -64,7 +64,7 @@ pub(super) async fn run(run: &Run, args: &RecoverArgs) -> Result<(), Failure> {
     let failed = |error: RecoverError| {
         let code = match error {
             RecoverError::Config(_) => exit::USAGE,
-            RecoverError::Data { .. } | RecoverError::Refused(_) => exit::FAILED,
+            RecoverError::Data { .. } | RecoverError::Rejected(_) => exit::FAILED,
         };
         Failure::local(&action, error.to_string(), code)
     };
@@ -89,7 +89,7 @@ pub(super) async fn run(run: &Run, args: &RecoverArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn instant(ms: u64) -> String {
+fn timestamp(ms: u64) -> String {
     scripts::rfc3339(SystemTime::UNIX_EPOCH + Duration::from_millis(ms)).unwrap_or_default()
 }
 
@@ -104,7 +104,7 @@ fn inspected_json(found: &Inspected) -> Value {
         "log_end": position(found.log_end),
         "log_index": found.log_end.index,
         "committed_index": found.committed.index,
-        "state_as_of": instant(found.time_ms),
+        "state_as_of": timestamp(found.time_ms),
         "state_hash": format!("{:016x}", found.state_hash),
         "live_jobs": found.live.total(),
         "voters": found.voters,
@@ -121,7 +121,7 @@ fn inspected_text(found: &Inspected) -> String {
         found.log_end.term,
         human::count(found.log_end.index),
         human::count(found.committed.index),
-        instant(found.time_ms),
+        timestamp(found.time_ms),
         human::count(found.live.total()),
         found.state_hash,
     )
@@ -132,7 +132,7 @@ fn recovered_json(recovered: &Recovered) -> Value {
         "found": inspected_json(&recovered.found),
         "cluster": recovered.cluster.map(|id| format!("{id:032x}")),
         "begin_index": recovered.begin_index,
-        "kept": recovered.kept.as_ref().map(|dir| dir.display().to_string()),
+        "kept": recovered.old_data_dir.as_ref().map(|dir| dir.display().to_string()),
         "survivors": recovered.survivors,
         "possibly_lost": possibly_lost(recovered),
     })
@@ -143,7 +143,7 @@ fn possibly_lost(recovered: &Recovered) -> String {
     format!(
         "entries after index {}, if the lost nodes committed any without this node; this affects only writes acknowledged after {}",
         found.log_end.index,
-        instant(found.time_ms)
+        timestamp(found.time_ms)
     )
 }
 
@@ -168,7 +168,7 @@ fn recovered_text(recovered: &Recovered, args: &RecoverArgs) -> String {
         "\nnode {} is now the only voter of cluster {cluster:032x}, which starts at log index {}",
         found.node, recovered.begin_index
     );
-    if let Some(kept) = &recovered.kept {
+    if let Some(kept) = &recovered.old_data_dir {
         let _ = write!(text, "\nthe old data directory was moved to {}", kept.display());
     }
     let file = args.config.config.display();

@@ -46,8 +46,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 learner,
                 ..NewNode::default()
             };
-            let made = run.client.create_join_token(&new).await;
-            let token = made.map_err(|error| {
+            let created = run.client.create_join_token(&new).await;
+            let token = created.map_err(|error| {
                 Failure::new(format!("create a join token for node {node}"), error)
                     .if_unknown("it is safe to retry the command")
             })?;

@@ -73,11 +73,11 @@ async fn publish(run: &Run, args: PublishArgs) -> Result<(), Failure> {
         Failure::new(format!("publish event {:?}", args.name), error)
             .if_unknown(format!("to retry safely, add --id {id:?}"))
     })?;
-    run.output.text(json!(done), &told(&done));
+    run.output.text(json!(done), &summary(&done));
     Ok(())
 }
 
-fn told(done: &Published) -> String {
+fn summary(done: &Published) -> String {
     if done.existed {
         return format!("event {:?} was already published; the duplicate was ignored", done.id);
     }

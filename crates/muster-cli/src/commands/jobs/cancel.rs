@@ -40,8 +40,8 @@ pub struct CancelArgs {
 #[derive(Args, Debug)]
 pub struct GraceArgs {
     /// The grace period, e.g. 10s, or none to let attempts run until they time out [default: list all grace periods]
-    #[arg(value_parser = time_or_none, requires = "of")]
-    grace: Option<Time>,
+    #[arg(value_parser = duration_or_none, requires = "of")]
+    grace: Option<OptionalDuration>,
     /// Set the grace period of this queue
     #[arg(long, group = "of", requires = "grace")]
     queue: Option<String>,
@@ -52,12 +52,12 @@ pub struct GraceArgs {
 
 /// A duration, or the word `none`.
 #[derive(Clone, Copy, Debug)]
-struct Time(Option<Duration>);
+struct OptionalDuration(Option<Duration>);
 
-fn time_or_none(text: &str) -> Result<Time, String> {
+fn duration_or_none(text: &str) -> Result<OptionalDuration, String> {
     match text {
-        "none" => Ok(Time(None)),
-        text => parse::duration(text).map(|time| Time(Some(time))),
+        "none" => Ok(OptionalDuration(None)),
+        text => parse::duration(text).map(|time| OptionalDuration(Some(time))),
     }
 }
 
@@ -73,19 +73,19 @@ pub(crate) async fn run(run: &Run, args: CancelArgs) -> Result<(), Failure> {
         false if args.dry_run => run.client.count_cancel(&filter).await.map(|counted| done = counted),
         false => run.client.cancel_where(&filter, args.grace, &mut done).await,
     };
-    let (ended, running) = (human::count(done.cancelled), human::count(done.running));
+    let (finished, running) = (human::count(done.cancelled), human::count(done.running));
     let mut text = if args.dry_run {
-        format!("{ended} job(s) would be cancelled")
+        format!("{finished} job(s) would be cancelled")
     } else {
-        format!("{ended} job(s) cancelled")
+        format!("{finished} job(s) cancelled")
     };
     if done.running > 0 {
-        let told = if args.dry_run {
+        let action_text = if args.dry_run {
             "would be asked to stop"
         } else {
             "asked to stop"
         };
-        let _ = write!(text, "; {running} running job(s) {told}");
+        let _ = write!(text, "; {running} running job(s) {action_text}");
     }
     let mut value = json!({ "cancelled": done.cancelled, "running": done.running });
     if args.dry_run {
@@ -98,14 +98,14 @@ pub(crate) async fn run(run: &Run, args: CancelArgs) -> Result<(), Failure> {
             kind: filter.kind,
             ..ListJobs::default()
         };
-        names::tell_similar(run, &filter).await;
+        names::suggest_similar(run, &filter).await;
     }
     result.map_err(|error| Failure::new("cancel jobs by filter", error).if_unknown("it is safe to retry the command"))
 }
 
 /// Cancels each job by id, continuing after errors, and then returns the first failure.
 async fn by_id(run: &Run, args: &CancelArgs) -> Result<(), Failure> {
-    let mut first = None;
+    let mut first_failure = None;
     let mut done = Vec::new();
     for id in &args.ids {
         let cancelled = match args.grace {
@@ -117,18 +117,18 @@ async fn by_id(run: &Run, args: &CancelArgs) -> Result<(), Failure> {
             Err(error) => {
                 let failure =
                     Failure::new(format!("cancel job {id}"), error).if_unknown("it is safe to retry the command");
-                first.get_or_insert(failure);
+                first_failure.get_or_insert(failure);
             }
         }
     }
     if args.wait {
-        let ends = join_all(done.iter().map(|(id, ..)| wait::until_ended(run, *id))).await;
-        for ((id, state, outcome), ended) in done.iter_mut().zip(ends) {
-            match ended {
+        let results = join_all(done.iter().map(|(id, ..)| wait::until_finished(run, *id))).await;
+        for ((id, state, outcome), finished) in done.iter_mut().zip(results) {
+            match finished {
                 Ok(job) => (*state, *outcome) = (job.state, outcome_of(&job)),
                 Err(error) => {
-                    let failure = Failure::new(format!("wait for job {id}"), error).of_job(*id);
-                    first.get_or_insert(failure);
+                    let failure = Failure::new(format!("wait for job {id}"), error).with_job(*id);
+                    first_failure.get_or_insert(failure);
                 }
             }
         }
@@ -148,7 +148,7 @@ async fn by_id(run: &Run, args: &CancelArgs) -> Result<(), Failure> {
         &["ID", "STATE", "NOTE"],
         done.iter().map(row).collect(),
     );
-    first.map_or(Ok(()), Err)
+    first_failure.map_or(Ok(()), Err)
 }
 
 /// Returns the outcome of a job's cancellation. A job that had already succeeded before it was cancelled counts as
@@ -168,7 +168,7 @@ fn note(state: JobState, outcome: Option<CancelOutcome>) -> &'static str {
 }
 
 pub(crate) async fn grace(run: &Run, args: GraceArgs) -> Result<(), Failure> {
-    let Some(Time(grace)) = args.grace else {
+    let Some(OptionalDuration(grace)) = args.grace else {
         return list(run).await;
     };
     let (level, name) = match (args.queue, args.kind) {
@@ -186,7 +186,7 @@ pub(crate) async fn grace(run: &Run, args: GraceArgs) -> Result<(), Failure> {
         None => format!("{level} {name} no longer has a cancellation grace period"),
     };
     run.output.text(json!(row(level, &name, grace)), &text);
-    names::tell_if_unused(run, level, &name).await;
+    names::warn_if_unused(run, level, &name).await;
     Ok(())
 }
 

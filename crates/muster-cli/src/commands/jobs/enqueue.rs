@@ -3,7 +3,6 @@
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
-use futures::StreamExt;
 use muster_client::{Enqueue, JobId, OrderingPolicy, Priority, RawJob};
 use muster_server::ranges;
 
@@ -127,13 +126,13 @@ pub(super) async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure>
     let id = args.id.unwrap_or_default();
     let wait_for_end = args.wait;
     let action = format!("enqueue a job of kind {:?}", args.kind);
-    let (job, options) = described(id, args)?;
+    let (job, options) = build_job(id, args)?;
     let enqueued = run.client.enqueue_raw(job, options).await.map_err(|error| {
         Failure::new(action, error)
             .if_unknown(format!(
                 "the job may have been enqueued; to retry safely, add --id {id}"
             ))
-            .of_job(id)
+            .with_job(id)
     })?;
     if enqueued.existed {
         run.output
@@ -149,8 +148,8 @@ pub(super) async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure>
     }
     let id = enqueued.id;
     let action = format!("wait for job {id}");
-    let ended = wait::until_ended(run, id).await;
-    let job = match ended {
+    let finished = wait::until_finished(run, id).await;
+    let job = match finished {
         Ok(job) => job,
         // A duplicate of a job that has left the history: only its final state is known.
         Err(error) if error.is_not_found() && enqueued.state.is_terminal() => {
@@ -161,7 +160,7 @@ pub(super) async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure>
                     enqueued.state
                 )),
             }
-            return wait::succeeded(action, id, enqueued.state, None);
+            return wait::require_success(action, id, enqueued.state, None);
         }
         Err(error) => return Err(Failure::new(&action, error).accepted(id)),
     };
@@ -169,7 +168,7 @@ pub(super) async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure>
         Format::Json => run.output.text(jobs::json(&job, true), ""),
         Format::Table => run.output.remark(&jobs::page(&job, SystemTime::now())),
     }
-    wait::succeeded(action, id, job.state, job.failure)
+    wait::require_success(action, id, job.state, job.failure)
 }
 
 /// Builds a job for a schedule, workflow, batch or event rule. The owner assigns its id, and no caller waits for it.
@@ -178,18 +177,18 @@ pub(in crate::commands) fn template(args: EnqueueArgs) -> Result<(RawJob, Enqueu
         let message = "--id and --wait apply only to `muster job enqueue`";
         return Err(Failure::usage("read the job options", message));
     }
-    described(JobId::default(), args)
+    build_job(JobId::default(), args)
 }
 
-fn described(id: JobId, args: EnqueueArgs) -> Result<(RawJob, Enqueue), Failure> {
+fn build_job(id: JobId, args: EnqueueArgs) -> Result<(RawJob, Enqueue), Failure> {
     let mut job = payload::read(&args.kind, args.payload.as_deref(), args.content_type.clone())?;
     job.schema_version = args.schema_version;
     let Some(kind) = &args.on_cancel else {
         return Ok((job, options(id, args)));
     };
     let next = payload::read(kind, args.on_cancel_payload.as_deref(), None)?;
-    let its_own = Enqueue::new().queue(args.queue.clone());
-    Ok((job, options(id, args).on_cancel_raw(next, its_own)))
+    let on_cancel_options = Enqueue::new().queue(args.queue.clone());
+    Ok((job, options(id, args).on_cancel_raw(next, on_cancel_options)))
 }
 
 fn options(id: JobId, args: EnqueueArgs) -> Enqueue {

@@ -13,22 +13,22 @@ use crate::views::jobs::timeline;
 
 /// The number of lines already printed for each attempt, by fencing token.
 #[derive(Default)]
-struct Seen(HashMap<u64, u64>);
+struct PrintedLines(HashMap<u64, u64>);
 
 /// The log lines of one attempt that have not been printed yet.
-struct News<'a> {
+struct NewLines<'a> {
     attempt: &'a AttemptInfo,
     /// The number of unprinted lines before `lines` that are no longer retained.
     left_out: u64,
     lines: &'a [LogLine],
 }
 
-impl Seen {
+impl PrintedLines {
     /// Returns the unprinted lines of each attempt and marks them as printed. If `number` is given, only attempts with
     /// that number are included.
-    fn news<'a>(&mut self, job: &'a JobInfo, number: Option<u32>) -> Vec<News<'a>> {
+    fn take_new<'a>(&mut self, job: &'a JobInfo, number: Option<u32>) -> Vec<NewLines<'a>> {
         let wanted = |attempt: &&AttemptInfo| number.is_none_or(|number| attempt.number == number);
-        let mut news = Vec::new();
+        let mut new_lines = Vec::new();
         for attempt in job.attempt_history.iter().filter(wanted) {
             let seen = self.0.entry(attempt.fence).or_default();
             let known = usize::try_from(seen.saturating_sub(attempt.log_left_out)).unwrap_or(usize::MAX);
@@ -36,18 +36,18 @@ impl Seen {
             let left_out = attempt.log_left_out.saturating_sub(*seen);
             if !lines.is_empty() || left_out > 0 {
                 *seen = attempt.log_left_out.saturating_add(attempt.log.len() as u64);
-                news.push(News {
+                new_lines.push(NewLines {
                     attempt,
                     left_out,
                     lines,
                 });
             }
         }
-        news
+        new_lines
     }
 }
 
-impl News<'_> {
+impl NewLines<'_> {
     fn json(&self) -> Value {
         json!({
             "attempt": self.attempt.number,
@@ -60,13 +60,13 @@ impl News<'_> {
     /// Formats each line like `2026-03-05T10:14:02.120Z  attempt 1  page 3 is long`.
     fn text(&self) -> String {
         let number = self.attempt.number;
-        let gone = (self.left_out > 0).then(|| timeline::left_out(self.left_out));
-        let gone = gone.map(|gone| format!("{:24}  attempt {number}  {gone}", ""));
+        let omitted = (self.left_out > 0).then(|| timeline::omitted_lines(self.left_out));
+        let omitted = omitted.map(|omitted| format!("{:24}  attempt {number}  {omitted}", ""));
         let lines = self.lines.iter().map(|line| {
             let at = instant(line.at).unwrap_or_default();
             format!("{at:24}  attempt {number}  {}", timeline::log_text(line))
         });
-        gone.into_iter().chain(lines).collect::<Vec<_>>().join("\n")
+        omitted.into_iter().chain(lines).collect::<Vec<_>>().join("\n")
     }
 }
 
@@ -80,13 +80,13 @@ pub(crate) async fn run(run: &Run, id: JobId, follow: bool, number: Option<u32>)
     if let Some(number) = number {
         check(&job, number).map_err(|message| Failure::usage(&action, message))?;
     }
-    let news = Seen::default().news(&job, number);
-    if news.is_empty() {
+    let new_lines = PrintedLines::default().take_new(&job, number);
+    if new_lines.is_empty() {
         run.output
             .remark("no log lines: the job logged nothing, or its log is no longer retained");
     }
-    let value: Value = news.iter().map(News::json).collect();
-    let text: Vec<String> = news.iter().map(News::text).collect();
+    let value: Value = new_lines.iter().map(NewLines::json).collect();
+    let text: Vec<String> = new_lines.iter().map(NewLines::text).collect();
     if !text.is_empty() || run.output.format == crate::input::global::Format::Json {
         run.output.text(value, &text.join("\n"));
     }
@@ -95,12 +95,12 @@ pub(crate) async fn run(run: &Run, id: JobId, follow: bool, number: Option<u32>)
 
 /// Prints new log lines until the job finishes or an attempt after the requested one starts.
 async fn tail(run: &Run, id: JobId, number: Option<u32>, action: &str) -> Result<(), Failure> {
-    let mut seen = Seen::default();
+    let mut seen = PrintedLines::default();
     let mut changes = Box::pin(run.client.watch(id));
     while let Some(change) = changes.next().await {
         let job = change.map_err(|error| Failure::new(action, error))?;
-        for news in seen.news(&job, number) {
-            run.output.text(news.json(), &news.text());
+        for new_lines in seen.take_new(&job, number) {
+            run.output.text(new_lines.json(), &new_lines.text());
         }
         if muster_print::reader_is_gone() || number.is_some_and(|number| job.attempts > number) {
             return Ok(());
@@ -143,10 +143,10 @@ mod tests {
     #[test]
     fn prints_each_line_once() {
         let mut job = dead_job();
-        let mut seen = Seen::default();
+        let mut seen = PrintedLines::default();
         let mut shown = |job: &JobInfo, number| {
-            let news = seen.news(job, number);
-            let text: Vec<String> = news.iter().map(News::text).collect();
+            let new_lines = seen.take_new(job, number);
+            let text: Vec<String> = new_lines.iter().map(NewLines::text).collect();
             text.join("\n").replace(&format!("{:24}  ", ""), "")
         };
         job.attempt_history = vec![attempt(1, 0, &["a", "b"])];

@@ -193,7 +193,7 @@ impl Which {
 #[group(required = true, multiple = true, args = ["id", "new_id"], args = JobFilter::ARGS, arg = "limit")]
 #[command(mut_arg("state", |arg| {
     arg.help("Select jobs in any of these states: dead, cancelled, expired [default: dead]")
-        .value_parser(parse::revivable)
+        .value_parser(parse::redrivable_state)
 }))]
 pub struct Dead {
     /// Job id
@@ -245,8 +245,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                     let message = "the payload is missing from the object store, or the store is not responding; see the node's log for details";
                     return Err(Failure::local("fetch the payload", message, exit::FAILED));
                 }
-                _ if payload => muster_print::bytes(plain(&job.payload, job.payload_key())?),
-                _ if result => muster_print::bytes(plain(&job.result, job.result_key())?),
+                _ if payload => muster_print::bytes(require_plaintext(&job.payload, job.payload_key())?),
+                _ if result => muster_print::bytes(require_plaintext(&job.result, job.result_key())?),
                 None => run.output.text(jobs::details_json(&details), &page()),
                 Some(stale) => run.output.stale_text(jobs::details_json(&details), &page(), &stale),
             }
@@ -295,11 +295,11 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         }
         Verb::Wait { id } => {
             let action = format!("wait for job {id}");
-            let ended = wait::until_ended(run, id).await;
-            let job = ended.map_err(|error| Failure::new(&action, error).of_job(id))?;
+            let finished = wait::until_finished(run, id).await;
+            let job = finished.map_err(|error| Failure::new(&action, error).with_job(id))?;
             run.output
                 .text(jobs::json(&job, true), &jobs::page(&job, SystemTime::now()));
-            wait::succeeded(action, id, job.state, job.failure)
+            wait::require_success(action, id, job.state, job.failure)
         }
         Verb::Cancel(args) => cancel::run(run, args).await,
         Verb::CancelGrace(args) => cancel::grace(run, args).await,
@@ -319,7 +319,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 }
 
 /// Returns `bytes` for raw output, or an error if they are still encrypted with `key`.
-fn plain<'a>(bytes: &'a [u8], key: Option<&str>) -> Result<&'a [u8], Failure> {
+fn require_plaintext<'a>(bytes: &'a [u8], key: Option<&str>) -> Result<&'a [u8], Failure> {
     key.map_or(Ok(bytes), |key| {
         let message =
             format!("the data is encrypted with key {key}; use --keyring to pass a keyring that contains this key");
@@ -359,12 +359,12 @@ pub(super) async fn list(
     loop {
         filter.page_size = (limit - jobs.len() as u32).min(PAGE_MAX);
         let page = if stale.stale {
-            let (page, of_page) = run.client.stale().search(&filter).await.map_err(failed)?.split();
+            let (page, staleness) = run.client.stale().search(&filter).await.map_err(failed)?.split();
             if oldest
                 .as_ref()
-                .is_none_or(|oldest: &muster_client::Stale<()>| of_page.is_older_than(oldest))
+                .is_none_or(|oldest: &muster_client::Stale<()>| staleness.is_older_than(oldest))
             {
-                oldest = Some(of_page);
+                oldest = Some(staleness);
             }
             page
         } else if let Some(keys) = &keys {
@@ -382,14 +382,15 @@ pub(super) async fn list(
     let now = SystemTime::now();
     let value = jobs.iter().map(|job| jobs::json(job, false)).collect::<Json>();
     let rows = jobs.iter().map(|job| jobs::row(job, now)).collect();
-    run.output.rows_of(value, &jobs::HEADINGS, rows, oldest.as_ref());
+    run.output
+        .rows_with_freshness(value, &jobs::HEADINGS, rows, oldest.as_ref());
     if jobs.is_empty() && oldest.is_none() {
         let filter = ListJobs {
             queue: filter.queue,
             kind: filter.kind,
             ..ListJobs::default()
         };
-        names::tell_similar(run, &filter).await;
+        names::suggest_similar(run, &filter).await;
     }
     if more {
         run.output.remark(&format!(
@@ -430,7 +431,7 @@ async fn set_priority(run: &Run, priority: Priority, ids: &[JobId], filter: List
     });
     run.output.text(value, &text);
     if changed.changed == 0 {
-        names::tell_similar(run, &filter).await;
+        names::suggest_similar(run, &filter).await;
     }
     Ok(())
 }
@@ -443,7 +444,7 @@ async fn watch(run: &Run, id: JobId) -> Result<(), Failure> {
         run.output
             .text(jobs::json(&job, false), &jobs::change(&job, SystemTime::now()));
         if job.state.is_terminal() {
-            return wait::succeeded(action(), id, job.state, job.failure);
+            return wait::require_success(action(), id, job.state, job.failure);
         }
         if muster_print::reader_is_gone() {
             return Ok(());

@@ -33,7 +33,7 @@ pub(crate) async fn run_now(run: &Run, args: RunNowArgs) -> Result<(), Failure> 
         let done = run.client.run_now(&args.ids).await;
         let done =
             done.map_err(|error| Failure::new("run jobs now", error).if_unknown("it is safe to retry the command"))?;
-        return told(run, "run", "made available to run now", done);
+        return report_changes(run, "run", "made available to run now", done);
     }
     let filter = args.filter.search();
     let mut done = ChangedJobs::default();
@@ -45,7 +45,7 @@ pub(crate) async fn run_now(run: &Run, args: RunNowArgs) -> Result<(), Failure> 
     } else {
         run.client.run_now_where(&filter, &mut done).await
     };
-    let said = if args.dry_run {
+    let outcome = if args.dry_run {
         "would be made available to run"
     } else {
         "made available to run"
@@ -55,14 +55,14 @@ pub(crate) async fn run_now(run: &Run, args: RunNowArgs) -> Result<(), Failure> 
         value["dry_run"] = true.into();
     }
     run.output
-        .text(value, &format!("{} job(s) {said} now", human::count(done.changed)));
+        .text(value, &format!("{} job(s) {outcome} now", human::count(done.changed)));
     if result.is_ok() && done.changed == 0 {
         let filter = ListJobs {
             queue: filter.queue,
             kind: filter.kind,
             ..ListJobs::default()
         };
-        names::tell_similar(run, &filter).await;
+        names::suggest_similar(run, &filter).await;
     }
     result.map_err(|error| Failure::new("run jobs now by filter", error).if_unknown("it is safe to retry the command"))
 }
@@ -71,18 +71,18 @@ pub(crate) async fn delete(run: &Run, ids: &[JobId]) -> Result<(), Failure> {
     let done = run.client.delete_jobs(ids).await;
     let done =
         done.map_err(|error| Failure::new("delete jobs", error).if_unknown("it is safe to retry the command"))?;
-    told(run, "delete", "deleted", done)
+    report_changes(run, "delete", "deleted", done)
 }
 
 /// Prints the number of changed jobs and the rejections. The first rejection becomes the command's error.
-fn told(run: &Run, verb: &str, said: &str, done: ChangedJobs) -> Result<(), Failure> {
+fn report_changes(run: &Run, verb: &str, outcome: &str, done: ChangedJobs) -> Result<(), Failure> {
     let refused = done
         .refused
         .iter()
         .map(|job| json!({ "id": job.id, "reason": job.why.reason, "message": job.why.message }));
     let value = json!({ "changed": done.changed, "refused": refused.collect::<Value>() });
     run.output
-        .text(value, &format!("{} job(s) {said}", human::count(done.changed)));
+        .text(value, &format!("{} job(s) {outcome}", human::count(done.changed)));
     let mut refused = done.refused.into_iter();
     let first = refused.next();
     for job in refused {
@@ -100,7 +100,7 @@ pub(crate) async fn watch(run: &Run, filter: JobFilter) -> Result<(), Failure> {
     while let Some(event) = events.next().await {
         match event.map_err(failed)? {
             JobEvent::Changed(job) => {
-                let line = jobs::change_of(&job, SystemTime::now());
+                let line = jobs::change_with_id(&job, SystemTime::now());
                 run.output.text(jobs::json(&job, false), &line);
             }
             _ => run.output.text(
@@ -120,7 +120,7 @@ pub(crate) async fn drain(run: &Run, given: &str) -> Result<(), Failure> {
     let action = || format!("drain worker {given}");
     let workers = run.client.workers().await;
     let workers = workers.map_err(|error| Failure::new(action(), error))?;
-    let worker = chosen(&workers, given).map_err(|(message, code)| Failure::local(action(), message, code))?;
+    let worker = find_worker(&workers, given).map_err(|(message, code)| Failure::local(action(), message, code))?;
     let running = run.client.drain_worker(&worker.session_id).await;
     let running =
         running.map_err(|error| Failure::new(action(), error).if_unknown("it is safe to retry the command"))?;
@@ -143,7 +143,7 @@ pub(crate) async fn drain(run: &Run, given: &str) -> Result<(), Failure> {
 
 /// Finds the worker whose session id or name is `given`. Returns an error message and an exit code if there is no
 /// unique match.
-fn chosen<'a>(workers: &'a [WorkerInfo], given: &str) -> Result<&'a WorkerInfo, (String, u8)> {
+fn find_worker<'a>(workers: &'a [WorkerInfo], given: &str) -> Result<&'a WorkerInfo, (String, u8)> {
     let by_session = workers.iter().find(|worker| worker.session_id == given);
     let mut named = workers.iter().filter(|worker| worker.name == given);
     match (by_session, named.next(), named.next()) {

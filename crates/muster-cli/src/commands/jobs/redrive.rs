@@ -14,17 +14,17 @@ use crate::views::jobs;
 
 pub(crate) async fn run(run: &Run, which: Dead) -> Result<(), Failure> {
     match which.id {
-        Some(id) => one(run, id, which.new_id).await,
-        None => many(run, which).await,
+        Some(id) => by_id(run, id, which.new_id).await,
+        None => by_filter(run, which).await,
     }
 }
 
-async fn one(run: &Run, id: JobId, new_id: Option<JobId>) -> Result<(), Failure> {
-    let revived = match new_id {
+async fn by_id(run: &Run, id: JobId, new_id: Option<JobId>) -> Result<(), Failure> {
+    let redriven = match new_id {
         Some(new_id) => run.client.redrive_as(id, new_id).await,
         None => run.client.redrive(id).await,
     };
-    let enqueued = revived.map_err(|error| {
+    let enqueued = redriven.map_err(|error| {
         Failure::new(format!("redrive job {id}"), error)
             .if_unknown("the job may have been redriven; it is safe to retry the command")
     })?;
@@ -37,7 +37,7 @@ async fn one(run: &Run, id: JobId, new_id: Option<JobId>) -> Result<(), Failure>
 
 /// Starts a redrive of the jobs that match the filter, and waits for the result. Unlike `muster dead redrive`, it gives
 /// up if the redrive is blocked, for example by a quota, for the whole of `--timeout`.
-async fn many(run: &Run, which: Dead) -> Result<(), Failure> {
+async fn by_filter(run: &Run, which: Dead) -> Result<(), Failure> {
     const ACTION: &str = "redrive jobs by filter";
     let failed = |error| Failure::new(ACTION, error).if_unknown("it is safe to retry the command");
     let mut jobs = which.filter.search();
@@ -80,7 +80,7 @@ async fn many(run: &Run, which: Dead) -> Result<(), Failure> {
     run.output.text(value, &text);
     dead::report_skipped(run, &done);
     if all == 0 {
-        names::tell_similar(run, &named).await;
+        names::suggest_similar(run, &named).await;
     }
     blocked.map_or(Ok(()), |why| Err(Failure::local(ACTION, why, exit::FAILED)))
 }

@@ -118,7 +118,7 @@ pub(super) async fn run(run: &Run, args: ReplayArgs) -> Result<(), Failure> {
         ));
         dead::follow(run, &id, Duration::MAX).await?
     };
-    run.output.text(dead::redrive_json(&replay), &dead::said(&replay));
+    run.output.text(dead::redrive_json(&replay), &dead::summary(&replay));
     dead::report_skipped(run, &replay);
     let missing = jobs.saturating_sub(replay.revived + replay.not_revived);
     if missing == 0 || replay.stopped || replay.ended_at.is_none() {

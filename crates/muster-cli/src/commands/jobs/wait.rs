@@ -11,48 +11,48 @@ use crate::input::global::Format;
 use crate::views::jobs::explain;
 
 /// The effectively unlimited wait that applies without `--timeout`.
-const FOR_EVER: Duration = Duration::from_hours(365 * 24);
+const FOREVER: Duration = Duration::from_hours(365 * 24);
 /// The delay before the first explanation. Most jobs have started by then.
-const PATIENCE: Duration = Duration::from_secs(3);
+const FIRST_EXPLAIN_DELAY: Duration = Duration::from_secs(3);
 /// The interval between later checks of why the job is not running.
-const LOOK: Duration = Duration::from_secs(10);
+const EXPLAIN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Waits for a job to finish, and returns the finished job.
-pub(crate) async fn until_ended(run: &Run, id: JobId) -> Result<JobInfo, Error> {
-    let ended = run.client.wait(id, run.global.timeout.unwrap_or(FOR_EVER));
+pub(crate) async fn until_finished(run: &Run, id: JobId) -> Result<JobInfo, Error> {
+    let finished = run.client.wait(id, run.global.timeout.unwrap_or(FOREVER));
     if run.output.format == Format::Json {
-        return ended.await;
+        return finished.await;
     }
     tokio::select! {
-        ended = ended => ended,
-        never = tell_why(run, id) => match never {},
+        finished = finished => finished,
+        never = report_wait_reason(run, id) => match never {},
     }
 }
 
 /// Reports why the job is waiting or which worker is running it, and reports again when that changes.
-async fn tell_why(run: &Run, id: JobId) -> Infallible {
-    let mut told = None;
-    let mut pause = PATIENCE;
+async fn report_wait_reason(run: &Run, id: JobId) -> Infallible {
+    let mut last_reported = None;
+    let mut pause = FIRST_EXPLAIN_DELAY;
     loop {
         tokio::time::sleep(pause).await;
-        pause = LOOK;
+        pause = EXPLAIN_INTERVAL;
         // If no node responds, the wait itself reports the failure.
         let Ok((explained, problem)) = run.client.explain_with_routing(id).await else {
             continue;
         };
         let cause = explained.reasons.first().map(std::mem::discriminant);
-        let standing = Some((explained.job.state, cause));
-        if standing != told
-            && let Some(text) = explain::standing(&explained, problem.as_ref(), SystemTime::now())
+        let status = Some((explained.job.state, cause));
+        if status != last_reported
+            && let Some(text) = explain::status_phrase(&explained, problem.as_ref(), SystemTime::now())
         {
-            told = standing;
+            last_reported = status;
             run.output.remark(&format!("job {id} {text}"));
         }
     }
 }
 
 /// Returns a failure unless the job has succeeded.
-pub(crate) fn succeeded(
+pub(crate) fn require_success(
     action: String,
     id: JobId,
     state: JobState,
@@ -61,12 +61,12 @@ pub(crate) fn succeeded(
     match state {
         JobState::Succeeded => Ok(()),
         state => {
-            let ended = Error::JobEnded {
+            let finished = Error::JobEnded {
                 id: id.to_string(),
                 state,
                 failure,
             };
-            Err(Failure::new(action, ended).of_job(id))
+            Err(Failure::new(action, finished).with_job(id))
         }
     }
 }

@@ -104,11 +104,11 @@ pub(super) async fn apply(run: &Run, args: &ApplyArgs) -> Result<(), Failure> {
     match outcome {
         Err(error) if made > 0 => {
             let message = format!("{error}; the file was applied only in part (changes made: {made})");
-            return Err(Failure::local(action, message, exit::UNKNOWN).advise(REPEAT));
+            return Err(Failure::local(action, message, exit::UNKNOWN).with_hint(RETRY_HINT));
         }
-        other => other.map_err(|error| Failure::new(action, error).if_unknown(REPEAT))?,
+        other => other.map_err(|error| Failure::new(action, error).if_unknown(RETRY_HINT))?,
     }
-    tell(run, changes);
+    print_changes(run, changes);
     if args.dry_run {
         run.output.remark("nothing was changed");
     }
@@ -116,7 +116,7 @@ pub(super) async fn apply(run: &Run, args: &ApplyArgs) -> Result<(), Failure> {
 }
 
 const UNCHANGED: &str = "unchanged";
-const REPEAT: &str = "it is safe to retry the command";
+const RETRY_HINT: &str = "it is safe to retry the command";
 
 /// Checks everything that could make the cluster reject a part of the file, so that a rejected file changes nothing.
 async fn check(run: &Run, args: &ApplyArgs, wanted: &DesiredSchedules) -> Result<CurrentSchedules, Failure> {
@@ -243,7 +243,7 @@ fn change(name: &str, what: &str) -> Change {
     }
 }
 
-fn tell(run: &Run, changes: Vec<Change>) {
+fn print_changes(run: &Run, changes: Vec<Change>) {
     let value = changes
         .iter()
         .map(|change| json!({ "name": change.name, "change": change.what }));
@@ -282,7 +282,7 @@ mod tests {
             overlap = "allow"
         "#;
         assert_eq!(read(good), Ok(()));
-        for (wrong, told) in [
+        for (invalid_file, expected) in [
             ("[schedule.a]\ncron = \"@daily\"", "`kind` is missing"),
             ("[schedule.a]\nkind = \"k\"", "`cron` or `every` is missing"),
             ("[schedule.a]\ncorn = \"@daily\"\nkind = \"k\"", "did you mean `cron`?"),
@@ -310,8 +310,8 @@ mod tests {
             ("[calendar]\n'a b' = []", "line 2: calendar a b: the name"),
             ("[schedules.a]\nkind = \"k\"", "schedules"),
         ] {
-            let refused = read(wrong).unwrap_err();
-            assert!(refused.contains(told), "{wrong}: {refused}");
+            let message = read(invalid_file).unwrap_err();
+            assert!(message.contains(expected), "{invalid_file}: {message}");
         }
     }
 }

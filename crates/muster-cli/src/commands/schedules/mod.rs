@@ -187,12 +187,12 @@ pub struct ApplyArgs {
 
 impl Times {
     fn schedule(self, name: &str, job: RawJob, options: Enqueue) -> Result<Schedule, Failure> {
-        let made = match (self.cron, self.every) {
+        let created = match (self.cron, self.every) {
             (Some(pattern), _) => Schedule::cron(name, &pattern, job, options),
             (None, Some(every)) => Schedule::every(name, every, job, options),
             (None, None) => return Err(Failure::usage(ACTION, "--cron or --every is missing")),
         };
-        let mut schedule = made.map_err(|error| Failure::new(ACTION, error))?;
+        let mut schedule = created.map_err(|error| Failure::new(ACTION, error))?;
         if let Some(zone) = self.zone {
             schedule = schedule.zone(zone);
         }
@@ -222,7 +222,7 @@ impl Described {
 }
 
 /// Returns the JSON form of a schedule, with its payload exactly as it was sent.
-pub(super) fn told(schedule: &ScheduleInfo) -> Json {
+pub(super) fn schedule_json(schedule: &ScheduleInfo) -> Json {
     Json::from(json!(schedule)).with("payload", json::bytes(&schedule.payload))
 }
 
@@ -232,13 +232,14 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     match verb {
         Verb::Create { name, described } => {
             let schedule = described.schedule(&name)?;
-            let made = client.create_schedule(schedule).await.map_err(|error| {
+            let created = client.create_schedule(schedule).await.map_err(|error| {
                 Failure::new(format!("create schedule {name:?}"), error).if_unknown(
                     "retry the command; if it reports that the schedule already exists, the first call succeeded",
                 )
             })?;
-            run.output.text(told(&made), &schedules::page(&made, now));
-            warn(run, &made);
+            run.output
+                .text(schedule_json(&created), &schedules::page(&created, now));
+            warn(run, &created);
         }
         Verb::List => {
             let all = client.schedules().await;
@@ -249,7 +250,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Get { name } => {
             let found = client.schedule(&name).await;
             let found = found.map_err(|error| Failure::new(format!("get schedule {name:?}"), error))?;
-            run.output.text(told(&found), &schedules::page(&found, now));
+            run.output.text(schedule_json(&found), &schedules::page(&found, now));
         }
         Verb::Preview {
             name,
@@ -258,7 +259,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             after,
         } => {
             let mut pattern = times.cron.clone();
-            let instants = if let Some(name) = name {
+            let ticks = if let Some(name) = name {
                 let stored = client
                     .schedules()
                     .await
@@ -272,10 +273,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 let schedule = times.schedule("preview", RawJob::default(), Enqueue::new())?;
                 client.preview_new_schedule(schedule, after, count).await
             };
-            preview(
-                run,
-                &instants.map_err(|error| Failure::new("preview the ticks", error))?,
-            );
+            preview(run, &ticks.map_err(|error| Failure::new("preview the ticks", error))?);
             if let Some(description) = pattern.as_deref().and_then(muster_cron::describe) {
                 run.output.remark(&description.text);
                 for warning in description.warnings {
@@ -316,12 +314,12 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             if dry_run {
                 // A preview starts strictly after the given time, so subtract 1 ms to include `from`.
                 let after = from - Duration::from_millis(1);
-                let instants = client.preview_schedule(&name, Some(after), 1_000).await;
-                let mut instants = instants.map_err(|error| Failure::new(action, error))?;
+                let ticks = client.preview_schedule(&name, Some(after), 1_000).await;
+                let mut ticks = ticks.map_err(|error| Failure::new(action, error))?;
                 let until = until.unwrap_or(now);
-                instants.retain(|instant| instant.at.is_some_and(|at| at < until));
-                preview(run, &instants);
-                if instants.len() == 1_000 {
+                ticks.retain(|tick| tick.at.is_some_and(|at| at < until));
+                preview(run, &ticks);
+                if ticks.len() == 1_000 {
                     run.output
                         .remark("showing the first 1,000 ticks, which is the maximum for one backfill");
                 }
@@ -381,23 +379,23 @@ fn warn(run: &Run, schedule: &ScheduleInfo) {
     }
 }
 
-fn preview(run: &Run, instants: &[PreviewedInstant]) {
+fn preview(run: &Run, ticks: &[PreviewedInstant]) {
     let now = SystemTime::now();
-    let rows = instants.iter().map(|instant| {
-        let utc = instant.at.and_then(json::rfc3339).unwrap_or_default();
-        let day = instant
+    let rows = ticks.iter().map(|tick| {
+        let utc = tick.at.and_then(json::rfc3339).unwrap_or_default();
+        let day = tick
             .local
             .parse::<jiff::civil::Date>()
             .map(|date| date.strftime("%a").to_string());
         vec![
-            instant.local.clone(),
+            tick.local.clone(),
             day.unwrap_or_default(),
             utc,
-            human::relative(instant.at, now),
+            human::relative(tick.at, now),
         ]
     });
     run.output
-        .rows(json!(instants), &["LOCAL", "DAY", "UTC", "FROM NOW"], rows.collect());
+        .rows(json!(ticks), &["LOCAL", "DAY", "UTC", "FROM NOW"], rows.collect());
 }
 
 async fn calendar(run: &Run, verb: Calendar) -> Result<(), Failure> {

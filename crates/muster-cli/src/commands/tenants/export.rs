@@ -15,12 +15,12 @@ use crate::input::global::Access;
 use crate::output::human;
 use crate::output::json;
 use crate::output::json::Json;
-use crate::output::lines::Lines;
+use crate::output::lines::LineWriter;
 use crate::views::{alerts, jobs, kinds, limits, queues, rollouts, tenants};
 
 /// The number of jobs per page of an export.
-const PAGE: u32 = 1_000;
-const AT_ONCE: usize = 32;
+const PAGE_SIZE: u32 = 1_000;
+const FETCH_CONCURRENCY: usize = 32;
 
 /// Exports all of a tenant's data, one record per line.
 pub(crate) async fn export(run: &Run, name: &str, file: &Path, payloads: bool) -> Result<(), Failure> {
@@ -31,7 +31,7 @@ pub(crate) async fn export(run: &Run, name: &str, file: &Path, payloads: bool) -
     let client = access.client(run.global.deadline())?;
     let failed = |error| Failure::new(format!("export tenant {name:?}"), error);
     let tenant = client.get_tenant(name).await.map_err(failed)?;
-    let mut lines = Lines::open("export a tenant", Some(file))?;
+    let mut lines = LineWriter::open("export a tenant", Some(file))?;
     let mut jobs = 0;
     for record in ExportRecord::exported() {
         let values: Result<Vec<Value>, Error> = match record {
@@ -111,43 +111,43 @@ async fn history_quota(client: &Client) -> Result<Vec<Value>, Error> {
 }
 
 async fn batches(client: &Client) -> Result<Vec<Value>, Error> {
-    let (mut values, mut around) = (Vec::new(), vec![None]);
-    while let Some(within) = around.pop() {
-        for batch in unless_gone(client.batches(within, usize::MAX).await)?.unwrap_or_default() {
-            around.extend(batch.id.parse().ok().map(Some));
+    let (mut values, mut parents) = (Vec::new(), vec![None]);
+    while let Some(within) = parents.pop() {
+        for batch in ignore_not_found(client.batches(within, usize::MAX).await)?.unwrap_or_default() {
+            parents.extend(batch.id.parse().ok().map(Some));
             values.push(json!(batch));
         }
     }
     Ok(values)
 }
 
-async fn write_schedules(client: &Client, lines: &mut Lines, name: &str, payloads: bool) -> Result<(), Failure> {
+async fn write_schedules(client: &Client, lines: &mut LineWriter, name: &str, payloads: bool) -> Result<(), Failure> {
     let failed = |error| Failure::new(format!("export tenant {name:?}"), error);
     for listed in client.schedules().await.map_err(failed)? {
-        let Some(schedule) = unless_gone(client.schedule(&listed.name).await).map_err(failed)? else {
+        let Some(schedule) = ignore_not_found(client.schedule(&listed.name).await).map_err(failed)? else {
             continue;
         };
-        let told = Json::from(json!(schedule));
-        let told = if payloads {
-            told.with("payload", json::bytes(&schedule.payload))
+        let report = Json::from(json!(schedule));
+        let report = if payloads {
+            report.with("payload", json::bytes(&schedule.payload))
         } else {
-            told
+            report
         };
-        lines.write(&line(ExportRecord::Schedule.name(), told))?;
+        lines.write(&line(ExportRecord::Schedule.name(), report))?;
     }
     Ok(())
 }
 
 /// Returns the number of exported jobs.
-async fn write_jobs(client: &Client, lines: &mut Lines, name: &str, payloads: bool) -> Result<u64, Failure> {
+async fn write_jobs(client: &Client, lines: &mut LineWriter, name: &str, payloads: bool) -> Result<u64, Failure> {
     let failed = |error| Failure::new(format!("export tenant {name:?}"), error);
     let mut search = JobSearch::default();
-    search.page_size = PAGE;
+    search.page_size = PAGE_SIZE;
     let mut jobs = 0;
     loop {
         let page = client.search(&search).await.map_err(failed)?;
-        let found = futures::stream::iter(page.jobs).map(|job| whole(client, job, payloads));
-        let found: Vec<Option<JobInfo>> = found.buffered(AT_ONCE).try_collect().await.map_err(failed)?;
+        let found = futures::stream::iter(page.jobs).map(|job| with_payload(client, job, payloads));
+        let found: Vec<Option<JobInfo>> = found.buffered(FETCH_CONCURRENCY).try_collect().await.map_err(failed)?;
         for job in found.into_iter().flatten() {
             if payloads && (job.data_withheld || (job.payload_stored > 0 && job.payload.is_empty())) {
                 let why = format!(
@@ -155,7 +155,7 @@ async fn write_jobs(client: &Client, lines: &mut Lines, name: &str, payloads: bo
                      to export without payloads",
                     job.id
                 );
-                return Err(Failure::undone(format!("export tenant {name:?}"), why));
+                return Err(Failure::not_applied(format!("export tenant {name:?}"), why));
             }
             lines.write(&line(ExportRecord::Job.name(), jobs::json(&job, payloads)))?;
             jobs += 1;
@@ -170,20 +170,20 @@ async fn write_jobs(client: &Client, lines: &mut Lines, name: &str, payloads: bo
 
 /// Fetches a listed job again with its payload, if `payload` is set. Returns `None` if the job has been removed from
 /// the history since it was listed.
-async fn whole(client: &Client, job: JobInfo, payload: bool) -> Result<Option<JobInfo>, Error> {
+async fn with_payload(client: &Client, job: JobInfo, payload: bool) -> Result<Option<JobInfo>, Error> {
     if !payload {
         return Ok(Some(job));
     }
     let Ok(id) = job.id.parse() else { return Ok(Some(job)) };
-    unless_gone(client.get(id).await)
+    ignore_not_found(client.get(id).await)
 }
 
-fn line(sort: &str, value: Json) -> String {
-    serde_json::to_string(&Json::from(json!({})).with(sort, value)).unwrap_or_default()
+fn line(record_type: &str, value: Json) -> String {
+    serde_json::to_string(&Json::from(json!({})).with(record_type, value)).unwrap_or_default()
 }
 
 /// Converts a not-found error to `None`, because a listed item may be deleted before it is fetched.
-fn unless_gone<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
+fn ignore_not_found<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
     match found {
         Ok(found) => Ok(Some(found)),
         Err(error) if error.reason().is_some_and(|reason| reason.code == Code::NotFound) => Ok(None),

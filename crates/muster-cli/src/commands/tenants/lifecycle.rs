@@ -12,15 +12,15 @@ use crate::views::tenants;
 
 pub(crate) async fn suspend(run: &Run, name: &str, note: &str, cancel: bool) -> Result<(), Failure> {
     let done = run.client.suspend_tenant(name, note, cancel).await;
-    shown(run, &format!("suspend tenant {name:?}"), done)
+    print_tenant(run, &format!("suspend tenant {name:?}"), done)
 }
 
 pub(crate) async fn resume(run: &Run, name: &str) -> Result<(), Failure> {
     let done = run.client.resume_tenant(name).await;
-    shown(run, &format!("resume tenant {name:?}"), done)
+    print_tenant(run, &format!("resume tenant {name:?}"), done)
 }
 
-fn shown(run: &Run, action: &str, done: Result<TenantInfo, Error>) -> Result<(), Failure> {
+fn print_tenant(run: &Run, action: &str, done: Result<TenantInfo, Error>) -> Result<(), Failure> {
     let tenant = done.map_err(|error| Failure::new(action, error).if_unknown("it is safe to retry the command"))?;
     run.output.text(tenants::json(&tenant), &tenants::page(&tenant));
     Ok(())
@@ -31,11 +31,11 @@ pub(crate) async fn purge(run: &Run, name: &str, yes: bool) -> Result<(), Failur
     if !yes {
         confirm(&action, name)?;
     }
-    let told = |left| {
+    let report = |left| {
         run.output
             .remark(&format!("{} live job(s) remaining", human::count(left)));
     };
-    let receipt = run.client.purge_tenant(name, told).await.map_err(|error| {
+    let receipt = run.client.purge_tenant(name, report).await.map_err(|error| {
         Failure::new(&action, error)
             .if_unknown("retry the command; if it reports that the tenant does not exist, the first call succeeded")
     })?;

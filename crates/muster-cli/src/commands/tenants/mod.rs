@@ -145,9 +145,9 @@ impl Settings {
     }
 }
 
-async fn bound_schedules(run: &Run, tenant: &str, most: Option<u32>) -> Result<(), Failure> {
-    let Some(most) = most else { return Ok(()) };
-    let set = run.client.set_tenant_schedules_max(tenant, most).await;
+async fn set_schedule_quota(run: &Run, tenant: &str, quota: Option<u32>) -> Result<(), Failure> {
+    let Some(quota) = quota else { return Ok(()) };
+    let set = run.client.set_tenant_schedules_max(tenant, quota).await;
     set.map_err(|error| {
         Failure::new(format!("set the schedule quota of tenant {tenant:?}"), error)
             .if_unknown("it is safe to retry the command")
@@ -177,11 +177,11 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                     "retry the command; if it reports that the tenant already exists, the first call succeeded",
                 )
             })?;
-            bound_schedules(run, &created, schedules_max).await?;
+            set_schedule_quota(run, &created, schedules_max).await?;
             show(run, tenants::json(&tenant), &[tenant]);
         }
         Verb::Set { name, settings } => {
-            bound_schedules(run, &name, settings.schedules_max).await?;
+            set_schedule_quota(run, &name, settings.schedules_max).await?;
             let change = TenantChange {
                 weight: settings.weight,
                 payload_bytes_max: settings.payload_max,
@@ -240,7 +240,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             // name order.
             found.sort_by_key(|tenant| Reverse(tenant.bytes));
             let rows = found.iter().map(tenants::row).collect();
-            run.output.rows_of(value, &tenants::HEADINGS, rows, stale.as_ref());
+            run.output
+                .rows_with_freshness(value, &tenants::HEADINGS, rows, stale.as_ref());
         }
     }
     Ok(())

@@ -115,12 +115,12 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             dead,
             child,
         } => {
-            let ended = match error {
+            let outcome = match error {
                 Some(message) if dead => Err(JobError::permanent(message)),
                 Some(message) => Err(JobError::retry(message)),
                 None => Ok(payload::read("result", result.as_deref(), None)?.payload.to_vec()),
             };
-            return report(run, id, fence, ended, &child).await;
+            return report(run, id, fence, outcome, &child).await;
         }
     };
     let failed = |error| Failure::new("list the workers", error);
@@ -133,20 +133,21 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     let now = SystemTime::now();
     let rows = workers.iter().map(|worker| workers::row(worker, now)).collect();
     let value = workers.iter().map(workers::json).collect::<Value>();
-    run.output.rows_of(value, &workers::HEADINGS, rows, stale.as_ref());
+    run.output
+        .rows_with_freshness(value, &workers::HEADINGS, rows, stale.as_ref());
     Ok(())
 }
 
 fn parent(end: &ParentResult) -> Json {
-    let told = json!({ "name": end.name, "job": end.job, "state": end.state.as_str(), "left_out": end.left_out });
-    Json::from(told).with("result", json::bytes(&end.result))
+    let fields = json!({ "name": end.name, "job": end.job, "state": end.state.as_str(), "left_out": end.left_out });
+    Json::from(fields).with("result", json::bytes(&end.result))
 }
 
 async fn fetch(run: &Run, wanted: &FetchJobs) -> Result<(), Failure> {
     let failed = |error| Failure::new("fetch a job", error);
     let jobs = run.client.fetch_jobs(wanted).await.map_err(failed)?;
     let value = |job: &FetchedJob| {
-        let told = Json::from(json!({
+        let fields = Json::from(json!({
             "id": job.id,
             "fence": job.fence,
             "queue": job.queue,
@@ -156,7 +157,8 @@ async fn fetch(run: &Run, wanted: &FetchJobs) -> Result<(), Failure> {
             "content_type": job.content_type,
             "batch": job.batch,
         }));
-        told.with("payload", json::bytes(&job.payload))
+        fields
+            .with("payload", json::bytes(&job.payload))
             .with("parents", job.parents.iter().map(parent).collect::<Json>())
             .with("event", events::received_json(job.event.as_ref()))
     };
@@ -180,7 +182,7 @@ async fn report(
     run: &Run,
     id: JobId,
     fence: u64,
-    ended: Result<Vec<u8>, JobError>,
+    outcome: Result<Vec<u8>, JobError>,
     children: &[String],
 ) -> Result<(), Failure> {
     let failed = |error| Failure::new(format!("report job {id}"), error).if_unknown("it is safe to retry the command");
@@ -200,13 +202,13 @@ async fn report(
         fence,
         ..FetchedJob::default()
     };
-    let state = match ended {
+    let state = match outcome {
         Ok(result) => run.client.report_with_children(&job, result, children).await,
-        Err(_) => run.client.report(&job, ended).await.map(|()| None),
+        Err(_) => run.client.report(&job, outcome).await.map(|()| None),
     };
-    let refused = state.map_err(failed)?.is_some_and(|state| state != JobState::Succeeded);
+    let rejected = state.map_err(failed)?.is_some_and(|state| state != JobState::Succeeded);
     let job = run.client.get(id).await.map_err(failed)?;
-    if refused {
+    if rejected {
         let why = job.attempt_failure.map(|why| why.to_string()).unwrap_or_default();
         return Err(Failure::local(
             format!("complete job {id}, which is {}", job.state),

@@ -10,7 +10,7 @@ use muster_client::{ClusterStatus, JobsMemory, JoinTokenInfo, MemberLevel, Membe
 use crate::output::human;
 
 /// The smallest clock offset that is reported, in milliseconds.
-const CLOCK_OFF_MS: u64 = 1_000;
+const CLOCK_OFFSET_MIN_MS: u64 = 1_000;
 
 pub(crate) const TOKENS: [&str; 4] = ["NODE", "EXPIRES", "ROLE", "REPLACES"];
 
@@ -74,7 +74,7 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
     let mut lines = vec![
         ("cluster", status.cluster_id.clone()),
         ("leader", leader(status)),
-        ("next step", without_majority(status)),
+        ("next step", recovery_advice(status)),
         (
             "reported by",
             format!("node {}, version {}", status.node_id, status.version),
@@ -111,7 +111,7 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
         ));
     }
     if let Some(change) = &status.change {
-        lines.push(("change", under_way(change, status.joint)));
+        lines.push(("change", change_in_progress(change, status.joint)));
     } else if status.joint {
         lines.push((
             "change",
@@ -135,16 +135,16 @@ pub(crate) fn status(status: &ClusterStatus) -> String {
 }
 
 /// Returns recovery advice if a majority of the voters is unreachable, and otherwise an empty string.
-fn without_majority(status: &ClusterStatus) -> String {
+fn recovery_advice(status: &ClusterStatus) -> String {
     let voters = status.members.iter().filter(|member| member.role != "learner");
-    let (silent, answer): (Vec<_>, Vec<_>) = voters.partition(|member| member.reachable == Some(false));
-    if silent.is_empty() || silent.len() < answer.len() {
+    let (unreachable, reachable): (Vec<_>, Vec<_>) = voters.partition(|member| member.reachable == Some(false));
+    if unreachable.is_empty() || unreachable.len() < reachable.len() {
         return String::new();
     }
-    let silent: Vec<_> = silent.iter().map(|member| member.node_id.to_string()).collect();
+    let unreachable: Vec<_> = unreachable.iter().map(|member| member.node_id.to_string()).collect();
     format!(
         "start nodes {}. If their data is permanently lost, use `muster cluster recover` to create a cluster from a surviving node",
-        silent.join(", ")
+        unreachable.join(", ")
     )
 }
 
@@ -156,8 +156,8 @@ fn leader(status: &ClusterStatus) -> String {
         );
     };
     let voters = status.members.iter().filter(|member| member.role != "learner");
-    let (answer, silent): (Vec<_>, Vec<_>) = voters.partition(|member| member.reachable != Some(false));
-    let warning = if silent.len() >= answer.len() {
+    let (reachable, unreachable): (Vec<_>, Vec<_>) = voters.partition(|member| member.reachable != Some(false));
+    let warning = if unreachable.len() >= reachable.len() {
         ": NO QUORUM, writes are unavailable"
     } else {
         ""
@@ -183,7 +183,7 @@ fn disk(status: &ClusterStatus) -> String {
 /// Describes the offsets of the nodes' clocks and of the cluster's time.
 fn clocks(status: &ClusterStatus) -> String {
     let off = |what: String, ahead: Option<i64>| {
-        let ahead = ahead.filter(|ahead| ahead.unsigned_abs() >= CLOCK_OFF_MS)?;
+        let ahead = ahead.filter(|ahead| ahead.unsigned_abs() >= CLOCK_OFFSET_MIN_MS)?;
         let by = human::duration(Duration::from_millis(ahead.unsigned_abs()));
         Some(format!("{what} is {by} {}", if ahead > 0 { "AHEAD" } else { "BEHIND" }))
     };
@@ -221,7 +221,7 @@ fn memory(memory: &JobsMemory) -> String {
     )
 }
 
-fn under_way(change: &MembershipChange, joint: bool) -> String {
+fn change_in_progress(change: &MembershipChange, joint: bool) -> String {
     let mut text = format!("{}: {}", change.change, change.outcome);
     if !change.stage.is_empty() {
         let _ = write!(text, ", {}", change.stage);
@@ -240,16 +240,16 @@ mod tests {
 
     #[test]
     fn status_warns_when_memory_is_nearly_full() {
-        let say = |used_bytes, limit_bytes| {
+        let describe = |used_bytes, limit_bytes| {
             memory(&JobsMemory {
                 used_bytes,
                 limit_bytes,
             })
         };
-        assert_eq!(say(512, 0), "512 B used by live jobs, no limit");
-        assert_eq!(say(1 << 30, 4 << 30), "1 GiB of 4 GiB for live jobs, 25%");
-        assert!(say(82, 100).ends_with("82%: NEARLY FULL, new jobs from the largest tenants are rejected"));
-        assert!(say(100, 100).ends_with("100%: FULL, new jobs are rejected"));
+        assert_eq!(describe(512, 0), "512 B used by live jobs, no limit");
+        assert_eq!(describe(1 << 30, 4 << 30), "1 GiB of 4 GiB for live jobs, 25%");
+        assert!(describe(82, 100).ends_with("82%: NEARLY FULL, new jobs from the largest tenants are rejected"));
+        assert!(describe(100, 100).ends_with("100%: FULL, new jobs are rejected"));
     }
 
     #[test]
@@ -279,12 +279,12 @@ mod tests {
 
     #[test]
     fn status_suggests_recovery_without_majority() {
-        let status_with = |silent: &[u64]| ClusterStatus {
+        let status_with = |unreachable: &[u64]| ClusterStatus {
             members: (1..=3)
                 .map(|node_id| MemberInfo {
                     node_id,
                     role: "follower",
-                    reachable: Some(!silent.contains(&node_id)),
+                    reachable: Some(!unreachable.contains(&node_id)),
                     ..MemberInfo::default()
                 })
                 .collect(),

@@ -86,7 +86,7 @@ pub(crate) fn page(explained: &JobExplanation, problem: Option<&RoutingProblem>,
 
 /// Describes what a live job is waiting for or which worker is running it, as a phrase that follows the job's id.
 /// Returns `None` if the job is about to start or has finished.
-pub(crate) fn standing(
+pub(crate) fn status_phrase(
     explained: &JobExplanation,
     problem: Option<&RoutingProblem>,
     now: SystemTime,
@@ -150,7 +150,7 @@ fn line(reason: &WaitReason, explained: &JobExplanation, now: SystemTime) -> Str
             format!("{what}: {}", instant(*at, now))
         }
         WaitReason::Ordering(wait) => ordering(wait, job),
-        WaitReason::NoWorker => missing(job, explained.workers.unwrap_or_default()),
+        WaitReason::NoWorker => missing_worker(job, explained.workers.unwrap_or_default()),
         WaitReason::OtherBuild { workers } => format!(
             "a worker with another build: a rollout excludes the {} matching worker(s); see muster rollout list",
             human::count(*workers)
@@ -220,7 +220,7 @@ fn ordering(wait: &OrderingWait, job: &JobInfo) -> String {
 }
 
 /// Returns the first requirement that no connected worker meets.
-pub(crate) fn lacking(workers: &WorkerMatch) -> &'static str {
+pub(crate) fn unmet_requirement(workers: &WorkerMatch) -> &'static str {
     let found = [
         (workers.open, "connection"),
         (workers.tenant, "tenant"),
@@ -234,11 +234,11 @@ pub(crate) fn lacking(workers: &WorkerMatch) -> &'static str {
 }
 
 /// Describes the worker that the job is waiting for, in terms of the first unmet requirement.
-fn missing(job: &JobInfo, workers: WorkerMatch) -> String {
+fn missing_worker(job: &JobInfo, workers: WorkerMatch) -> String {
     if workers.open == 0 {
         return "a worker: no workers are connected".to_owned();
     }
-    let lacking = lacking(&workers);
+    let lacking = unmet_requirement(&workers);
     let (what, among) = match lacking {
         "tenant" => (format!("{lacking} {}", job.tenant), workers.open),
         "queue" => (format!("{lacking} {}", job.queue), workers.tenant),
@@ -368,7 +368,7 @@ fn instant(at: Option<SystemTime>, now: SystemTime) -> String {
 }
 
 pub(crate) fn json(explained: &JobExplanation, problem: Option<&RoutingProblem>) -> Json {
-    let told = json!({
+    let fields = json!({
         "reasons": explained.reasons.iter().map(reason_json).collect::<Vec<_>>(),
         "holder": explained.holder.as_ref().map(holder_json),
         "position": explained.position.map(|position| json!({
@@ -395,7 +395,7 @@ pub(crate) fn json(explained: &JobExplanation, problem: Option<&RoutingProblem>)
         "gatherer": explained.gatherer.as_ref().map(holder_json),
         "expected_start": explained.expected_start.and_then(rfc3339),
     });
-    Json::from(told).with("job", jobs::json(&explained.job, false))
+    Json::from(fields).with("job", jobs::json(&explained.job, false))
 }
 
 fn holder_json(holder: &AttemptHolder) -> Value {

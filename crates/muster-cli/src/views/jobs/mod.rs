@@ -54,8 +54,8 @@ pub(crate) fn row(job: &JobInfo, now: SystemTime) -> Vec<String> {
 
 /// Formats the job's state, as `running, stuck?` if the job has been running far longer than is typical for its kind.
 fn state(job: &JobInfo) -> String {
-    let doubt = if job.suspected_stuck { ", stuck?" } else { "" };
-    format!("{}{doubt}", job.state)
+    let suffix = if job.suspected_stuck { ", stuck?" } else { "" };
+    format!("{}{suffix}", job.state)
 }
 
 /// Returns the job's last error, unless the job later succeeded.
@@ -106,12 +106,12 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
         if let Some(key) = job.payload_key() {
             return format!("{size}, {}", encrypted(key));
         }
-        let packed = job
+        let compression = job
             .encoding
             .as_ref()
-            .map(|packed| format!(", compressed with {packed}"));
-        let packed = packed.unwrap_or_default();
-        format!("{size}{of}{packed}:{}", blob(&job.payload, "--payload"))
+            .map(|compression| format!(", compressed with {compression}"));
+        let compression = compression.unwrap_or_default();
+        format!("{size}{of}{compression}:{}", blob(&job.payload, "--payload"))
     });
     let payload = payload.or_else(|| {
         let size = (job.payload_stored > 0).then(|| human::size(job.payload_stored))?;
@@ -309,9 +309,9 @@ fn encrypted(key: &str) -> String {
 /// is escaped, and binary data is shown in hexadecimal.
 fn blob(data: &[u8], option: &str) -> String {
     let is_control = |letter: char| letter.is_control() && !matches!(letter, '\n' | '\t');
-    let harmless = |text: &&str| !text.split("\r\n").any(|part| part.contains(is_control));
+    let is_printable = |text: &&str| !text.split("\r\n").any(|part| part.contains(is_control));
     let text = std::str::from_utf8(data).ok();
-    let Some(text) = text.filter(harmless) else {
+    let Some(text) = text.filter(is_printable) else {
         let shown = match text {
             Some(text) => format!("{text:?}"),
             None => hex::encode(&data[..data.len().min(BLOB_BYTES)]),
@@ -349,7 +349,7 @@ pub(crate) fn change(job: &JobInfo, now: SystemTime) -> String {
 }
 
 /// Formats a change together with the job's id, queue and kind, for watching several jobs.
-pub(crate) fn change_of(job: &JobInfo, now: SystemTime) -> String {
+pub(crate) fn change_with_id(job: &JobInfo, now: SystemTime) -> String {
     let line = change(job, now);
     let (time, rest) = line.split_once("  ").unwrap_or(("", &line));
     format!("{time}  {}  {}/{}  {rest}", job.id, job.queue, job.kind)

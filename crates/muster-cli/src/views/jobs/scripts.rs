@@ -16,7 +16,7 @@ pub(crate) fn enqueued(enqueued: &Enqueued) -> Value {
 /// payload.
 pub(crate) fn json(job: &JobInfo, with_payload: bool) -> Json {
     let failure = |failure: &JobFailure| json!({ "class": failure.class, "message": failure.message });
-    let told = json!({
+    let fields = json!({
         "id": job.id,
         "tenant": job.tenant,
         "queue": job.queue,
@@ -66,7 +66,7 @@ pub(crate) fn json(job: &JobInfo, with_payload: bool) -> Json {
     });
     let source =
         json!({ "origin": job.origin, "parent": job.parent, "batch": job.batch, "replay_of": job.replay_of() });
-    let value = Json::from(joined(joined(told, source), options(job)))
+    let value = Json::from(merge_objects(merge_objects(fields, source), options(job)))
         .with("event", events::received_json(job.event.as_deref()))
         .with("result", secret(&job.result, job.result_key()));
     if !with_payload {
@@ -105,7 +105,7 @@ pub(crate) fn details_json(details: &JobDetails) -> Json {
 
 /// Formats the job that is enqueued if its owner is cancelled.
 fn next_job(next: &NextJob) -> Json {
-    let told = json!({
+    let fields = json!({
         "queue": next.queue,
         "kind": next.kind,
         "schema_version": next.schema_version,
@@ -115,7 +115,7 @@ fn next_job(next: &NextJob) -> Json {
         "metadata": next.metadata,
     });
     let payload = Json::from(json!({ "content_type": next.content_type }));
-    Json::from(told).with(
+    Json::from(fields).with(
         "payload",
         payload.with("data", secret(&next.payload, next.payload_key())),
     )
@@ -148,7 +148,7 @@ fn options(job: &JobInfo) -> Value {
 }
 
 /// Merges the fields of two JSON objects.
-fn joined(one: Value, other: Value) -> Value {
+fn merge_objects(one: Value, other: Value) -> Value {
     match (one, other) {
         (Value::Object(mut one), Value::Object(other)) => {
             one.extend(other);

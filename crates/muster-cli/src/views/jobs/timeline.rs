@@ -16,14 +16,14 @@ const LOG_LINES: usize = 5;
 
 /// Returns one timestamped line for each event in the job's lifetime.
 pub(crate) fn lines(job: &JobInfo) -> Vec<String> {
-    let mut story = Vec::new();
-    let mut tell = |at: Option<SystemTime>, text: String| {
-        story.push(format!(
+    let mut entries = Vec::new();
+    let mut add_entry = |at: Option<SystemTime>, text: String| {
+        entries.push(format!(
             "{}  {text}",
             at.and_then(rfc3339).unwrap_or_else(|| " ".repeat(24))
         ));
     };
-    let brought = match (&job.redriven_from, &job.cancelled_parent) {
+    let origin = match (&job.redriven_from, &job.cancelled_parent) {
         (Some(dead), _) => format!(", as a redrive of {dead}"),
         (None, Some(parent)) => format!(", because {parent} was cancelled"),
         (None, None) => job
@@ -31,37 +31,37 @@ pub(crate) fn lines(job: &JobInfo) -> Vec<String> {
             .map(|original| format!(", as a replay of {original}"))
             .unwrap_or_default(),
     };
-    tell(job.enqueued_at, format!("accepted{brought}"));
+    add_entry(job.enqueued_at, format!("accepted{origin}"));
     let mut since = job.enqueued_at;
     for (position, attempt) in job.attempt_history.iter().enumerate() {
         if position == 1 && job.attempts_left_out > 0 {
-            tell(
+            add_entry(
                 None,
                 format!("{} more attempts", human::count(job.attempts_left_out.into())),
             );
             since = None;
         }
-        tell(attempt.started_at, line(attempt, since));
+        add_entry(attempt.started_at, line(attempt, since));
         let more = attempt.log.len().saturating_sub(LOG_LINES);
         let earlier = attempt.log_left_out + more as u64;
         if earlier > 0 {
             let hint = if more > 0 { "; see muster job logs for more" } else { "" };
-            tell(None, format!("  {}{hint}", left_out(earlier)));
+            add_entry(None, format!("  {}{hint}", omitted_lines(earlier)));
         }
         for line in &attempt.log[more..] {
-            tell(line.at, format!("  {}", log_text(line)));
+            add_entry(line.at, format!("  {}", log_text(line)));
         }
         since = attempt.ended_at;
     }
     if job.state.is_terminal() {
-        tell(job.ended_at, end(job));
+        add_entry(job.ended_at, end(job));
     } else if let Some(until) = job.cancel_until {
-        tell(
+        add_entry(
             Some(until),
             "the lease will be revoked because the job was cancelled".to_owned(),
         );
     }
-    story
+    entries
 }
 
 /// Formats an attempt, such as `attempt 2, after 5s, by worker mailer-1 on node 2: failed after 3s: Timeout: no
@@ -117,14 +117,14 @@ fn end(job: &JobInfo) -> String {
     if let Some(next) = job.on_cancel.as_ref().filter(|_| job.state == JobState::Cancelled) {
         let _ = write!(end, "; enqueued on-cancel job {next}");
     }
-    if let Some(revived) = &job.redriven_as {
-        let _ = write!(end, "; redriven as {revived}");
+    if let Some(new_job) = &job.redriven_as {
+        let _ = write!(end, "; redriven as {new_job}");
     }
     end
 }
 
 /// Formats the number of omitted log lines.
-pub(crate) fn left_out(lines: u64) -> String {
+pub(crate) fn omitted_lines(lines: u64) -> String {
     let plural = if lines == 1 { "" } else { "s" };
     format!("({} line{plural} omitted)", human::count(lines))
 }

@@ -4,15 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_link::Link;
-use rand::seq::IndexedRandom;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::connection::connector::{NodeTransport, SILENCE};
-use crate::connection::rejection::Refusal;
-use crate::error::{Attempt, Reason, is_mistrust, is_of_cluster, local, with_cause};
+use crate::connection::connector::{NodeTransport, STALL_TIMEOUT};
+use crate::connection::rejection::Rejection;
+use crate::error::{Attempt, Reason, is_from_cluster, is_handshake_error, local, with_cause};
 
-use super::{ASK, Members, runtime};
+use super::{Members, PING_INTERVAL, runtime};
 
 /// Maximum number of cached channels per node. Each Tokio runtime has its own channel.
 const CHANNELS_MAX: usize = 16;
@@ -21,41 +20,43 @@ impl Members {
     /// Returns the cached channel to the node, or opens a channel and verifies that the peer is a Muster node. If this
     /// fails, at most a status request has been sent.
     pub(crate) async fn channel(&self, address: &str) -> Result<Channel, Reason> {
-        if let Some(known) = self.known_channel(address) {
+        if let Some(known) = self.cached_channel(address) {
             return Ok(known);
         }
-        let (channel, refusal) = self.dial(address).await?;
-        match self.ask(address, channel.clone()).await {
+        let (channel, rejection) = self.dial(address).await?;
+        match self.query(address, channel.clone()).await {
             // An error that the cluster generated also proves that the peer is a node.
-            Err(status) if !is_of_cluster(&status) => return Err(self.no_word(address, &status, Some(&refusal))),
-            Ok(_) | Err(_) => self.keep_channel(address, channel.clone()),
+            Err(status) if !is_from_cluster(&status) => {
+                return Err(self.status_failure(address, &status, Some(&rejection)));
+            }
+            Ok(_) | Err(_) => self.cache_channel(address, channel.clone()),
         }
         Ok(channel)
     }
 
-    pub(super) fn known_channel(&self, address: &str) -> Option<Channel> {
-        let here = runtime();
+    pub(super) fn cached_channel(&self, address: &str) -> Option<Channel> {
+        let current_runtime = runtime();
         let state = self.state.lock();
         let node = state.nodes.iter().find(|node| node.address == address)?;
-        let own = node.channels.iter().find(|(runtime, _)| *runtime == here);
+        let own = node.channels.iter().find(|(runtime, _)| *runtime == current_runtime);
         own.map(|(_, channel)| channel.clone())
     }
 
-    pub(super) fn keep_channel(&self, address: &str, channel: Channel) {
-        let here = runtime();
+    pub(super) fn cache_channel(&self, address: &str, channel: Channel) {
+        let current_runtime = runtime();
         let mut state = self.state.lock();
         if let Some(node) = state.nodes.iter_mut().find(|node| node.address == address) {
-            node.channels.retain(|(runtime, _)| *runtime != here);
+            node.channels.retain(|(runtime, _)| *runtime != current_runtime);
             if node.channels.len() >= CHANNELS_MAX {
                 node.channels.remove(0);
             }
-            node.channels.push((here, channel));
+            node.channels.push((current_runtime, channel));
         }
     }
 
     /// Opens a connection to the address without verifying that the peer is a Muster node.
-    pub(super) async fn dial(&self, address: &str) -> Result<(Channel, Refusal), Reason> {
-        self.dial_with(address, ASK, self.link(address)).await
+    pub(super) async fn dial(&self, address: &str) -> Result<(Channel, Rejection), Reason> {
+        self.dial_with(address, PING_INTERVAL, self.link(address)).await
     }
 
     /// Connects with the given ping interval and stall detector.
@@ -64,55 +65,55 @@ impl Members {
         address: &str,
         ping: Duration,
         link: Arc<Link>,
-    ) -> Result<(Channel, Refusal), Reason> {
+    ) -> Result<(Channel, Rejection), Reason> {
         let unreachable = |why: String| {
             let message = format!("connecting to {address}: {why}");
             local(Code::Unavailable, "NO_NODE_REACHABLE", message)
         };
-        self.judge(address, false);
-        let refusal = Refusal::default();
-        let way = NodeTransport {
+        self.set_foreign(address, false);
+        let rejection = Rejection::default();
+        let transport = NodeTransport {
             ask: ping,
             link,
             time: self.timing.connect,
-            refusal: refusal.clone(),
+            refusal: rejection.clone(),
         };
-        let channel = tokio::time::timeout(self.timing.connect, self.connector.connect(address, way))
+        let channel = tokio::time::timeout(self.timing.connect, self.connector.connect(address, transport))
             .await
             .map_err(|_| unreachable(format!("no response within {:?}", self.timing.connect)))?
             .map_err(|error| {
-                self.judge(address, is_mistrust(&error));
+                self.set_foreign(address, is_handshake_error(&error));
                 unreachable(with_cause(&error.to_string(), &error))
             })?;
-        Ok((channel, refusal))
+        Ok((channel, rejection))
     }
 
     fn link(&self, address: &str) -> Arc<Link> {
         let state = self.state.lock();
         let node = state.nodes.iter().find(|node| node.address == address);
         // If the node has since been removed from the list, start with new link measurements.
-        node.map_or_else(|| Arc::new(Link::new(SILENCE)), |node| Arc::clone(&node.link))
+        node.map_or_else(|| Arc::new(Link::new(STALL_TIMEOUT)), |node| Arc::clone(&node.link))
     }
 
     /// Converts a failed status request into a reason. `rejection` is given if this was the first request on the
     /// connection, in which case the node may have rejected the connection itself.
-    pub(super) fn no_word(&self, address: &str, status: &Status, refusal: Option<&Refusal>) -> Reason {
-        if let Some(why) = refusal.and_then(Refusal::text) {
+    pub(super) fn status_failure(&self, address: &str, status: &Status, rejection: Option<&Rejection>) -> Reason {
+        if let Some(why) = rejection.and_then(Rejection::text) {
             let message = format!("{address} refused the connection: {why}");
             return local(Code::Unavailable, "NO_NODE_REACHABLE", message);
         }
         match Attempt::from_status(status) {
-            Attempt::Strange(reason) => {
-                self.judge(address, true);
+            Attempt::Foreign(reason) => {
+                self.set_foreign(address, true);
                 let message = format!("{address} is not the API address of a Muster node: {}", reason.message);
                 local(Code::Unavailable, "NO_NODE_REACHABLE", message)
             }
-            Attempt::Unanswered(reason) if refusal.is_some() => {
+            Attempt::Unanswered(reason) if rejection.is_some() => {
                 let cause = reason.message;
                 let message = format!("{address} accepts connections but does not respond like a Muster node: {cause}");
                 local(reason.code, "NO_NODE_REACHABLE", message)
             }
-            Attempt::Refused(reason) | Attempt::Retry(reason) | Attempt::Unanswered(reason) => Reason {
+            Attempt::Rejected(reason) | Attempt::Retry(reason) | Attempt::Unanswered(reason) => Reason {
                 message: format!("{address}: {}", reason.message),
                 ..reason
             },

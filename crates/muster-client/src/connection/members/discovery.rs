@@ -11,12 +11,12 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::connection::address;
-use crate::error::{Reason, is_of_cluster};
+use crate::error::{Reason, is_from_cluster};
 
-use super::{DOUBT, Members, NODES_MAX, Node, Reach};
+use super::{LEADER_CHECK_INTERVAL, Members, NODES_MAX, Node, Reach};
 
 /// How often an active client refreshes the membership, because its seed nodes may eventually be removed.
-const LEARN_EVERY: Duration = Duration::from_secs(15);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 
 impl Members {
     /// Adopts the membership that a node reported, unless a newer one is known. A removed or lagging node may report a
@@ -32,7 +32,7 @@ impl Members {
         }
         let mut listed = Vec::new();
         for member in &status.members {
-            if let Ok(address) = address::named_by(from, &member.api_address) {
+            if let Ok(address) = address::parse_reported(from, &member.api_address) {
                 if member.node_id == status.leader_id {
                     self.hint(from, &address);
                 }
@@ -65,30 +65,30 @@ impl Members {
     pub(crate) async fn refresh(&self, address: &str) -> Result<v1::GetStatusResponse, Reason> {
         // Boxed, because this future is large and rarely needed, and would otherwise enlarge the future of every call.
         Box::pin(async {
-            if let Some(known) = self.known_channel(address) {
-                let answer = self.ask(address, known).await;
-                return answer.map_err(|status| self.no_word(address, &status, None));
+            if let Some(known) = self.cached_channel(address) {
+                let response = self.query(address, known).await;
+                return response.map_err(|status| self.status_failure(address, &status, None));
             }
-            let (channel, refusal) = self.dial(address).await?;
-            let answer = self.ask(address, channel.clone()).await;
-            let status = answer.map_err(|status| self.no_word(address, &status, Some(&refusal)))?;
-            self.keep_channel(address, channel);
+            let (channel, rejection) = self.dial(address).await?;
+            let response = self.query(address, channel.clone()).await;
+            let status = response.map_err(|status| self.status_failure(address, &status, Some(&rejection)))?;
+            self.cache_channel(address, channel);
             Ok(status)
         })
         .await
     }
 
     /// Fetches the membership and the leader over `channel`.
-    pub(crate) async fn ask(&self, address: &str, channel: Channel) -> Result<v1::GetStatusResponse, Status> {
+    pub(crate) async fn query(&self, address: &str, channel: Channel) -> Result<v1::GetStatusResponse, Status> {
         let status = match self.get_status(channel).await {
             Ok(status) => status,
             // A node that denies this caller access to its status is still reachable.
-            Err(status) if status.code() == Code::PermissionDenied && is_of_cluster(&status) => {
+            Err(status) if status.code() == Code::PermissionDenied && is_from_cluster(&status) => {
                 v1::GetStatusResponse::default()
             }
             Err(status) => return Err(status),
         };
-        self.answered(address);
+        self.mark_responsive(address);
         self.learn(address, &status);
         Ok(status)
     }
@@ -110,11 +110,11 @@ impl Members {
         const PING: Duration = Duration::from_secs(1);
         const SILENCE: Duration = Duration::from_secs(4);
         let link = Arc::new(muster_link::Link::new(SILENCE));
-        let (channel, refusal) = self.dial_with(address, PING, link).await?;
+        let (channel, rejection) = self.dial_with(address, PING, link).await?;
         let status = tokio::time::timeout(self.timing.attempt, self.get_status(channel.clone()))
             .await
-            .map_err(|_| crate::error::silent(self.timing.attempt, address))?
-            .map_err(|status| self.no_word(address, &status, Some(&refusal)))?;
+            .map_err(|_| crate::error::no_response(self.timing.attempt, address))?
+            .map_err(|status| self.status_failure(address, &status, Some(&rejection)))?;
         // A restored cluster may have a lower membership index than its predecessor.
         self.state.lock().membership = 0;
         self.learn(address, &status);
@@ -131,58 +131,61 @@ impl Members {
             .members
             .iter()
             .find(|member| member.node_id == status.leader_id)?;
-        address::named_by(from, &leader.api_address).ok()
+        address::parse_reported(from, &leader.api_address).ok()
     }
 
     /// Returns true if the known leader is a node other than `address` and is not being avoided.
-    pub(super) fn leads_elsewhere(&self, address: &str) -> bool {
+    pub(super) fn has_other_leader(&self, address: &str) -> bool {
         let now = Instant::now();
         let state = self.state.lock();
         let leader = state.leader.as_deref().filter(|leader| *leader != address);
         leader.is_some_and(|leader| {
             let node = state.nodes.iter().find(|node| node.address == leader);
-            node.is_some_and(|node| node.is_free(now))
+            node.is_some_and(|node| node.is_eligible(now))
         })
     }
 
     /// Picks another member to query about the leader while `unresponsive` is not responding. Returns `None` if another
     /// caller has just done so, or if there is no other member.
-    pub(super) fn second_opinion(&self, silent: &str, now: Instant) -> Option<String> {
+    pub(super) fn pick_for_leader_check(&self, unresponsive: &str, now: Instant) -> Option<String> {
         let mut state = self.state.lock();
-        if state.doubted_at.is_some_and(|at| now - at < DOUBT) {
+        if state
+            .leader_checked_at
+            .is_some_and(|at| now - at < LEADER_CHECK_INTERVAL)
+        {
             return None;
         }
         let others = state
             .nodes
             .iter()
-            .filter(|node| node.address != silent && node.is_member());
+            .filter(|node| node.address != unresponsive && node.is_member());
         let others: Vec<_> = others.map(|node| node.address.clone()).collect();
-        let turn = state.doubts % others.len().max(1);
-        state.doubted_at = Some(now);
-        state.doubts = state.doubts.wrapping_add(1);
+        let turn = state.leader_checks % others.len().max(1);
+        state.leader_checked_at = Some(now);
+        state.leader_checks = state.leader_checks.wrapping_add(1);
         others.into_iter().nth(turn)
     }
 
     /// Waits until a node other than `unresponsive` is known to be the leader. This detects a frozen machine, which
     /// keeps its connections open but never responds. Drop the future if the node responds.
-    pub(crate) async fn until_led_elsewhere(&self, silent: &str) {
+    pub(crate) async fn wait_for_other_leader(&self, unresponsive: &str) {
         loop {
-            if self.leads_elsewhere(silent) {
+            if self.has_other_leader(unresponsive) {
                 return;
             }
-            if let Some(other) = self.second_opinion(silent, Instant::now()) {
+            if let Some(other) = self.pick_for_leader_check(unresponsive, Instant::now()) {
                 // If this node does not respond either, it is retried in a later round.
-                let _ = tokio::time::timeout(DOUBT, self.refresh(&other)).await;
+                let _ = tokio::time::timeout(LEADER_CHECK_INTERVAL, self.refresh(&other)).await;
             }
-            if self.leads_elsewhere(silent) {
+            if self.has_other_leader(unresponsive) {
                 return;
             }
-            tokio::time::sleep(DOUBT).await;
+            tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
         }
     }
 
     /// Returns true if a random other member knows of a leader. Used when the node at `address` knows of none.
-    pub(crate) async fn is_led_without(&self, address: &str) -> bool {
+    pub(crate) async fn other_member_knows_leader(&self, address: &str) -> bool {
         let other = {
             let state = self.state.lock();
             let others = state
@@ -203,7 +206,7 @@ impl Members {
         let suspects: Vec<String> = {
             let mut state = self.state.lock();
             let now = Instant::now();
-            if state.learned_at.is_some_and(|at| now - at < LEARN_EVERY) {
+            if state.learned_at.is_some_and(|at| now - at < REFRESH_INTERVAL) {
                 return;
             }
             // Set this now so that concurrent callers do not also start a refresh.

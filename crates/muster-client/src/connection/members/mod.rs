@@ -9,20 +9,19 @@ use std::time::Duration;
 use muster_link::Link;
 use parking_lot::Mutex;
 use rand::Rng;
-use rand::seq::IndexedRandom;
 use tokio::runtime::{Handle, Id as RuntimeId};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
 use crate::connection::address;
 use crate::connection::call::Prefer;
-use crate::connection::connector::{Connector, SILENCE};
+use crate::connection::connector::{Connector, STALL_TIMEOUT};
 use crate::connection::metadata::Key;
 use crate::connection::outage::Outage;
 use crate::error::Reason;
 
 /// Interval between keep-alive pings on an idle connection.
-const ASK: Duration = Duration::from_secs(5);
+const PING_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of nodes that the client tracks. Seeds take precedence.
 const NODES_MAX: usize = 64;
 /// Initial and maximum time for which a failed node is avoided. The time doubles with each consecutive failure.
@@ -32,7 +31,7 @@ const PENALTY_MAX: Duration = Duration::from_secs(5);
 const WAIT_MAX: Duration = Duration::from_millis(500);
 /// How long to wait for a response before checking with other nodes whether the leader has changed. This is also the
 /// interval between such checks.
-pub(crate) const DOUBT: Duration = Duration::from_millis(500);
+pub(crate) const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// An address that looks unreachable is tried only after all others have failed this many times in a row.
 const FAILURES_BEFORE_LAST_RESORT: u32 = 3;
 /// Timeouts for the individual steps of a call.
@@ -46,13 +45,13 @@ pub(crate) struct Timing {
 
 /// The lowest throughput that is assumed for a large call, in bytes per second. The data travels to a node, then to the
 /// leader, and then to the followers.
-const SLOWEST: usize = 400_000;
+const BYTES_PER_SECOND_MIN: usize = 400_000;
 
 impl Timing {
     /// Returns the attempt timeout for a request of `bytes` bytes. Resending a large request too early would add to the
     /// congestion that is delaying it.
     pub fn attempt_with(&self, bytes: usize) -> Duration {
-        self.attempt + Duration::from_secs((bytes / SLOWEST) as u64)
+        self.attempt + Duration::from_secs((bytes / BYTES_PER_SECOND_MIN) as u64)
     }
 }
 
@@ -73,8 +72,8 @@ struct State {
     membership: u64,
     learned_at: Option<Instant>,
     /// When a node was last queried because another node was unresponsive, and the number of such queries.
-    doubted_at: Option<Instant>,
-    doubts: usize,
+    leader_checked_at: Option<Instant>,
+    leader_checks: usize,
     outage: Outage,
 }
 
@@ -85,7 +84,7 @@ struct Node {
     retired: bool,
     reach: Reach,
     /// The address is served by something that is not a Muster node, or its TLS handshake fails.
-    stranger: bool,
+    foreign: bool,
     /// One channel per runtime, because a connection stops working when the runtime that created it shuts down.
     channels: Vec<(Option<RuntimeId>, Channel)>,
     /// Measurements of the network link to the node, shared by all connections to it.
@@ -119,15 +118,15 @@ impl Node {
             seed,
             retired: false,
             reach: if seed { Reach::Trusted } else { Reach::Untried },
-            stranger: false,
+            foreign: false,
             channels: Vec::new(),
-            link: Arc::new(Link::new(SILENCE)),
+            link: Arc::new(Link::new(STALL_TIMEOUT)),
             failures: 0,
             avoid_until: None,
         }
     }
 
-    fn is_free(&self, now: Instant) -> bool {
+    fn is_eligible(&self, now: Instant) -> bool {
         self.avoid_until.is_none_or(|until| until <= now)
     }
 }
@@ -155,7 +154,7 @@ impl State {
     }
 
     /// Avoids the node for its penalty or for `at_least`, whichever is longer, and stops treating it as the leader.
-    fn leave(&mut self, address: &str, at_least: Duration) {
+    fn penalise(&mut self, address: &str, at_least: Duration) {
         if self.leader.as_deref() == Some(address) {
             self.leader = None;
         }
@@ -190,8 +189,8 @@ impl Members {
                 turn: 0,
                 membership: 0,
                 learned_at: None,
-                doubted_at: None,
-                doubts: 0,
+                leader_checked_at: None,
+                leader_checks: 0,
                 outage: Outage::default(),
             }),
         }
@@ -204,7 +203,7 @@ impl Members {
 
     #[cfg(feature = "worker")]
     pub(crate) fn has_custom_connector(&self) -> bool {
-        matches!(self.connector, Connector::Own(_))
+        matches!(self.connector, Connector::Custom(_))
     }
 
     pub(crate) fn timing(&self) -> Timing {
@@ -223,7 +222,7 @@ impl Members {
         if let Some(leader) = &state.leader
             && prefer == Prefer::Leader
             && let Some(node) = state.nodes.iter().find(|node| &node.address == leader)
-            && node.is_free(now)
+            && node.is_eligible(now)
         {
             return Pick {
                 address: node.address.clone(),
@@ -236,7 +235,7 @@ impl Members {
                 let at = (state.turn + step) % count;
                 if let Some(node) = state.nodes.get(at)
                     && node.is_member() == is_member
-                    && node.is_free(now)
+                    && node.is_eligible(now)
                     && state.is_candidate(node)
                 {
                     if prefer == Prefer::Any {
@@ -270,29 +269,29 @@ impl Members {
         }
     }
 
-    fn judge(&self, address: &str, stranger: bool) {
+    fn set_foreign(&self, address: &str, foreign: bool) {
         let mut state = self.state.lock();
         if let Some(node) = state.nodes.iter_mut().find(|node| node.address == address) {
-            node.stranger = stranger;
+            node.foreign = foreign;
         }
     }
 
     /// Returns true if every known address responds but none is a usable Muster node, so retrying would not help.
-    pub(crate) fn knows_strangers_only(&self) -> bool {
-        self.state.lock().nodes.iter().all(|node| node.stranger)
+    pub(crate) fn are_all_foreign(&self) -> bool {
+        self.state.lock().nodes.iter().all(|node| node.foreign)
     }
 
     /// Records that the node responded, which clears its failures and ends any outage.
-    pub(crate) fn answered(&self, address: &str) {
+    pub(crate) fn mark_responsive(&self, address: &str) {
         let outage = {
             let mut state = self.state.lock();
             if let Some(node) = state.nodes.iter_mut().find(|node| node.address == address) {
                 node.failures = 0;
                 node.avoid_until = None;
-                node.stranger = false;
+                node.foreign = false;
                 node.reach = Reach::Trusted;
             }
-            state.outage.ends(Instant::now())
+            state.outage.record_recovery(Instant::now())
         };
         if let Some(lasted) = outage {
             tracing::info!(address, ?lasted, "the cluster is available again");
@@ -306,18 +305,18 @@ impl Members {
     pub(crate) fn failed(&self, address: &str, broken: bool, at_least: Duration, reason: &Reason) {
         let outage = {
             let mut state = self.state.lock();
-            state.leave(address, at_least);
+            state.penalise(address, at_least);
             state.suspect_untried(address);
-            let here = runtime();
+            let current_runtime = runtime();
             if let Some(node) = state.nodes.iter_mut().find(|node| node.address == address) {
                 node.failures = node.failures.saturating_add(1);
                 if broken {
-                    node.channels.retain(|(runtime, _)| *runtime != here);
+                    node.channels.retain(|(runtime, _)| *runtime != current_runtime);
                 }
             }
             let all_fail = state.nodes.iter().all(|node| node.failures > 0);
             if all_fail {
-                state.outage.goes_on(Instant::now())
+                state.outage.record_failure(Instant::now())
             } else {
                 None
             }
@@ -330,17 +329,17 @@ impl Members {
 
     /// Handles the loss of a stream to the node: discards the cached channel, and makes calls try other nodes first.
     pub(crate) fn disconnect(&self, address: &str) {
-        let here = runtime();
+        let current_runtime = runtime();
         let mut state = self.state.lock();
-        state.leave(address, Duration::ZERO);
+        state.penalise(address, Duration::ZERO);
         if let Some(node) = state.nodes.iter_mut().find(|node| node.address == address) {
-            node.channels.retain(|(runtime, _)| *runtime != here);
+            node.channels.retain(|(runtime, _)| *runtime != current_runtime);
         }
     }
 
     /// Makes calls prefer other nodes for at least `time`, without recording a failure.
     pub(crate) fn avoid(&self, address: &str, time: Duration) {
-        self.state.lock().leave(address, time);
+        self.state.lock().penalise(address, time);
     }
 
     /// Records that the node at `from` reported `leader` as the leader. Returns true if the client should now switch to
@@ -349,13 +348,13 @@ impl Members {
     /// The hint is ignored while `leader` is being avoided, because other nodes may still report a partitioned leader
     /// as theirs.
     pub(crate) fn hint(&self, from: &str, leader: &str) -> bool {
-        let Ok(leader) = address::named_by(from, leader) else {
+        let Ok(leader) = address::parse_reported(from, leader) else {
             return false;
         };
         let now = Instant::now();
         let mut state = self.state.lock();
         if let Some(node) = state.nodes.iter().find(|node| node.address == leader) {
-            if !node.is_free(now) || node.reach == Reach::Suspect {
+            if !node.is_eligible(now) || node.reach == Reach::Suspect {
                 return false;
             }
         } else if self.discovery && state.nodes.len() < NODES_MAX {

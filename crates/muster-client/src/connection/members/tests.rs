@@ -20,7 +20,7 @@ fn members(addresses: &[&str]) -> Members {
     )
 }
 
-fn why() -> Reason {
+fn unreachable_reason() -> Reason {
     local(Code::Unavailable, "NO_NODE_REACHABLE", "")
 }
 
@@ -29,7 +29,7 @@ async fn failed_leader_is_avoided_despite_hints_from_other_nodes() {
     let members = members(&["a:1", "b:1"]);
     assert!(members.hint("http://b:1", "a:1"));
     assert_eq!(members.pick().address, "http://a:1");
-    members.failed("http://a:1", true, Duration::from_secs(3), &why());
+    members.failed("http://a:1", true, Duration::from_secs(3), &unreachable_reason());
     assert_eq!(members.pick().address, "http://b:1");
     assert!(
         !members.hint("http://b:1", "a:1"),
@@ -56,13 +56,13 @@ async fn unreachable_learned_addresses_delay_only_one_attempt() {
     let (members, balancer, leader) = (members(&["balancer:1"]), "http://balancer:1", "http://10.0.0.2:1");
     members.learn(balancer, &status_of_three());
     assert_eq!(members.pick().address, leader);
-    members.failed(leader, true, Duration::ZERO, &why());
+    members.failed(leader, true, Duration::ZERO, &unreachable_reason());
 
     tokio::time::advance(PENALTY_MAX).await;
     members.learn(balancer, &status_of_three());
     for _ in 0..FAILURES_BEFORE_LAST_RESORT {
         assert_eq!(members.pick().address, balancer);
-        members.failed(balancer, true, Duration::ZERO, &why());
+        members.failed(balancer, true, Duration::ZERO, &unreachable_reason());
     }
     assert_ne!(
         members.pick().address,
@@ -70,7 +70,7 @@ async fn unreachable_learned_addresses_delay_only_one_attempt() {
         "learned addresses are the last resort"
     );
 
-    members.answered(leader);
+    members.mark_responsive(leader);
     assert!(
         members.hint(balancer, leader),
         "an address that responded is used again"
@@ -88,22 +88,22 @@ async fn without_discovery_only_seeds_are_used() {
 #[tokio::test]
 async fn leader_checks_are_rate_limited_and_rotate_among_nodes() {
     let members = members(&["a:1", "b:1", "c:1"]);
-    let begun = Instant::now();
-    assert!(members.hint("http://b:1", "a:1") && !members.leads_elsewhere("http://a:1"));
-    let mut asked = Vec::new();
+    let start = Instant::now();
+    assert!(members.hint("http://b:1", "a:1") && !members.has_other_leader("http://a:1"));
+    let mut queried = Vec::new();
     for times in 0..3 {
-        let now = begun + DOUBT * times;
-        asked.extend(members.second_opinion("http://a:1", now));
+        let now = start + LEADER_CHECK_INTERVAL * times;
+        queried.extend(members.pick_for_leader_check("http://a:1", now));
         assert_eq!(
-            members.second_opinion("http://a:1", now),
+            members.pick_for_leader_check("http://a:1", now),
             None,
             "somebody has just asked"
         );
     }
-    assert_eq!(asked, ["http://b:1", "http://c:1", "http://b:1"]);
-    assert!(members.hint("http://b:1", "c:1") && members.leads_elsewhere("http://a:1"));
-    members.failed("http://c:1", true, Duration::ZERO, &why());
-    assert!(!members.leads_elsewhere("http://a:1"), "one that failed is no better");
+    assert_eq!(queried, ["http://b:1", "http://c:1", "http://b:1"]);
+    assert!(members.hint("http://b:1", "c:1") && members.has_other_leader("http://a:1"));
+    members.failed("http://c:1", true, Duration::ZERO, &unreachable_reason());
+    assert!(!members.has_other_leader("http://a:1"), "one that failed is no better");
 }
 
 #[tokio::test]
@@ -113,7 +113,7 @@ async fn failing_nodes_are_tried_in_turn_and_then_waited_for() {
     for _ in 0..3 {
         let pick = members.pick();
         assert_eq!(pick.wait, Duration::ZERO);
-        members.failed(&pick.address, true, Duration::ZERO, &why());
+        members.failed(&pick.address, true, Duration::ZERO, &unreachable_reason());
         seen.push(pick.address);
     }
     seen.sort();
@@ -159,7 +159,7 @@ async fn stale_membership_is_ignored_and_removed_node_is_tried_last() {
     let mut seen: Vec<_> = (0..3)
         .map(|_| {
             let pick = members.pick();
-            members.failed(&pick.address, true, Duration::from_secs(3), &why());
+            members.failed(&pick.address, true, Duration::from_secs(3), &unreachable_reason());
             pick.address
         })
         .collect();

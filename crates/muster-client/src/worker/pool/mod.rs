@@ -102,9 +102,9 @@ pub(super) struct Pool {
     leases: HashMap<u64, Lease>,
     session: u64,
     /// Closed sessions, each with the latest time until which its leases remain valid.
-    over: BTreeMap<u64, Instant>,
+    closed_sessions: BTreeMap<u64, Instant>,
     /// Maximum number of slots that running and waiting jobs may hold: the concurrency plus the prefetch.
-    room: u32,
+    capacity: u32,
     /// Unsent notes from running handlers.
     notes: Arc<Notes>,
 }
@@ -112,17 +112,17 @@ pub(super) struct Pool {
 /// Returns an upper bound on the encoded size of a report.
 fn report_bytes(report: &v1::AttemptReport) -> usize {
     /// Allowance for IDs, and for the class and message of an error.
-    const OTHERS: usize = 5 << 10;
+    const REPORT_OVERHEAD: usize = 5 << 10;
     match &report.outcome {
         Some(Outcome::Succeeded(succeeded)) => {
-            OTHERS + succeeded.result.len() + succeeded.children.iter().map(spec_bytes).sum::<usize>()
+            REPORT_OVERHEAD + succeeded.result.len() + succeeded.children.iter().map(spec_bytes).sum::<usize>()
         }
         Some(
             Outcome::Failed(v1::Failed { error, .. })
             | Outcome::Snoozed(v1::Snoozed { error, .. })
             | Outcome::Throttled(v1::Throttled { error, .. }),
-        ) => OTHERS + error.as_ref().map_or(0, |error| error.details.len()),
-        _ => OTHERS,
+        ) => REPORT_OVERHEAD + error.as_ref().map_or(0, |error| error.details.len()),
+        _ => REPORT_OVERHEAD,
     }
 }
 
@@ -148,8 +148,8 @@ impl Pool {
             unacknowledged: BTreeMap::new(),
             leases: HashMap::new(),
             session: 0,
-            over: BTreeMap::new(),
-            room: worker.concurrency + worker.prefetch,
+            closed_sessions: BTreeMap::new(),
+            capacity: worker.concurrency + worker.prefetch,
             notes: Arc::default(),
         }
     }
@@ -169,7 +169,7 @@ impl Pool {
         self.reports.is_empty() && self.unacknowledged.is_empty()
     }
 
-    pub(super) fn has_news(&self) -> bool {
+    pub(super) fn has_data_to_send(&self) -> bool {
         !self.reports.is_empty()
             || self.credits > 0 && !self.is_paused()
             || self.notes.due_at().is_some_and(|at| at <= Instant::now())
@@ -191,7 +191,7 @@ impl Pool {
 
     /// Returns the earliest time at which the leases of a closed session expire.
     pub(super) fn leases_end(&self) -> Option<Instant> {
-        self.over.values().min().copied()
+        self.closed_sessions.values().min().copied()
     }
 
     /// Returns the number of the most recently opened session.
@@ -200,7 +200,7 @@ impl Pool {
     }
 
     /// Returns true if a lease from this session or an earlier one still awaits an acknowledged outcome.
-    pub(super) fn owes(&self, session: u64) -> bool {
+    pub(super) fn has_leases_up_to(&self, session: u64) -> bool {
         self.leases.values().any(|lease| lease.session <= session)
     }
 
@@ -209,7 +209,7 @@ impl Pool {
     pub(super) fn session_opened(&mut self) {
         self.session += 1;
         let waiting: u32 = self.waiting.iter().map(|waiting| waiting.slots).sum();
-        self.credits = self.room.saturating_sub(self.busy + waiting);
+        self.credits = self.capacity.saturating_sub(self.busy + waiting);
         self.reports
             .extend(std::mem::take(&mut self.unacknowledged).into_values());
         for lease in self.leases.values() {
@@ -218,9 +218,9 @@ impl Pool {
     }
 
     /// Records that a session has closed. Its leases are no longer renewed and expire at `leases_until`.
-    pub(super) fn session_over(&mut self, session: u64, leases_until: Instant) {
+    pub(super) fn session_closed(&mut self, session: u64, leases_until: Instant) {
         if !self.is_idle() {
-            self.over.insert(session, leases_until);
+            self.closed_sessions.insert(session, leases_until);
         }
     }
 
@@ -297,7 +297,7 @@ impl Pool {
         job.checkpoint = secret::open_checkpoint(&self.codec, &mut job);
         let (state, notes) = (Arc::clone(&self.state), Arc::clone(&self.notes));
         let context = Context::new(id, job, state, notes, self.client.clone());
-        self.end_earlier(id, fence);
+        self.stop_earlier_attempts(id, fence);
         let lease = Lease {
             session: self.session,
             context: context.clone(),
@@ -313,17 +313,18 @@ impl Pool {
 
     /// Stops the earlier attempts of a job. A job has only one lease at a time, so a new lease implies that earlier
     /// leases are lost.
-    fn end_earlier(&mut self, job: JobId, fence: u64) {
+    fn stop_earlier_attempts(&mut self, job: JobId, fence: u64) {
         if let Some(earlier) = self.jobs.get(&job).copied().filter(|earlier| *earlier < fence) {
             self.lease_lost(earlier);
         }
         // The cluster revokes a lease without notice only if its session has closed.
-        if !self.over.is_empty() {
-            let of_job = |waiting: &&Waiting| waiting.context.job_id() == job && waiting.context.fence() < fence;
+        if !self.closed_sessions.is_empty() {
+            let is_earlier_attempt =
+                |waiting: &&Waiting| waiting.context.job_id() == job && waiting.context.fence() < fence;
             let earlier: Vec<_> = self
                 .waiting
                 .iter()
-                .filter(of_job)
+                .filter(is_earlier_attempt)
                 .map(|waiting| waiting.context.fence())
                 .collect();
             for fence in earlier {
@@ -351,7 +352,7 @@ impl Pool {
             {
                 add(&self.counters.failed);
                 if let Some(lease) = lease {
-                    journal::child_refused(&lease.context);
+                    journal::child_job_rejected(&lease.context);
                 }
             }
             Some(Outcome::Succeeded(_)) => add(&self.counters.succeeded),
@@ -375,8 +376,8 @@ impl Pool {
     }
 
     /// Waits until an attempt has finished. Cancel-safe.
-    pub(super) async fn some_ended(&self) {
-        self.launcher.some_ended().await;
+    pub(super) async fn wait_for_finished(&self) {
+        self.launcher.wait_for_finished().await;
     }
 
     /// Removes an attempt whose handler has stopped or will never start, and frees its slots.
@@ -390,15 +391,18 @@ impl Pool {
     }
 
     /// Turns finished attempts into reports.
-    pub(super) fn take_ended(&mut self) {
-        for ended in self.launcher.take_ended() {
-            let Some(running) = self.take_running(ended.fence).filter(|running| !running.is_abandoned()) else {
+    pub(super) fn take_finished(&mut self) {
+        for finished in self.launcher.take_finished() {
+            let Some(running) = self
+                .take_running(finished.fence)
+                .filter(|running| !running.is_abandoned())
+            else {
                 continue;
             };
             let stop = running.context.stop_reason();
-            let outcome = match ended.result {
+            let outcome = match finished.result {
                 None => {
-                    self.leases.remove(&ended.fence);
+                    self.leases.remove(&finished.fence);
                     add(&self.counters.leases_lost);
                     continue;
                 }
@@ -417,7 +421,7 @@ impl Pool {
     }
 
     fn report(&mut self, context: &Context, outcome: Outcome) {
-        journal::ended(context, &outcome);
+        journal::attempt_finished(context, &outcome);
         let job_id = context.job_id().to_string();
         let outcome = secret::seal(
             &self.codec,
@@ -454,15 +458,15 @@ impl Pool {
         if self.leases_end().is_none_or(|end| end > now) {
             return;
         }
-        let over = self.over.iter().filter(|(_, until)| **until <= now);
-        let over: Vec<u64> = over.map(|(session, _)| *session).collect();
-        self.over.retain(|_, until| *until > now);
+        let expired = self.closed_sessions.iter().filter(|(_, until)| **until <= now);
+        let expired: Vec<u64> = expired.map(|(session, _)| *session).collect();
+        self.closed_sessions.retain(|_, until| *until > now);
         let running = self.running.iter().map(|(fence, running)| (*fence, running.session));
         let waiting = self
             .waiting
             .iter()
             .map(|waiting| (waiting.context.fence(), waiting.session));
-        let gone = running.chain(waiting).filter(|(_, session)| over.contains(session));
+        let gone = running.chain(waiting).filter(|(_, session)| expired.contains(session));
         let gone: Vec<u64> = gone.map(|(fence, _)| fence).collect();
         for fence in gone {
             self.lease_lost(fence);

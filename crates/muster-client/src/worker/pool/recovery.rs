@@ -22,7 +22,7 @@ impl Pool {
     /// are reported as crashed once one of them is about to time out.
     pub(in crate::worker) fn set_blocked(&mut self, blocked: bool) {
         self.blocked = blocked;
-        self.take_ended();
+        self.take_finished();
         if !blocked {
             return;
         }

@@ -20,11 +20,11 @@ impl Job for Block {
 
 /// Creates a pool with two handlers: `stuck` never completes, and `block` blocks its thread until the test releases it.
 fn pool() -> (Pool, Receiver<u64>, Sender<()>) {
-    let (begun, begins) = channel();
+    let (started_tx, started) = channel();
     let (go, gate) = channel::<()>();
-    let (begun, gate) = (Mutex::new(begun), Mutex::new(gate));
+    let (started_tx, gate) = (Mutex::new(started_tx), Mutex::new(gate));
     let block = move |_: Block, context: Context| {
-        begun.lock().send(context.fence())?;
+        started_tx.lock().send(context.fence())?;
         gate.lock().recv()?;
         Ok(())
     };
@@ -38,10 +38,10 @@ fn pool() -> (Pool, Receiver<u64>, Sender<()>) {
         .blocking_handler(block);
     let mut pool = Pool::new(&worker.build().unwrap(), Handle::current());
     pool.session_opened();
-    (pool, begins, go)
+    (pool, started, go)
 }
 
-fn get(pool: &mut Pool, kind: &str, job: JobId, fence: u64) {
+fn deliver(pool: &mut Pool, kind: &str, job: JobId, fence: u64) {
     let job = v1::LeasedJob {
         id: job.to_string(),
         kind: kind.into(),
@@ -58,23 +58,23 @@ fn get(pool: &mut Pool, kind: &str, job: JobId, fence: u64) {
     });
 }
 
-async fn end(pool: &mut Pool) {
-    tokio::time::timeout(TTL, pool.some_ended())
+async fn finish_next(pool: &mut Pool) {
+    tokio::time::timeout(TTL, pool.wait_for_finished())
         .await
         .expect("an attempt ends");
-    pool.take_ended();
+    pool.take_finished();
 }
 
 #[tokio::test]
 async fn leases_expire_on_time_without_new_session() {
     let (mut pool, ..) = pool();
-    get(&mut pool, "stuck", JobId::new(), 1);
-    let over = Instant::now() + TTL;
-    pool.session_over(1, over);
-    pool.expire_leases(over - Duration::from_millis(1));
+    deliver(&mut pool, "stuck", JobId::new(), 1);
+    let expires_at = Instant::now() + TTL;
+    pool.session_closed(1, expires_at);
+    pool.expire_leases(expires_at - Duration::from_millis(1));
     assert!(!pool.is_idle());
-    pool.expire_leases(over);
-    end(&mut pool).await;
+    pool.expire_leases(expires_at);
+    finish_next(&mut pool).await;
     assert_eq!((pool.running(), pool.leases_end()), (0, None));
     assert!(pool.is_settled(), "nobody wants a report");
 }
@@ -82,39 +82,39 @@ async fn leases_expire_on_time_without_new_session() {
 #[tokio::test]
 async fn only_leases_of_closed_session_expire() {
     let (mut pool, ..) = pool();
-    get(&mut pool, "stuck", JobId::new(), 1);
-    let over = Instant::now() + TTL;
-    pool.session_over(1, over);
+    deliver(&mut pool, "stuck", JobId::new(), 1);
+    let expires_at = Instant::now() + TTL;
+    pool.session_closed(1, expires_at);
     pool.session_opened();
-    get(&mut pool, "stuck", JobId::new(), 2);
-    pool.expire_leases(over);
-    end(&mut pool).await;
+    deliver(&mut pool, "stuck", JobId::new(), 2);
+    pool.expire_leases(expires_at);
+    finish_next(&mut pool).await;
     assert_eq!(pool.running.keys().copied().collect::<Vec<_>>(), [2]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn redelivered_job_waits_for_its_blocked_handler() {
-    let (mut pool, begins, go) = pool();
+    let (mut pool, started, go) = pool();
     let job = JobId::new();
-    get(&mut pool, "block", job, 1);
-    assert_eq!(begins.recv(), Ok(1));
-    pool.session_over(1, Instant::now() + TTL);
+    deliver(&mut pool, "block", job, 1);
+    assert_eq!(started.recv(), Ok(1));
+    pool.session_closed(1, Instant::now() + TTL);
     pool.session_opened();
-    get(&mut pool, "block", job, 2);
+    deliver(&mut pool, "block", job, 2);
     let context = pool.running[&1].context.clone();
     assert_eq!(context.stop_reason(), Some(StopReason::LeaseLost));
     // A different job does not wait for the blocked handler.
-    get(&mut pool, "block", JobId::new(), 3);
-    assert_eq!(begins.recv(), Ok(3));
+    deliver(&mut pool, "block", JobId::new(), 3);
+    assert_eq!(started.recv(), Ok(3));
     go.send(()).unwrap();
     go.send(()).unwrap();
     while pool.running.contains_key(&1) {
-        end(&mut pool).await;
+        finish_next(&mut pool).await;
     }
-    assert_eq!(begins.recv(), Ok(2));
+    assert_eq!(started.recv(), Ok(2));
     go.send(()).unwrap();
     while pool.running() > 0 {
-        end(&mut pool).await;
+        finish_next(&mut pool).await;
     }
     // The two handlers can be released in either order.
     let mut reported: Vec<_> = pool.reports.iter().map(|report| report.fence).collect();
@@ -124,7 +124,7 @@ async fn redelivered_job_waits_for_its_blocked_handler() {
 
 #[tokio::test]
 async fn large_results_are_split_across_frames() {
-    let (mut pool, _begins, _go) = pool();
+    let (mut pool, _started, _go) = pool();
     let result = Bytes::from(vec![7; 64 << 10]);
     let report = |fence| v1::AttemptReport {
         fence,
@@ -136,7 +136,7 @@ async fn large_results_are_split_across_frames() {
     };
     pool.reports.extend((0..400).map(report));
     let mut fences = Vec::new();
-    while pool.has_news() {
+    while pool.has_data_to_send() {
         let reports = pool.take_frame().reports;
         assert!(reports.len() * (64 << 10) < 20 << 20, "{} results", reports.len());
         fences.extend(reports.iter().map(|report| report.fence));
@@ -156,10 +156,10 @@ fn report_size_estimate_includes_stack_trace() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn worker_is_stuck_once_overdue_handlers_hold_half_of_its_slots() {
-    let (mut pool, begins, _go) = pool();
+    let (mut pool, started, _go) = pool();
     for (fence, is_stuck) in [(1, false), (2, true)] {
-        get(&mut pool, "block", JobId::new(), fence);
-        assert_eq!(begins.recv(), Ok(fence));
+        deliver(&mut pool, "block", JobId::new(), fence);
+        assert_eq!(started.recv(), Ok(fence));
         pool.lease_lost(fence);
         assert!(pool.describe_overdue(Duration::ZERO).unwrap().contains("of kind block"));
         assert_eq!(pool.is_stuck(Duration::ZERO), is_stuck);

@@ -18,12 +18,12 @@ fn set_clock(bed: &mut Harness, offset: i64) {
 fn delay_is_relative_and_start_time_is_absolute() {
     let mut bed = Harness::new();
     bed.open(1, 9);
-    let begun = bed.now;
+    let started_at = bed.now;
     bed.enqueue(starting(1, Start::After(5_000)));
-    bed.enqueue(starting(2, Start::At(begun + 7_000)));
-    bed.enqueue(starting(3, Start::At(begun - 1)));
+    bed.enqueue(starting(2, Start::At(started_at + 7_000)));
+    bed.enqueue(starting(3, Start::At(started_at - 1)));
     assert_eq!(bed.started(), [3]);
-    let due = [1, 2].map(|id| bed.row(id).available_at - begun);
+    let due = [1, 2].map(|id| bed.row(id).available_at - started_at);
     assert_eq!(due, [5_000, 7_000]);
     assert_eq!((bed.tick(), bed.started()), (5_000, vec![1]));
     assert_eq!((bed.tick(), bed.started()), (2_000, vec![2]));
@@ -34,18 +34,18 @@ fn delay_is_relative_and_start_time_is_absolute() {
 fn setting_clock_moves_only_jobs_with_absolute_start() {
     let mut bed = Harness::new();
     bed.open(1, 9);
-    let begun = bed.now;
+    let started_at = bed.now;
     bed.enqueue(starting(1, Start::After(2 * HOUR)));
-    let mut spec = starting(2, Start::At(begun + HOUR));
+    let mut spec = starting(2, Start::At(started_at + HOUR));
     spec.options.expires_in = 1_000;
     bed.enqueue(spec);
     set_clock(&mut bed, -(HOUR as i64));
-    assert_eq!([1, 2].map(|id| bed.row(id).available_at - begun), [2 * HOUR; 2]);
+    assert_eq!([1, 2].map(|id| bed.row(id).available_at - started_at), [2 * HOUR; 2]);
     assert_eq!(bed.row(2).clock_offset, -(HOUR as i64));
     // Both jobs are now due at the same time.
     assert_eq!((bed.tick(), bed.started()), (2 * HOUR, vec![1, 2]));
     // A job that is accepted later also uses the new offset.
-    bed.enqueue(starting(3, Start::At(begun + 2 * HOUR)));
+    bed.enqueue(starting(3, Start::At(started_at + 2 * HOUR)));
     assert_eq!(bed.row(3).available_at - bed.now, HOUR);
     set_clock(&mut bed, 0);
     assert_eq!((bed.tick(), bed.started()), (0, vec![3]));

@@ -26,7 +26,7 @@ fn limit(bed: &Harness, job: u128) -> LimitWait {
 }
 
 /// Returns the levels of the job's reasons, which must all be limits.
-fn refusing_levels(bed: &Harness, job: u128) -> Vec<LimitLevel> {
+fn blocking_levels(bed: &Harness, job: u128) -> Vec<LimitLevel> {
     let level = |reason| match reason {
         WaitReason::Limit(wait) => wait.level,
         other => panic!("{other:?}"),
@@ -256,8 +256,8 @@ fn rate_limited_job_has_exact_expected_start() {
     let wait = limit(&bed, 2);
     assert_eq!((wait.cause, wait.opens_at - bed.now), (LimitCause::Rate, 500));
     assert_eq!((wait.tokens, wait.cost), (Some(0), 1));
-    let told: Vec<_> = (2..=5).map(|id| expected(&bed, id)).collect();
-    assert_eq!(told, [Some(500), Some(1_000), Some(1_500), Some(2_000)]);
+    let predicted: Vec<_> = (2..=5).map(|id| expected(&bed, id)).collect();
+    assert_eq!(predicted, [Some(500), Some(1_000), Some(1_500), Some(2_000)]);
     for id in 2..=5 {
         assert_eq!(bed.tick(), 500);
         assert_eq!(bed.started(), [id], "as it was told");
@@ -280,15 +280,15 @@ fn expected_starts_are_exact_across_lanes_sharing_rate() {
         costing(3, &["api", "b"], 3),
     ]);
     bed.all(vec![costing(4, &["api"], 2), costing(5, &["api"], 3)]);
-    let mut told: Vec<_> = (2..=5).map(|id| (expected(&bed, id).expect("known"), id)).collect();
-    told.sort_unstable();
+    let mut predicted: Vec<_> = (2..=5).map(|id| (expected(&bed, id).expect("known"), id)).collect();
+    predicted.sort_unstable();
     let from = bed.now;
     let mut starts = Vec::new();
     while starts.len() < 4 {
         bed.tick();
         starts.extend(bed.started().into_iter().map(|id| (bed.now - from, id)));
     }
-    assert_eq!(told, starts);
+    assert_eq!(predicted, starts);
 }
 
 #[test]
@@ -303,8 +303,8 @@ fn explains_job_with_throttled_key() {
     assert_eq!((wait.rule, wait.parked), (None, true));
     assert_eq!(expected(&bed, 1), Some(3_000));
     bed.all((2..=5).map(|id| enqueue(with_keys(job(id), &["api"]))).collect());
-    let told = [4, 5].map(|id| expected(&bed, id));
-    assert_eq!(told, [Some(3_000), None], "there is room for four");
+    let predicted = [4, 5].map(|id| expected(&bed, id));
+    assert_eq!(predicted, [Some(3_000), None], "there is room for four");
     bed.now += 3_000;
     bed.enqueue(job(6));
     assert_eq!(
@@ -346,7 +346,7 @@ fn job_waits_at_rate_limit_that_opens_last() {
         bed.limit(Queue, "q", Some((1, of_queue, 1)), 0);
         bed.open(1, 10);
         bed.all((1..=2).map(|id| enqueue(with_keys(job(id), &["api"]))).collect());
-        assert_eq!(refusing_levels(&bed, 2), levels);
+        assert_eq!(blocking_levels(&bed, 2), levels);
         assert_eq!((expected(&bed, 2), bed.tick()), (Some(5_000), 5_000));
         assert_eq!(bed.started(), [2]);
     }
@@ -416,7 +416,7 @@ fn share_counts_are_omitted_beyond_scan_limit() {
     let mut bed = Harness::new();
     bed.open(1, 0);
     let name = |number: u128| Name::from(format!("tenant-{number}").as_str());
-    let found = |number| Command::SetTenant {
+    let create_tenant = |number| Command::SetTenant {
         name: name(number),
         settings: TenantSettings::default(),
         create_only: true,
@@ -425,7 +425,7 @@ fn share_counts_are_omitted_beyond_scan_limit() {
         tenant: name(number),
         ..job(number)
     };
-    bed.all((0..2_002).map(found).collect());
+    bed.all((0..2_002).map(create_tenant).collect());
     let share = |bed: &Harness, number: u64| {
         let explained = bed.core.explain(TenantId(number + 3), JobId(number.into()));
         explained
@@ -486,5 +486,5 @@ fn lists_blocking_limits_from_narrowest_to_widest() {
     bed.open(1, 10);
     bed.enqueue(job(1));
     bed.enqueue(job(2));
-    assert_eq!(refusing_levels(&bed, 2), [Kind, Queue, Tenant, Cluster]);
+    assert_eq!(blocking_levels(&bed, 2), [Kind, Queue, Tenant, Cluster]);
 }

@@ -24,7 +24,7 @@ fn keyed(id: u128, policy: OrderingPolicy) -> JobSpec {
     }
 }
 
-fn lives_of_jobs(bed: &mut Harness) {
+fn job_lifecycles(bed: &mut Harness) {
     bed.one(Command::Bootstrap {
         cluster: 5 << 64 | 7,
         history: None,
@@ -58,7 +58,7 @@ fn lives_of_jobs(bed: &mut Harness) {
     bed.one(Command::Tick);
 }
 
-fn what_operators_do(bed: &mut Harness) {
+fn operator_commands(bed: &mut Harness) {
     let [tenant, queue, kind, note]: [Name; 4] = ["default", "q", "mail", "why"].map(Into::into);
     bed.set_tenant("other", TenantSettings::default());
     bed.set_tenant(
@@ -169,7 +169,7 @@ fn nodes(bed: &mut Harness) {
     }
 }
 
-fn answers(bed: &mut Harness) {
+fn replies(bed: &mut Harness) {
     bed.one(Command::SetLevel { level: SECOND_RELEASE });
     let unknown = Command::Cancel {
         tenant: "default".into(),
@@ -184,7 +184,7 @@ fn answers(bed: &mut Harness) {
 
 #[test]
 fn state_hash_is_stable_across_versions() {
-    let hashes = [lives_of_jobs, what_operators_do, limits_and_order, nodes, answers].map(hash);
+    let hashes = [job_lifecycles, operator_commands, limits_and_order, nodes, replies].map(hash);
     assert_eq!(
         hashes.map(|hash| format!("{hash:016x}")),
         [
@@ -199,12 +199,12 @@ fn state_hash_is_stable_across_versions() {
 
 #[test]
 fn new_clusters_with_same_state_have_different_hashes() {
-    let begun = |cluster: u128| {
+    let initial_hash = |cluster: u128| {
         let mut bed = Harness::new();
         bed.core.refound(1, cluster, &[]);
         bed.core.meta().hash
     };
-    let hashes = BTreeSet::from([1, 2, 1 << 64, 2 << 64].map(begun));
+    let hashes = BTreeSet::from([1, 2, 1 << 64, 2 << 64].map(initial_hash));
     assert_eq!(hashes.len(), 4);
 }
 
@@ -249,20 +249,20 @@ fn finished_jobs_are_evicted_in_bounded_batches() {
 /// The job index uses 40 bits of an id's hash, and these two ids agree in all of them.
 #[test]
 fn jobs_with_colliding_id_hashes_are_distinguished() {
-    let alike: [u128; 2] = [1_525_245, 2_801_519];
-    let [first, second] = alike.map(|id| xxh3_64(&id.to_le_bytes()) & 0xff00_0000_ffff_ffff);
+    let colliding: [u128; 2] = [1_525_245, 2_801_519];
+    let [first, second] = colliding.map(|id| xxh3_64(&id.to_le_bytes()) & 0xff00_0000_ffff_ffff);
     assert_eq!(first, second);
     let mut bed = Harness::new();
     let media_type = |id: u128| Name::from(format!("text/{id}"));
-    for id in alike {
+    for id in colliding {
         let mut spec = job(id);
         spec.payload.content_type = media_type(id);
         bed.enqueue(spec);
     }
-    let kept = alike.map(|id| bed.row(id).spec.payload.content_type.clone());
-    assert_eq!(kept, alike.map(media_type));
+    let kept = colliding.map(|id| bed.row(id).spec.payload.content_type.clone());
+    assert_eq!(kept, colliding.map(media_type));
     // Each job is remembered after it finishes, and is then evicted.
-    for id in [alike[1], alike[0]] {
+    for id in [colliding[1], colliding[0]] {
         bed.one(Command::Cancel {
             tenant: "default".into(),
             job: JobId(id),

@@ -157,13 +157,16 @@ fn kind_pauses_are_limited_and_require_existing_tenant() {
     assert_eq!(bed.one(pause("kind-7", true)), Reply::Done, "it is paused already");
     assert_eq!(bed.one(pause("kind-7", false)), Reply::Done);
     assert_eq!(bed.one(pause("one-more", true)), Reply::Done);
-    let of_nobody = Command::PauseKind {
+    let for_unknown_tenant = Command::PauseKind {
         tenant: "nobody".into(),
         kind: "mail".into(),
         paused: true,
         note: "".into(),
     };
-    assert_eq!(refused(bed.one(of_nobody)), Refusal::UnknownTenant("nobody".into()));
+    assert_eq!(
+        refused(bed.one(for_unknown_tenant)),
+        Refusal::UnknownTenant("nobody".into())
+    );
 }
 
 #[test]

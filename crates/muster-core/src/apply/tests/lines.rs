@@ -11,7 +11,7 @@ fn set_weight(queue: &str, weight: u32) -> Command {
     }
 }
 
-fn weigh(bed: &mut Harness, queue: &str, weight: u32) {
+fn apply_weight(bed: &mut Harness, queue: &str, weight: u32) {
     assert_eq!(bed.one(set_weight(queue, weight)), Reply::Done);
 }
 
@@ -47,8 +47,8 @@ fn work(bed: &mut Harness, rounds: usize) -> [u64; 4] {
 #[test]
 fn weighted_queues_share_by_weight_and_others_share_one_line() {
     let mut bed = Harness::new();
-    weigh(&mut bed, "a", 300);
-    weigh(&mut bed, "b", 100);
+    apply_weight(&mut bed, "a", 300);
+    apply_weight(&mut bed, "b", 100);
     for id in 0..99 {
         for (queue, base) in [("a", 0), ("b", 100), ("c", 200), ("d", 300)] {
             bed.enqueue(in_queue(queue, job(base + id)));
@@ -66,7 +66,7 @@ fn weighted_queues_share_by_weight_and_others_share_one_line() {
 fn queues_share_run_time_not_job_count() {
     let mut bed = Harness::new();
     for (queue, base) in [("a", 0), ("b", 100)] {
-        weigh(&mut bed, queue, 100);
+        apply_weight(&mut bed, queue, 100);
         let jobs = (base..base + 60).map(|id| enqueue(in_queue(queue, job(id))));
         bed.all(jobs.collect());
     }
@@ -88,7 +88,7 @@ fn queues_share_run_time_not_job_count() {
 #[test]
 fn priorities_apply_within_line() {
     let mut bed = Harness::new();
-    weigh(&mut bed, "a", 100);
+    apply_weight(&mut bed, "a", 100);
     bed.set_tenant(
         "default",
         TenantSettings {
@@ -113,7 +113,7 @@ fn priorities_apply_within_line() {
 fn queue_weight_caps_urgent_jobs() {
     let ended = |others: u128, rounds| {
         let mut bed = Harness::new();
-        weigh(&mut bed, "urgent", 25);
+        apply_weight(&mut bed, "urgent", 25);
         let strict = TenantSettings {
             aging: AGING_STRICT,
             ..TenantSettings::default()
@@ -156,13 +156,13 @@ fn weight_can_be_set_and_removed_while_jobs_wait() {
         bed.enqueue(in_queue("b", job(200 + id)));
     }
     bed.open(1, 2);
-    weigh(&mut bed, "a", 500);
+    apply_weight(&mut bed, "a", 500);
     let queues = bed.core.queues(TenantId(1));
     assert_eq!(queues.iter().map(|queue| queue.weight).collect::<Vec<_>>(), [500, 0]);
     let explained = bed.core.explain(TenantId(1), JobId(201)).expect("it lives");
     assert_eq!(explained.share.and_then(|share| share.line), Some((100, 600)));
     work(&mut bed, 2);
-    weigh(&mut bed, "a", 0);
+    apply_weight(&mut bed, "a", 0);
     assert_eq!(bed.core.queues(TenantId(1))[0].weight, 0);
     work(&mut bed, 5);
     assert_eq!(bed.core.live().total(), 0);
@@ -180,7 +180,7 @@ fn setting_weight_separates_queues_waiting_at_limit() {
             bed.enqueue(with_keys(in_queue(queue, job(id)), &["k"]));
         }
         bed.end(1, succeeded());
-        weigh(&mut bed, weighted, 100);
+        apply_weight(&mut bed, weighted, 100);
         bed.report(1, vec![], 2);
         assert_eq!(bed.started(), [next], "the common line is first among equals");
     }
@@ -270,14 +270,14 @@ fn removing_weight_does_not_affect_other_lines() {
 fn weight_change_rescales_queue_usage() {
     for before in [1, 10_000] {
         let mut bed = Harness::new();
-        weigh(&mut bed, "changed", before);
-        weigh(&mut bed, "other", 100);
+        apply_weight(&mut bed, "changed", before);
+        apply_weight(&mut bed, "other", 100);
         bed.open(1, 1);
         bed.all(jobs_in("changed", 0..9));
         bed.all(jobs_in("other", 100..200));
         bed.now += 1_000;
         bed.end(0, succeeded());
-        weigh(&mut bed, "changed", 100);
+        apply_weight(&mut bed, "changed", 100);
         let mut of_other = 0;
         for credits in 2..100 {
             bed.report(1, vec![], credits);
@@ -302,7 +302,7 @@ fn weight_change_rescales_queue_usage() {
 #[test]
 fn long_attempt_does_not_penalise_queue_after_weight_change() {
     let mut bed = Harness::new();
-    weigh(&mut bed, "a", 100);
+    apply_weight(&mut bed, "a", 100);
     let open = |bed: &mut Harness, session| {
         let mut hello = hello(session, bed.index);
         let quick = KindVersions {
@@ -331,7 +331,7 @@ fn long_attempt_does_not_penalise_queue_after_weight_change() {
     };
     bed.all(quick("a", 10..90));
     bed.all(quick("b", 100..190));
-    weigh(&mut bed, "a", 50);
+    apply_weight(&mut bed, "a", 50);
     let mut of_a = 0;
     for credits in 2..32 {
         bed.now += 100;
@@ -355,7 +355,7 @@ fn long_attempt_does_not_penalise_queue_after_weight_change() {
 fn unweighted_queue_has_no_line() {
     let mut bed = Harness::new();
     for queue in ["a", "b"] {
-        weigh(&mut bed, queue, 200);
+        apply_weight(&mut bed, queue, 200);
     }
     bed.open(1, 2);
     bed.all([jobs_in("a", 0..50), jobs_in("b", 100..150)].concat());
@@ -368,6 +368,6 @@ fn unweighted_queue_has_no_line() {
         lines.map(|line| line.queue.to_string()).collect()
     };
     assert_eq!(lines(&bed), ["a", "b"]);
-    weigh(&mut bed, "a", 0);
+    apply_weight(&mut bed, "a", 0);
     assert_eq!(lines(&bed), ["b"]);
 }

@@ -137,23 +137,23 @@ fn all_or_nothing_counts_its_own_items() {
         jobs: ids.map(job).collect(),
         all_or_nothing,
     };
-    let Reply::EnqueuedMany(answers) = bed.one(many(2..=4, true)) else {
+    let Reply::EnqueuedMany(replies) = bed.one(many(2..=4, true)) else {
         panic!("other answer")
     };
-    assert_eq!(answers[0], Err(Refusal::OtherItemRefused { item: 2 }));
-    assert!(matches!(&answers[2], Err(Refusal::QuotaExceeded { excess, .. }) if excess.retry_after > 0));
+    assert_eq!(replies[0], Err(Refusal::OtherItemRefused { item: 2 }));
+    assert!(matches!(&replies[2], Err(Refusal::QuotaExceeded { excess, .. }) if excess.retry_after > 0));
     assert_eq!(bed.core.live().total(), 1);
-    let Reply::EnqueuedMany(answers) = bed.one(many(2..=5, true)) else {
+    let Reply::EnqueuedMany(replies) = bed.one(many(2..=5, true)) else {
         panic!("other answer")
     };
     assert!(
-        matches!(&answers[3], Err(Refusal::QuotaExceeded { excess, .. }) if excess.retry_after == 0),
+        matches!(&replies[3], Err(Refusal::QuotaExceeded { excess, .. }) if excess.retry_after == 0),
         "four never fit into three"
     );
-    let Reply::EnqueuedMany(answers) = bed.one(many(2..=5, false)) else {
+    let Reply::EnqueuedMany(replies) = bed.one(many(2..=5, false)) else {
         panic!("other answer")
     };
-    let taken: Vec<bool> = answers.iter().map(Result::is_ok).collect();
+    let taken: Vec<bool> = replies.iter().map(Result::is_ok).collect();
     assert_eq!(taken, [true, true, false, false]);
 }
 
@@ -171,8 +171,8 @@ fn id_cannot_be_shared_by_tenants_within_one_call() {
         first: JobId(1),
         what: "id".into(),
     };
-    let answers = vec![Err(Refusal::OtherItemRefused { item: 1 }), Err(conflict)];
-    assert_eq!(Harness::new().one(both), Reply::EnqueuedMany(answers));
+    let replies = vec![Err(Refusal::OtherItemRefused { item: 1 }), Err(conflict)];
+    assert_eq!(Harness::new().one(both), Reply::EnqueuedMany(replies));
 }
 
 #[test]

@@ -21,23 +21,23 @@ fn rows() -> Vec<Row> {
 }
 
 /// Applies `change` to the rows and returns the error with which the restore fails.
-fn refusal(change: impl FnOnce(&mut Vec<Row>)) -> String {
+fn restore_error(change: impl FnOnce(&mut Vec<Row>)) -> String {
     let mut rows = rows();
     change(&mut rows);
     Core::restore(rows).expect_err("they contradict each other").to_string()
 }
 
 fn without(what: fn(&Row) -> bool) -> String {
-    refusal(|rows| rows.retain(|row| !what(row)))
+    restore_error(|rows| rows.retain(|row| !what(row)))
 }
 
 fn with(row: Row) -> String {
-    refusal(|rows| rows.push(row))
+    restore_error(|rows| rows.push(row))
 }
 
 /// Returns the restore error after adding copies of the rows that `what` selects and may modify.
-fn again(what: fn(&mut Row) -> bool) -> String {
-    refusal(|rows| {
+fn with_duplicates(what: fn(&mut Row) -> bool) -> String {
+    restore_error(|rows| {
         let mut copies = rows.clone();
         copies.retain_mut(what);
         rows.extend(copies);
@@ -46,7 +46,7 @@ fn again(what: fn(&mut Row) -> bool) -> String {
 
 /// Returns the restore error after applying `change` to every row.
 fn changed(change: fn(&mut Row)) -> String {
-    refusal(|rows| rows.iter_mut().for_each(change))
+    restore_error(|rows| rows.iter_mut().for_each(change))
 }
 
 fn change_job(row: &mut Row, id: u128, change: impl FnOnce(&mut JobRow)) {
@@ -87,16 +87,16 @@ fn kinds_that_never_ran_do_not_exhaust_run_time_tracking() {
 #[test]
 fn duplicate_missing_and_dangling_rows_are_rejected() {
     let nobody = TenantId(9);
-    for (said, expected) in [
+    for (error, expected) in [
         (
-            again(|row| matches!(row, Row::Meta(_))),
+            with_duplicates(|row| matches!(row, Row::Meta(_))),
             "the counters row is stored twice",
         ),
         (
             without(|row| matches!(row, Row::Meta(_))),
             "the counters row is missing",
         ),
-        (again(|row| matches!(row, Row::Tenant(_))), "was expected"),
+        (with_duplicates(|row| matches!(row, Row::Tenant(_))), "was expected"),
         (
             without(|row| matches!(row, Row::Tenant(row) if row.id.0 == 2)),
             "1 tenants, next id 3",
@@ -109,9 +109,12 @@ fn duplicate_missing_and_dangling_rows_are_rejected() {
             }),
             "two tenants are named \"same\"",
         ),
-        (again(|row| matches!(row, Row::Fleet(_))), "fleet 1 is stored twice"),
         (
-            again(|row| match row {
+            with_duplicates(|row| matches!(row, Row::Fleet(_))),
+            "fleet 1 is stored twice",
+        ),
+        (
+            with_duplicates(|row| match row {
                 Row::Fleet(row) => {
                     row.id = 2;
                     true
@@ -129,14 +132,14 @@ fn duplicate_missing_and_dangling_rows_are_rejected() {
             }),
             "has no fleet",
         ),
-        (again(|row| matches!(row, Row::Session(_))), "is stored twice"),
+        (with_duplicates(|row| matches!(row, Row::Session(_))), "is stored twice"),
         (
             without(|row| matches!(row, Row::Session(_))),
             "leased to a session that is not open",
         ),
-        (again(|row| matches!(row, Row::Job(_))), "is stored twice"),
+        (with_duplicates(|row| matches!(row, Row::Job(_))), "is stored twice"),
         (
-            again(|row| match row {
+            with_duplicates(|row| match row {
                 Row::Ended(row) => {
                     row.index += 1;
                     true
@@ -164,13 +167,13 @@ fn duplicate_missing_and_dangling_rows_are_rejected() {
             "a run time of tenant 9",
         ),
     ] {
-        assert!(said.contains(expected), "{said:?}, not {expected:?}");
+        assert!(error.contains(expected), "{error:?}, not {expected:?}");
     }
 }
 
 #[test]
 fn inconsistent_job_rows_are_rejected() {
-    for (said, expected) in [
+    for (error, expected) in [
         (
             changed(|row| change_job(row, 2, |job| job.lease = None)),
             "is Running, but its lease is None",
@@ -188,7 +191,7 @@ fn inconsistent_job_rows_are_rejected() {
             "a job of tenant 9",
         ),
     ] {
-        assert!(said.contains(expected), "{said:?}, not {expected:?}");
+        assert!(error.contains(expected), "{error:?}, not {expected:?}");
     }
 }
 
@@ -206,19 +209,19 @@ fn inconsistent_gate_rows_are_rejected() {
             paused: paused.map(Into::into),
         }))
     };
-    let said = gate(LimitLevel::Queue, 1, None);
-    assert!(said.contains("has rate usage, but no rule gives it a rate"), "{said}");
-    let said = gate(LimitLevel::Key, 0, Some("why"));
+    let error = gate(LimitLevel::Queue, 1, None);
+    assert!(error.contains("has rate usage, but no rule gives it a rate"), "{error}");
+    let error = gate(LimitLevel::Key, 0, Some("why"));
     assert!(
-        said.contains("is paused, but only kinds and tenants can be paused"),
-        "{said}"
+        error.contains("is paused, but only kinds and tenants can be paused"),
+        "{error}"
     );
 }
 
 #[test]
 fn inconsistent_slot_reservations_are_rejected() {
     let gathers = |tenant| {
-        refusal(|rows| {
+        restore_error(|rows| {
             let second = rows.iter().find_map(|row| match row {
                 Row::Session(row) => Some(row.clone()),
                 _ => None,
@@ -233,13 +236,13 @@ fn inconsistent_slot_reservations_are_rejected() {
             }
         })
     };
-    let said = gathers(TenantId(1));
+    let error = gathers(TenantId(1));
     assert!(
-        said.contains("reserves slots at the same time as another session"),
-        "{said}"
+        error.contains("reserves slots at the same time as another session"),
+        "{error}"
     );
-    let said = gathers(TenantId(9));
-    assert!(said.contains("a session that reserves slots of tenant 9"), "{said}");
+    let error = gathers(TenantId(9));
+    assert!(error.contains("a session that reserves slots of tenant 9"), "{error}");
 }
 
 /// A worker reserves its free slot for a job that needs four, while another job is waiting.

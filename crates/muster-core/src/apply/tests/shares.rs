@@ -21,7 +21,7 @@ fn open_for(bed: &mut Harness, session: u128, queue: &str, credit_total: u64) {
 
 /// Finishes all of a session's running jobs after `length` ms and announces `credit_total`. Returns the tenants of the
 /// jobs that start.
-fn turn(bed: &mut Harness, session: u128, length: u64, credit_total: u64) -> Vec<String> {
+fn run_round(bed: &mut Harness, session: u128, length: u64, credit_total: u64) -> Vec<String> {
     bed.now += length;
     let running: Vec<JobRow> = bed
         .core
@@ -58,7 +58,7 @@ fn many_tenants_are_served_in_turn() {
     bed.open(1, 30);
     let first = bed.started();
     assert!((0..30).all(|id| first.contains(&id)) && first.len() == 30, "{first:?}");
-    let mut second = turn(&mut bed, 1, 10, 60);
+    let mut second = run_round(&mut bed, 1, 10, 60);
     second.sort_unstable();
     assert_eq!(second, names, "each its second");
 }
@@ -78,7 +78,7 @@ fn usage_in_one_fleet_does_not_affect_another() {
     };
     bed.all((0..50).map(|id| enqueue(in_queue("quick", of("fast", id)))).collect());
     for credit in 2..40 {
-        turn(&mut bed, 1, 10_000, credit);
+        run_round(&mut bed, 1, 10_000, credit);
     }
     let mut commands: Vec<Command> = (100..120).map(|id| enqueue(in_queue("long", of("slow", id)))).collect();
     commands.extend((200..220).map(|id| enqueue(in_queue("long", of("fast", id)))));
@@ -86,7 +86,7 @@ fn usage_in_one_fleet_does_not_affect_another() {
     open_for(&mut bed, 2, "long", 1);
     let mut fast = 0;
     for credit in 2..22 {
-        let started = turn(&mut bed, 2, 50, credit);
+        let started = run_round(&mut bed, 2, 50, credit);
         fast += usize::from(started == ["fast"]);
     }
     assert!((9..=11).contains(&fast), "{fast} of 20 starts");
@@ -106,7 +106,7 @@ fn shares_survive_while_fleet_has_no_sessions() {
     for session in 1..=20 {
         bed.open(session, 1);
         started.extend(bed.started());
-        turn(&mut bed, session, 50, 1);
+        run_round(&mut bed, session, 50, 1);
         bed.one(Command::CloseSession {
             session: SessionId(session),
         });
@@ -159,14 +159,14 @@ fn tenant_blocked_by_limit_accumulates_no_credit() {
     let mut held = 0;
     for _ in 0..20 {
         credits += 1;
-        let started = turn_one(&mut bed, credits);
+        let started = finish_newest_job(&mut bed, credits);
         held += usize::from(started == "held");
     }
     assert!((8..=12).contains(&held), "{held} of 20 starts");
 }
 
 /// Finishes the most recently started job after 50 ms, and returns the tenant of the job that starts next.
-fn turn_one(bed: &mut Harness, credits: u64) -> String {
+fn finish_newest_job(bed: &mut Harness, credits: u64) -> String {
     bed.now += 50;
     let rows: Vec<JobRow> = (0..600)
         .filter(|id| bed.state(*id) == Some(JobState::Running) && *id != 500)
@@ -224,16 +224,16 @@ fn overcharged_tenant_catches_up() {
             queue: "elsewhere".into(),
             ..of("late", 0)
         });
-        turn(&mut bed, 1, 10_000, 1);
+        run_round(&mut bed, 1, 10_000, 1);
         bed.all((100..120).map(|id| enqueue(of("late", id))).collect());
         open_for(&mut bed, 2, "q", 1);
         bed.enqueue(of("third", 300));
         bed.all((200..300).map(|id| enqueue(of("other", id))).collect());
         open_for(&mut bed, 3, "q", 3);
         for round in 2..=21 {
-            assert_eq!(turn(&mut bed, 3, 50, 3 * round), ["other"; 3]);
+            assert_eq!(run_round(&mut bed, 3, 50, 3 * round), ["other"; 3]);
         }
-        turn(&mut bed, 2, 0, 1);
+        run_round(&mut bed, 2, 0, 1);
         // A job in a new lane does not make the tenant count as newly active.
         bed.enqueue(with_keys(of("late", 150), &["k"]));
         if guaranteed_slots == 0 {
@@ -242,7 +242,11 @@ fn overcharged_tenant_catches_up() {
         }
         for credit in 2..=11 {
             let before = fleet(&bed);
-            assert_eq!(turn(&mut bed, 2, 50, credit), ["late"], "guaranteed {guaranteed_slots}");
+            assert_eq!(
+                run_round(&mut bed, 2, 50, credit),
+                ["late"],
+                "guaranteed {guaranteed_slots}"
+            );
             let (after, share) = (fleet(&bed), &share(&bed, "late")[1]);
             assert!(before.virtual_time <= after.virtual_time && before.guarantee_time <= after.guarantee_time);
             // The tenant is never owed more than the fleet's virtual time.
@@ -270,7 +274,7 @@ fn gather_for(tenant: &str) -> (ShareRow, u64, u64) {
     bed.report(1, vec![], 5);
     let before = fleet(&bed).virtual_time;
     for credit in 2..8 {
-        assert_eq!(turn(&mut bed, 2, 50, credit), ["narrow"]);
+        assert_eq!(run_round(&mut bed, 2, 50, credit), ["narrow"]);
     }
     (share(&bed, tenant)[0].clone(), before, fleet(&bed).virtual_time)
 }
@@ -290,7 +294,7 @@ fn others_work(bed: &mut Harness) {
     bed.all((100..200).map(|id| enqueue(of("busy", id))).collect());
     bed.open(2, 3);
     for round in 2..=21 {
-        turn(bed, 2, 50, 3 * round);
+        run_round(bed, 2, 50, 3 * round);
     }
 }
 
@@ -309,7 +313,7 @@ fn share_without_lead_or_jobs_is_removed() {
     bed.report(1, vec![], 1);
     others_work(&mut bed);
     assert_eq!(share(&bed, "default").len(), 1);
-    turn(&mut bed, 1, 0, 1);
+    run_round(&mut bed, 1, 0, 1);
     assert_eq!(share(&bed, "default"), [], "others have used more meanwhile");
 }
 
@@ -359,7 +363,7 @@ fn guarantee_usage_is_retained() {
     bed.open(1, 2);
     bed.all((0..2).map(|id| enqueue(of("sure", id))).collect());
     others_work(&mut bed);
-    turn(&mut bed, 1, 0, 2);
+    run_round(&mut bed, 1, 0, 2);
     let share = &share(&bed, "sure")[0];
     assert!(share.tag < fleet(&bed).virtual_time, "{share:?}");
     assert_eq!(share.guarantee_tag * 2, share.tag);
@@ -379,12 +383,12 @@ fn usage_beyond_estimate_is_charged_once() {
         others_work(&mut bed);
         bed.enqueue(of("long", 1));
         for round in 22..=23 {
-            turn(&mut bed, 2, 50, 3 * round);
+            run_round(&mut bed, 2, 50, 3 * round);
         }
         assert_eq!(bed.state(1), None, "it has been done");
-        turn(&mut bed, 1, 0, slots);
+        run_round(&mut bed, 1, 0, slots);
         bed.all((2..32).map(|id| enqueue(of("long", id))).collect());
-        let starts = (24..34).flat_map(|round| turn(&mut bed, 2, 50, 3 * round));
+        let starts = (24..34).flat_map(|round| run_round(&mut bed, 2, 50, 3 * round));
         let of_long = starts.filter(|tenant| tenant == "long").count();
         assert!(expected.contains(&of_long), "{slots} slots: {of_long} of 30 starts");
     }
@@ -430,10 +434,10 @@ fn usage_prepaid_by_start_is_not_charged_again() {
     others_work(&mut bed);
     bed.one(Command::DeleteLimit(one.selector));
     for round in 22..=23 {
-        turn(&mut bed, 2, 50, 3 * round);
+        run_round(&mut bed, 2, 50, 3 * round);
     }
-    turn(&mut bed, 1, 0, 1);
-    let starts = (24..34).flat_map(|round| turn(&mut bed, 2, 50, 3 * round));
+    run_round(&mut bed, 1, 0, 1);
+    let starts = (24..34).flat_map(|round| run_round(&mut bed, 2, 50, 3 * round));
     let of_long = starts.filter(|tenant| tenant == "long").count();
     assert!((13..=17).contains(&of_long), "{of_long} of 30 starts");
 }
@@ -485,10 +489,10 @@ fn weight_change_rescales_past_usage() {
         bed.open(1, 1);
         bed.all((0..9).map(|id| enqueue(of("changed", id))).collect());
         bed.all((100..200).map(|id| enqueue(of("other", id))).collect());
-        turn(&mut bed, 1, 1_000, 2);
+        run_round(&mut bed, 1, 1_000, 2);
         bed.set_tenant("changed", weighing(100));
         let mut of_other = 1;
-        while turn(&mut bed, 1, 50, of_other + 2) == ["other"] {
+        while run_round(&mut bed, 1, 50, of_other + 2) == ["other"] {
             of_other += 1;
         }
         assert!(
@@ -510,13 +514,13 @@ fn lowering_weight_gives_no_credit_for_earlier_charges() {
     }
     bed.open(1, 1);
     bed.all((200..202).map(|id| enqueue(of("first", id))).collect());
-    turn(&mut bed, 1, 1_000_000, 2);
+    run_round(&mut bed, 1, 1_000_000, 2);
     // Jobs of `lowered` are expected to take ten seconds, and jobs of `other` one second.
     bed.enqueue(of("lowered", 0));
-    turn(&mut bed, 1, 50, 3);
+    run_round(&mut bed, 1, 50, 3);
     bed.enqueue(of("other", 300));
-    turn(&mut bed, 1, 10_000, 4);
-    turn(&mut bed, 1, 1_000, 4);
+    run_round(&mut bed, 1, 10_000, 4);
+    run_round(&mut bed, 1, 1_000, 4);
     let jobs = (1..100)
         .map(|id| of("lowered", id))
         .chain((100..200).map(|id| of("other", id)));
@@ -525,7 +529,7 @@ fn lowering_weight_gives_no_credit_for_earlier_charges() {
     let of_lowered = bed.started().iter().filter(|id| **id < 100).count();
     assert!(of_lowered >= 20, "{of_lowered} of 30 starts");
     bed.set_tenant("lowered", weighing(1));
-    let starts = (2..4).flat_map(|round| turn(&mut bed, 1, 50, 4 + 30 * round));
+    let starts = (2..4).flat_map(|round| run_round(&mut bed, 1, 50, 4 + 30 * round));
     let of_lowered = starts.filter(|tenant| tenant == "lowered").count();
     assert!((25..=45).contains(&of_lowered), "{of_lowered} of 60 starts");
 }
@@ -548,14 +552,14 @@ fn long_attempt_does_not_penalise_tenant_after_weight_change() {
     }
     bed.report(1, vec![], 1);
     bed.enqueue(of("long", 0));
-    turn(&mut bed, 1, 3_600_000, 1);
+    run_round(&mut bed, 1, 3_600_000, 1);
     // This job is also expected to take an hour. By the end of that hour, another tenant has used much more.
     bed.enqueue(of("long", 1));
     bed.report(1, vec![], 2);
     assert_eq!(bed.started(), [1]);
     bed.all((100..150).map(|id| enqueue(of("busy", id))).collect());
     for round in 1..=6 {
-        turn(&mut bed, 2, 600_000, 10 * round.min(5));
+        run_round(&mut bed, 2, 600_000, 10 * round.min(5));
     }
     let quick = |tenant, id| {
         let mut spec = of(tenant, id);
@@ -569,7 +573,7 @@ fn long_attempt_does_not_penalise_tenant_after_weight_change() {
         ..TenantSettings::default()
     };
     bed.set_tenant("long", lighter);
-    let starts = (51..81).flat_map(|credits| turn(&mut bed, 2, 100, credits));
+    let starts = (51..81).flat_map(|credits| run_round(&mut bed, 2, 100, credits));
     let of_long = starts.filter(|tenant| tenant == "long").count();
     assert!(
         (8..=12).contains(&of_long),

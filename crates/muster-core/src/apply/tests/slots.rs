@@ -385,7 +385,7 @@ fn success(bed: &Harness, id: u128, credit_total: u64) -> Command {
 }
 
 /// Sets up three jobs that run in session 1 and a waiting job that needs `slots` slots.
-fn with_a_wide_job(slots: u32, keys: &[&str]) -> Harness {
+fn with_wide_job(slots: u32, keys: &[&str]) -> Harness {
     let mut bed = Harness::new();
     bed.open(1, 3);
     bed.all((1..=3).map(|id| enqueue(job(id))).collect());
@@ -395,7 +395,7 @@ fn with_a_wide_job(slots: u32, keys: &[&str]) -> Harness {
 
 #[test]
 fn job_with_gathered_slots_still_obeys_cluster_limit() {
-    let mut bed = with_a_wide_job(2, &[]);
+    let mut bed = with_wide_job(2, &[]);
     bed.one(success(&bed, 1, 4));
     let full = Command::SetLimit(Box::new(rule(LimitLevel::Cluster, "*", "*", None, 1)));
     bed.all(vec![success(&bed, 2, 5), full]);
@@ -408,7 +408,7 @@ fn job_with_gathered_slots_still_obeys_cluster_limit() {
 /// gathered slots.
 #[test]
 fn gathered_slots_are_released_when_limit_blocks_job() {
-    let mut bed = with_a_wide_job(3, &["k"]);
+    let mut bed = with_wide_job(3, &["k"]);
     bed.limit(LimitLevel::Key, "k", None, 1);
     for id in [1, 2] {
         bed.one(success(&bed, id, 3 + id as u64));
@@ -422,7 +422,7 @@ fn gathered_slots_are_released_when_limit_blocks_job() {
 /// turns.
 #[test]
 fn gathering_class_keeps_its_turn() {
-    let mut bed = with_a_wide_job(3, &[]);
+    let mut bed = with_wide_job(3, &[]);
     bed.open(2, 1);
     let label = || vec![("gpu".into(), "a".into())];
     let mut other = hello(3, bed.index);

@@ -190,9 +190,9 @@ fn jobs_waiting_for_workers_are_not_limiter_waiters() {
             ..job(3)
         });
         let limiter = bed.limiter(level, "");
-        let told = (limiter.running, limiter.waiting, limiter.waiters);
+        let reported = (limiter.running, limiter.waiting, limiter.waiters);
         assert_eq!(
-            told,
+            reported,
             (1, 2, vec![]),
             "one waits for a slot, one for a worker that knows its kind"
         );
@@ -415,7 +415,7 @@ fn memory_accounting_matches_estimates() {
         ..job(2)
     };
     assert_eq!(described.memory(), job(1).memory() + 80 + 7);
-    let foretold = job(1).memory() + described.memory();
+    let estimated = job(1).memory() + described.memory();
     bed.enqueue(job(1));
     bed.enqueue(described);
     // The jobs share a lane and a queue.
@@ -423,7 +423,7 @@ fn memory_accounting_matches_estimates() {
     let counted = |bed: &Harness| [bed.core.memory(), bed.core.memory_of(TENANT)];
     // A tenant's share does not include the overhead of metadata pairs.
     let shared = [shared[0], shared[1] - 80];
-    assert_eq!(counted(&bed), shared.map(|shared| foretold + shared));
+    assert_eq!(counted(&bed), shared.map(|shared| estimated + shared));
     assert_eq!(bed.core.memory_of(TenantId(9)), 0);
     bed.open(1, 1);
     bed.end(1, failed(true, 0));
@@ -431,7 +431,10 @@ fn memory_accounting_matches_estimates() {
     let attempt = 96 + "worker".len() + failure;
     assert_eq!(
         counted(&bed),
-        [foretold + shared[0] + (failure + attempt) as u64, foretold + shared[1]]
+        [
+            estimated + shared[0] + (failure + attempt) as u64,
+            estimated + shared[1]
+        ]
     );
 }
 
@@ -599,9 +602,9 @@ fn duplicate_administrative_requests_are_reported() {
         memory: None,
     };
     let mut core = Core::new();
-    assert!(!core.has_done(RequestId(1)));
+    assert!(!core.has_applied_request(RequestId(1)));
     assert_eq!(core.apply(1, batch).repeated, [2]);
-    assert!(core.has_done(RequestId(1)));
+    assert!(core.has_applied_request(RequestId(1)));
 }
 
 /// Uses more kinds than the number of unused routes that are retained.

@@ -18,9 +18,9 @@ use crate::storage::row::{Changes, FleetKey, FleetRow, Row, RowKey};
 pub(crate) type FleetId = u64;
 
 /// How long a fleet without sessions is retained, so that restarting all of its workers does not reset the shares.
-const KEPT_FOR: Millis = 3_600_000;
+const IDLE_RETENTION: Millis = 3_600_000;
 /// The maximum number of fleets without sessions that are retained.
-const KEPT_MAX: usize = 1_024;
+const IDLE_FLEETS_MAX: usize = 1_024;
 
 #[derive(Debug)]
 struct Fleet {
@@ -58,7 +58,7 @@ impl FleetKey {
 
 /// Returns the timer that removes a fleet that has had no sessions since `since`.
 fn timer(since: Timestamp, id: FleetId) -> Timer {
-    Timer::fleet(since.saturating_add(KEPT_FOR), id)
+    Timer::fleet(since.saturating_add(IDLE_RETENTION), id)
 }
 
 impl Fleets {
@@ -98,7 +98,7 @@ impl Fleets {
     pub(super) fn join(&mut self, key: FleetKey, class: ClassRef, next: &mut FleetId, timers: &mut Timers) -> FleetId {
         let id = match self.by_key.get(&key) {
             Some(id) => *id,
-            None => self.found(key, next, timers),
+            None => self.create(key, next, timers),
         };
         if let Some(fleet) = self.by_id.get_mut(&id) {
             fleet.classes.insert(class);
@@ -112,7 +112,7 @@ impl Fleets {
         id
     }
 
-    fn found(&mut self, key: FleetKey, next: &mut FleetId, timers: &mut Timers) -> FleetId {
+    fn create(&mut self, key: FleetKey, next: &mut FleetId, timers: &mut Timers) -> FleetId {
         let id = *next;
         *next += 1;
         let row = FleetRow {
@@ -155,7 +155,7 @@ impl Fleets {
         self.change(id, |fleet| fleet.idle_since = since);
         self.idle.insert((since, id));
         timers.insert(timer(since, id));
-        if self.idle.len() > KEPT_MAX
+        if self.idle.len() > IDLE_FLEETS_MAX
             && let Some((_, oldest)) = self.idle.first().copied()
         {
             self.forget(oldest, timers);

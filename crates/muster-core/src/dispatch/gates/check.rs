@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::gate::{CLUSTER, Gate, GateKey, NOBODY};
+use super::gate::{CLUSTER, Gate, GateKey, NO_OWNER};
 use crate::check::{holds, same};
 use crate::collections::refs::{GateRef, KindRef, LaneRef, TenantRef};
 use crate::core::Core;
@@ -12,7 +12,7 @@ use crate::jobs::job::JobState;
 use crate::protocol::ids::Name;
 use crate::tenants::limit::LimitLevel;
 
-fn called(gate: &Gate) -> String {
+fn describe(gate: &Gate) -> String {
     format!("{} {:?}", gate.key.level.as_str(), gate.key.name)
 }
 
@@ -71,7 +71,7 @@ impl Core {
         let mut paused: BTreeMap<TenantRef, BTreeSet<_>> = BTreeMap::new();
         let mut limited = self.queues.iter().filter(|(_, queue)| queue.paused).count();
         for (number, gate) in self.dispatch.gates.slab.iter() {
-            let name = called(gate);
+            let name = describe(gate);
             same(
                 "a limiter by name",
                 self.dispatch.gates.by_key.get(&gate.key),
@@ -110,7 +110,7 @@ impl Core {
                 shut,
             )?;
             holds(
-                gate.shut_for.is_none() || self.is_shut_for_one_that_may_start(number),
+                gate.shut_for.is_none() || self.is_shut_for_startable_job(number),
                 || {
                     format!(
                         "{name} is closed for a job that is not waiting for it: {:?}",
@@ -125,7 +125,7 @@ impl Core {
                 paused.entry(gate.key.tenant).or_default().insert(gate.key.name.clone());
             }
             let owner = match gate.key.level {
-                LimitLevel::Queue | LimitLevel::Kind => self.in_use(&gate.key).unwrap_or(NOBODY),
+                LimitLevel::Queue | LimitLevel::Kind => self.in_use(&gate.key).unwrap_or(NO_OWNER),
                 _ => gate.key.tenant.into(),
             };
             same(&format!("owner of {name}"), gate.owner, owner)?;
@@ -139,7 +139,7 @@ impl Core {
         let of_tenants = self.tenants.values().filter(|tenant| tenant.gate.is_some()).count();
         same(
             "limiters of tenants",
-            self.dispatch.gates.of_tenants as usize,
+            self.dispatch.gates.tenant_gates as usize,
             of_tenants,
         )?;
         same("timers of limiters", &self.dispatch.gates.timers, &timers)?;
@@ -174,11 +174,11 @@ impl Core {
 
     /// Checks that every parked lane is in the wait list of one of its gates, and that either the gate rejects the lane
     /// or a ready lane represents it.
-    pub(in crate::dispatch) fn check_rooms(&self) -> Result<(), String> {
-        let mut rooms: BTreeMap<(GateRef, ReadyKey), BTreeSet<_>> = BTreeMap::new();
+    pub(in crate::dispatch) fn check_wait_lists(&self) -> Result<(), String> {
+        let mut wait_lists: BTreeMap<(GateRef, ReadyKey), BTreeSet<_>> = BTreeMap::new();
         let mut never: BTreeMap<GateRef, BTreeSet<LaneRef>> = BTreeMap::new();
         for (number, lane) in self.dispatch.lanes.iter() {
-            match lane.stand {
+            match lane.state {
                 LaneState::Ready => {}
                 LaneState::Parked(gate) => {
                     let own = self.gates_of(lane).any(|(own, _)| own == gate);
@@ -188,15 +188,15 @@ impl Core {
                         "a lane that no worker serves is parked".to_owned()
                     })?;
                     for class in &lane.classes {
-                        rooms
+                        wait_lists
                             .entry((gate, (*class, lane.slots, lane.line)))
                             .or_default()
                             .insert((turn, number));
                     }
                 }
-                LaneState::Never(gate) => {
+                LaneState::ExceedsBurst(gate) => {
                     let cost = self.gates_of(lane).find(|(own, _)| *own == gate).map(|(_, cost)| cost);
-                    let refused = cost.is_some_and(|cost| self.dispatch.gates[gate].never(cost));
+                    let refused = cost.is_some_and(|cost| self.dispatch.gates[gate].exceeds_burst(cost));
                     holds(refused && lane.head.is_some(), || {
                         "a lane is waiting for the wrong rule".to_owned()
                     })?;
@@ -208,38 +208,38 @@ impl Core {
             .dispatch
             .lanes
             .iter()
-            .filter(|(_, lane)| lane.stand != LaneState::Ready)
+            .filter(|(_, lane)| lane.state != LaneState::Ready)
             .count();
         same("parked lanes", self.dispatch.parked as usize, parked)?;
         for (number, gate) in self.dispatch.gates.slab.iter() {
             let counted = never.remove(&number).unwrap_or_default();
             same(
-                &format!("jobs that exceed the burst of {}", called(gate)),
-                &gate.room.never,
+                &format!("jobs that exceed the burst of {}", describe(gate)),
+                &gate.wait_list.over_burst,
                 &counted,
             )?;
-            for place in gate.room.places() {
-                let waiting: BTreeSet<_> = gate.room.lanes(place).collect();
-                let counted = rooms.remove(&(number, place)).unwrap_or_default();
-                same(&format!("waiting at {}", called(gate)), &waiting, &counted)?;
+            for place in gate.wait_list.group_keys() {
+                let waiting: BTreeSet<_> = gate.wait_list.lanes(place).collect();
+                let counted = wait_lists.remove(&(number, place)).unwrap_or_default();
+                same(&format!("waiting at {}", describe(gate)), &waiting, &counted)?;
                 if self.is_closed(number) {
                     continue;
                 }
                 let first = waiting.first().map(|(turn, _)| *turn);
-                let stands_for = self.dispatch.lanes.iter().any(|(_, lane)| {
-                    lane.stand == LaneState::Ready
+                let is_represented = self.dispatch.lanes.iter().any(|(_, lane)| {
+                    lane.state == LaneState::Ready
                         && lane.head.is_some()
                         && lane.head <= first
                         && lane.classes.contains(&place.0)
                         && (lane.slots, lane.line) == (place.1, place.2)
                         && self.gates_of(lane).any(|(own, _)| own == number)
                 });
-                holds(stands_for, || {
-                    format!("{} is open but no lane represents its wait list", called(gate))
+                holds(is_represented, || {
+                    format!("{} is open but no lane represents its wait list", describe(gate))
                 })?;
             }
         }
-        holds(rooms.is_empty() && never.is_empty(), || {
+        holds(wait_lists.is_empty() && never.is_empty(), || {
             "a wait list is missing".to_owned()
         })
     }

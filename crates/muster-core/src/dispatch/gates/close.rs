@@ -20,15 +20,15 @@ impl Core {
             gate.shut_until = at;
             gate.shut_for = Some(job);
         });
-        self.announce_closed(number, at, false);
+        self.emit_limit_closed(number, at, false);
     }
 
     /// Reopens the lane's gates that are shut for `job`, because the job was removed or may no longer be next.
-    pub(in crate::dispatch) fn unshut_for(&mut self, job: JobId, lane: LaneRef) {
+    pub(in crate::dispatch) fn reopen_gates_shut_for(&mut self, job: JobId, lane: LaneRef) {
         let mut at = 0;
         while let Some((gate, _)) = self.next_gate(&self.dispatch.lanes[lane], &mut at) {
             if self.dispatch.gates[gate].shut_for == Some(job) {
-                self.change_gate(gate, Gate::unshut);
+                self.change_gate(gate, Gate::clear_shut);
             }
         }
     }
@@ -37,22 +37,22 @@ impl Core {
     /// is paused, or they cost more than a new rule admits.
     ///
     /// Scans all shut gates once per entry, but only if the entry made a change that could have had this effect.
-    pub(crate) fn unshut_for_stuck(&mut self) {
-        if !std::mem::take(&mut self.entry.may_stick) {
+    pub(crate) fn reopen_gates_of_stuck_jobs(&mut self) {
+        if !std::mem::take(&mut self.entry.recheck_shut_gates) {
             return;
         }
         let mut stuck: Vec<GateRef> = self.dispatch.gates.shut.iter().copied().collect();
-        stuck.retain(|gate| !self.is_shut_for_one_that_may_start(*gate));
+        stuck.retain(|gate| !self.is_shut_for_startable_job(*gate));
         // Sort by key, because gate numbers can differ after a restore.
         stuck.sort_by(|a, b| self.dispatch.gates[*a].key.cmp(&self.dispatch.gates[*b].key));
         for gate in stuck {
-            self.change_gate(gate, Gate::unshut);
+            self.change_gate(gate, Gate::clear_shut);
         }
     }
 
     /// Returns whether the gate is shut for an available job that would start if there were enough tokens and free
     /// slots.
-    pub(super) fn is_shut_for_one_that_may_start(&self, gate: GateRef) -> bool {
+    pub(super) fn is_shut_for_startable_job(&self, gate: GateRef) -> bool {
         let job = self.dispatch.gates[gate].shut_for.and_then(|id| self.live_number(id));
         job.is_some_and(|job| {
             let lane = &self.dispatch.lanes[self.jobs[job].lane];
@@ -60,7 +60,7 @@ impl Core {
                 && !lane.classes.is_empty()
                 && !self.gates_of(lane).any(|(gate, cost)| {
                     let gate = &self.dispatch.gates[gate];
-                    self.is_paused(gate) || gate.never(cost)
+                    self.is_paused(gate) || gate.exceeds_burst(cost)
                 })
         })
     }
@@ -71,10 +71,10 @@ impl Core {
         self.effects.note(Effect::Throttled, digest, at);
         let until = self.dispatch.gates[number].throttled_until.max(at);
         self.change_gate(number, |gate| gate.throttled_until = until);
-        self.announce_closed(number, until, true);
+        self.emit_limit_closed(number, until, true);
     }
 
-    fn announce_closed(&mut self, number: GateRef, until: Timestamp, throttled: bool) {
+    fn emit_limit_closed(&mut self, number: GateRef, until: Timestamp, throttled: bool) {
         let key = &self.dispatch.gates[number].key;
         self.entry.events.push(Event::LimitClosed {
             level: key.level,
@@ -94,7 +94,7 @@ impl Core {
             self.effects
                 .note(Effect::KeyOpened, self.dispatch.gates[number].digest, 0);
             self.change_gate(number, |gate| gate.throttled_until = 0);
-            self.drop_gate_if_new(number);
+            self.drop_gate_if_unused(number);
         }
     }
 
@@ -110,10 +110,10 @@ impl Core {
                 continue;
             };
             self.change_gate(number, |gate| {
-                gate.unshut();
+                gate.clear_shut();
                 (gate.arrival, gate.throttled_until) = (0, 0);
             });
-            self.drop_gate_if_new(number);
+            self.drop_gate_if_unused(number);
         }
     }
 
@@ -133,13 +133,13 @@ impl Core {
                 gate.arrival = 0;
             }
             if gate.shut_until <= now {
-                gate.unshut();
+                gate.clear_shut();
             }
             if gate.throttled_until <= now {
                 gate.throttled_until = 0;
             }
         });
-        self.drop_gate_if_new(number);
+        self.drop_gate_if_unused(number);
     }
 
     /// Modifies a gate, then updates its timer, its dirty flag, the indexes, and the lanes or tenants that it blocks.
@@ -180,10 +180,10 @@ impl Core {
         let closed = self.is_closed(number);
         let gate = &self.dispatch.gates[number];
         match gate.key.level {
-            LimitLevel::Cluster if was_closed && !closed => self.heat_all(),
+            LimitLevel::Cluster if was_closed && !closed => self.mark_all_pending(),
             LimitLevel::Cluster => {}
             LimitLevel::Tenant => self.refresh_tenant(gate.key.tenant, !was_closed),
-            _ if !closed => self.refill(number),
+            _ if !closed => self.wake_wait_list(number),
             _ => {}
         }
     }
@@ -201,12 +201,12 @@ impl Core {
             if old.rate != new.rate {
                 // If the new rate also rejects the job, the next try shuts the gate again.
                 gate.arrival = gcra::convert(old.rate.as_ref(), new.rate.as_ref(), gate.arrival, now);
-                gate.unshut();
+                gate.clear_shut();
             }
         });
-        while let Some(lane) = self.dispatch.gates[number].room.never.first().copied() {
-            self.show(lane);
+        while let Some(lane) = self.dispatch.gates[number].wait_list.over_burst.first().copied() {
+            self.unpark(lane);
         }
-        self.drop_gate_if_new(number);
+        self.drop_gate_if_unused(number);
     }
 }

@@ -10,7 +10,7 @@ use crate::tenants::gcra;
 use crate::tenants::limit::{LimitLevel, LimitRule, RateLimit};
 
 /// The owner of a gate whose queue or kind is not in use. No queue or kind has this number.
-pub(crate) const NOBODY: OwnerRef = OwnerRef::LAST;
+pub(crate) const NO_OWNER: OwnerRef = OwnerRef::LAST;
 /// The number of the cluster's gate.
 pub(crate) const CLUSTER: GateRef = GateRef::FIRST;
 
@@ -80,7 +80,7 @@ pub(crate) struct Gate {
     pub(crate) lanes: u32,
     /// The time of the gate's timer, or 0 if it has none.
     pub(crate) timer: Timestamp,
-    pub(crate) room: WaitList,
+    pub(crate) wait_list: WaitList,
     /// Whether the gate's row must be written or deleted.
     pub(crate) dirty: bool,
     /// Whether a row for the gate has been handed to the store.
@@ -90,7 +90,7 @@ pub(crate) struct Gate {
 impl Gate {
     pub(crate) fn new(key: GateKey, limit: Limit) -> Self {
         let owner = match key.level {
-            LimitLevel::Queue | LimitLevel::Kind => NOBODY,
+            LimitLevel::Queue | LimitLevel::Kind => NO_OWNER,
             _ => key.tenant.into(),
         };
         let name = crate::protocol::hash::text(&key.name);
@@ -109,14 +109,14 @@ impl Gate {
             waiting: 0,
             lanes: 0,
             timer: 0,
-            room: WaitList::default(),
+            wait_list: WaitList::default(),
             dirty: false,
             written: false,
         }
     }
 
     /// Clears the shut state, so that the rate is checked again.
-    pub(super) fn unshut(&mut self) {
+    pub(super) fn clear_shut(&mut self) {
         self.shut_until = 0;
         self.shut_for = None;
     }
@@ -133,7 +133,7 @@ impl Gate {
     }
 
     /// Returns whether `cost` exceeds the burst, so that the rate can never admit it.
-    pub(crate) fn never(&self, cost: u32) -> bool {
+    pub(crate) fn exceeds_burst(&self, cost: u32) -> bool {
         self.limit.rate.is_some_and(|rate| cost > rate.burst)
     }
 
@@ -171,51 +171,51 @@ impl Gate {
 pub(crate) struct WaitList {
     /// The parked lanes, grouped by class, width and line, so that a lane that waits for more slots or for its line's
     /// turn does not block the others. There are few groups, so they are searched linearly.
-    places: Vec<(ReadyKey, BTreeSet<(Turn, LaneRef)>)>,
+    groups: Vec<(ReadyKey, BTreeSet<(Turn, LaneRef)>)>,
     /// The lanes whose jobs cost more than the burst. They wait for the rule to change.
-    pub(crate) never: BTreeSet<LaneRef>,
+    pub(crate) over_burst: BTreeSet<LaneRef>,
 }
 
 impl WaitList {
     pub(crate) fn is_empty(&self) -> bool {
-        self.places.is_empty()
+        self.groups.is_empty()
     }
 
-    pub(crate) fn insert(&mut self, place: ReadyKey, turn: Turn, lane: LaneRef) {
-        match self.places.iter_mut().find(|(own, _)| *own == place) {
+    pub(crate) fn insert(&mut self, ready_key: ReadyKey, turn: Turn, lane: LaneRef) {
+        match self.groups.iter_mut().find(|(own, _)| *own == ready_key) {
             Some((_, lanes)) => {
                 lanes.insert((turn, lane));
             }
-            None => self.places.push((place, BTreeSet::from([(turn, lane)]))),
+            None => self.groups.push((ready_key, BTreeSet::from([(turn, lane)]))),
         }
     }
 
-    pub(crate) fn remove(&mut self, place: ReadyKey, turn: Turn, lane: LaneRef) {
-        if let Some(at) = self.places.iter().position(|(own, _)| *own == place) {
-            self.places[at].1.remove(&(turn, lane));
-            if self.places[at].1.is_empty() {
-                self.places.swap_remove(at);
+    pub(crate) fn remove(&mut self, ready_key: ReadyKey, turn: Turn, lane: LaneRef) {
+        if let Some(at) = self.groups.iter().position(|(own, _)| *own == ready_key) {
+            self.groups[at].1.remove(&(turn, lane));
+            if self.groups[at].1.is_empty() {
+                self.groups.swap_remove(at);
             }
         }
     }
 
-    pub(super) fn places_len(&self) -> usize {
-        self.places.len()
+    pub(super) fn group_count(&self) -> usize {
+        self.groups.len()
     }
 
     /// Returns the keys of the groups that have parked lanes.
-    pub(crate) fn places(&self) -> impl Iterator<Item = ReadyKey> {
-        self.places.iter().map(|(place, _)| *place)
+    pub(crate) fn group_keys(&self) -> impl Iterator<Item = ReadyKey> {
+        self.groups.iter().map(|(ready_key, _)| *ready_key)
     }
 
     /// Returns the first lane of the group at index `at`.
     pub(in crate::dispatch) fn first_of(&self, at: usize) -> Option<(Turn, LaneRef)> {
-        self.places.get(at)?.1.first().copied()
+        self.groups.get(at)?.1.first().copied()
     }
 
     /// Returns the lanes of one group, in order of their turns.
-    pub(crate) fn lanes(&self, place: ReadyKey) -> impl Iterator<Item = (Turn, LaneRef)> {
-        let lanes = self.places.iter().find(|(own, _)| *own == place);
+    pub(crate) fn lanes(&self, ready_key: ReadyKey) -> impl Iterator<Item = (Turn, LaneRef)> {
+        let lanes = self.groups.iter().find(|(own, _)| *own == ready_key);
         lanes.into_iter().flat_map(|(_, lanes)| lanes.iter().copied())
     }
 }

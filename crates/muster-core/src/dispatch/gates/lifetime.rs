@@ -1,9 +1,9 @@
 //! Creates and removes gates, and resolves the limits that apply to them.
 
-use super::gate::{CLUSTER, Gate, GateKey, Limit, NOBODY};
+use super::gate::{CLUSTER, Gate, GateKey, Limit, NO_OWNER};
 use crate::collections::refs::{GateRef, OwnerRef, Position, TenantRef};
 use crate::core::Core;
-use crate::dispatch::rule_set::is_for;
+use crate::dispatch::rule_set::selector_matches;
 use crate::protocol::ids::Name;
 use crate::tenants::gcra;
 use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
@@ -32,12 +32,12 @@ impl Core {
 
     fn make_gate(&mut self, key: GateKey, limit: Limit) -> GateRef {
         let mut gate = Gate::new(key.clone(), limit);
-        let back = self.dispatch.gates.deleted.remove(&self.gate_row_key(&key));
-        gate.written = back;
+        let has_row = self.dispatch.gates.deleted.remove(&self.gate_row_key(&key));
+        gate.written = has_row;
         self.dispatch.gates.limited += u32::from(gate.may_refuse());
         let number = self.dispatch.gates.slab.insert(gate);
         self.dispatch.gates.by_key.insert(key, number);
-        self.show_gate(number);
+        self.link_gate_to_owner(number);
         self.dispatch.gates.note(number);
         number
     }
@@ -51,7 +51,7 @@ impl Core {
             name: name.clone(),
         };
         if let Some(number) = self.dispatch.gates.by_key.get(&key).copied() {
-            self.show_gate(number);
+            self.link_gate_to_owner(number);
             return Some(number);
         }
         self.rules_of(&key).next()?;
@@ -60,7 +60,7 @@ impl Core {
     }
 
     /// Stores a gate's number in its tenant, queue or kind, if that owner is in use.
-    fn show_gate(&mut self, number: GateRef) {
+    fn link_gate_to_owner(&mut self, number: GateRef) {
         let key = &self.dispatch.gates[number].key;
         let Some(owner) = self.in_use(key) else { return };
         let tenant = &mut self.tenants[key.tenant];
@@ -69,7 +69,7 @@ impl Core {
             LimitLevel::Kind => tenant.kinds[owner.kind()].gate = Some(number),
             _ => {
                 tenant.gate = Some(number);
-                self.dispatch.gates.of_tenants += 1;
+                self.dispatch.gates.tenant_gates += 1;
             }
         }
         self.dispatch.gates[number].owner = owner;
@@ -95,7 +95,7 @@ impl Core {
         let level = selector.level;
         let concerns = |tenant: TenantRef, name: &Name| {
             let owner = &self.tenants[tenant].row.name;
-            is_for(selector, level, owner, name).then(|| (tenant, name.clone()))
+            selector_matches(selector, level, owner, name).then(|| (tenant, name.clone()))
         };
         let missing: Vec<(TenantRef, Name)> = match level {
             LimitLevel::Tenant => {
@@ -131,7 +131,7 @@ impl Core {
     pub(in crate::dispatch) fn leave_gate(&mut self, number: GateRef) {
         self.release_gate(number);
         if let Some(gate) = self.dispatch.gates.slab.get_mut(number) {
-            gate.owner = NOBODY;
+            gate.owner = NO_OWNER;
         }
     }
 
@@ -141,7 +141,7 @@ impl Core {
             LimitLevel::Cluster => "",
             _ => &self.tenants[key.tenant].row.name,
         };
-        self.dispatch.book.of(key.level, tenant, &key.name)
+        self.dispatch.rule_set.of(key.level, tenant, &key.name)
     }
 
     /// Returns the limit that the rule set specifies for a gate.
@@ -168,18 +168,18 @@ impl Core {
         self.change_gate(number, |gate| {
             gate.lanes = 0;
             // If the gate is shut, the lane that caused it no longer exists.
-            gate.unshut();
+            gate.clear_shut();
             if let Some(rate) = &gate.limit.rate
                 && gcra::full_at(rate, gate.arrival) <= now
             {
                 gate.arrival = 0;
             }
         });
-        self.drop_gate_if_new(number);
+        self.drop_gate_if_unused(number);
     }
 
     /// Removes a gate if it has no references and no state to retain.
-    pub(in crate::dispatch) fn drop_gate_if_new(&mut self, number: GateRef) {
+    pub(in crate::dispatch) fn drop_gate_if_unused(&mut self, number: GateRef) {
         let gate = &self.dispatch.gates[number];
         if gate.lanes > 0 || gate.kept() {
             return;

@@ -81,10 +81,10 @@ impl Core {
     pub(super) fn next_gate(&self, lane: &Lane, at: &mut usize) -> Option<(GateRef, u32)> {
         let cost = lane.limits.cost;
         loop {
-            let place = *at;
+            let position = *at;
             *at += 1;
-            let gate = match place.checked_sub(lane.key_gates.len()) {
-                None => return Some((lane.key_gates[place], lane.limits.keys[place].cost)),
+            let gate = match position.checked_sub(lane.key_gates.len()) {
+                None => return Some((lane.key_gates[position], lane.limits.keys[position].cost)),
                 Some(0) => self.tenants[lane.tenant].kinds[lane.kind].gate,
                 Some(1) => self.queues[lane.queue].gate,
                 Some(2) => self.tenants[lane.tenant].gate,
@@ -122,8 +122,8 @@ impl Core {
         }
         let never = self
             .gates_of(lane)
-            .find(|(gate, cost)| self.dispatch.gates[*gate].never(*cost));
-        never.map(|(gate, _)| LaneState::Never(gate))
+            .find(|(gate, cost)| self.dispatch.gates[*gate].exceeds_burst(*cost));
+        never.map(|(gate, _)| LaneState::ExceedsBurst(gate))
     }
 
     /// Returns the gate whose rate would admit the lane's next job last, and the time at which it would. Returns `None`

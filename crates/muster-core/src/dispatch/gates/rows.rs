@@ -26,7 +26,7 @@ impl Gates {
     }
 
     /// Marks the gates as clean after a restore, when every gate with state to retain already has a row.
-    pub(in crate::dispatch) fn are_written(&mut self) {
+    pub(in crate::dispatch) fn mark_all_written(&mut self) {
         let kept = self.slab.iter().filter(|(_, gate)| gate.kept());
         for number in kept.map(|(gate, _)| gate).collect::<Vec<_>>() {
             let gate = &mut self.slab[number];

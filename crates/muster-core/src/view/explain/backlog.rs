@@ -1,6 +1,6 @@
 //! Estimates how much of a tenant's own work precedes a job, and how long it will take.
 
-use super::LOOK_MAX;
+use super::EXAMINED_MAX;
 use super::start::turn;
 use crate::collections::refs::{GateRef, JobRef, LaneRef};
 use crate::core::Core;
@@ -23,9 +23,9 @@ impl Core {
         let queues = tenant.queues.values().map(|queue| &self.queues[*queue]);
         let lanes: Vec<LaneRef> = queues
             .flat_map(|queue| queue.lanes.iter().copied())
-            .take(LOOK_MAX + 1)
+            .take(EXAMINED_MAX + 1)
             .collect();
-        if lanes.len() > LOOK_MAX {
+        if lanes.len() > EXAMINED_MAX {
             return None;
         }
         let aging = tenant.row.settings.aging;
@@ -34,7 +34,7 @@ impl Core {
         for number in lanes {
             let lane = &self.dispatch.lanes()[number];
             let same_workers = || lane.classes.iter().any(|class| own.classes.contains(class));
-            let competes = lane.line == own.line && matches!(lane.stand, LaneState::Ready) && same_workers();
+            let competes = lane.line == own.line && matches!(lane.state, LaneState::Ready) && same_workers();
             if number != job.lane && !competes {
                 continue;
             }
@@ -67,7 +67,7 @@ impl Core {
             .first_end(&self.dispatch.gates()[gate].key)?
             .saturating_sub(self.meta.now);
         let mut work: Millis = 0;
-        for (lane, before) in self.before_at(gate, number)? {
+        for (lane, before) in self.jobs_ahead_at(gate, number)? {
             if before > 0 {
                 work = work.checked_add(before.checked_mul(mean(lane)?)?)?;
             }

@@ -17,7 +17,7 @@ use crate::tenants::gcra;
 use crate::tenants::limit::LimitLevel;
 
 /// The maximum number of lanes or tenants that are examined individually.
-const LOOK_MAX: usize = 2_000;
+const EXAMINED_MAX: usize = 2_000;
 
 impl Core {
     /// Explains why a tenant's live job is not running, and when it will start if that can be predicted. Returns `None`
@@ -108,7 +108,7 @@ impl Core {
         }
         let may_start = job.state == JobState::Available;
         let mut refusing = self.refusing_gates(job);
-        refusing.retain(|reason| may_start || lasts(reason));
+        refusing.retain(|reason| may_start || needs_operator(reason));
         reasons.extend(refusing);
         if may_start && workers.accept > 0 && workers.most_free < u64::from(job.spec.options.slots) {
             reasons.push(WaitReason::NoSlot);
@@ -137,8 +137,8 @@ impl Core {
     /// others from narrowest to widest.
     fn refusing_gates(&self, job: &Job) -> Vec<WaitReason> {
         let lane = &self.dispatch.lanes()[job.lane];
-        let parked_at = match lane.stand {
-            LaneState::Parked(gate) | LaneState::Never(gate) => Some(gate),
+        let parked_at = match lane.state {
+            LaneState::Parked(gate) | LaneState::ExceedsBurst(gate) => Some(gate),
             LaneState::Ready => None,
         };
         let (mut first, mut others) = (Vec::new(), Vec::new());
@@ -162,7 +162,7 @@ impl Core {
 
     pub(super) fn limit_wait(&self, gate: &Gate, cost: u32, parked: bool) -> Option<LimitWait> {
         let now = self.meta.now;
-        let (cause, opens_at) = if gate.never(cost) {
+        let (cause, opens_at) = if gate.exceeds_burst(cost) {
             (LimitCause::TooCostly, 0)
         } else if gate.throttled_until > gate.shut_until {
             (LimitCause::Throttled, gate.throttled_until)
@@ -191,7 +191,7 @@ impl Core {
 }
 
 /// Returns whether the reason persists until an operator acts.
-fn lasts(reason: &WaitReason) -> bool {
+fn needs_operator(reason: &WaitReason) -> bool {
     match reason {
         WaitReason::Paused { .. } => true,
         WaitReason::Limit(limit) => limit.cause == LimitCause::TooCostly,

@@ -67,8 +67,8 @@ impl Core {
         let tenant = &self.tenants[lane.tenant].row.name;
         let classes = self.dispatch.classes().iter().map(|(_, class)| &*class.what);
         let mut served = BTreeSet::new();
-        for class in
-            classes.filter(|class| class.accepts(tenant) && class.kinds.iter().any(|kind| kind.names(&route.kind)))
+        for class in classes
+            .filter(|class| class.accepts(tenant) && class.kinds.iter().any(|kind| kind.matches_kind(&route.kind)))
         {
             if fit(class, route) != Fit::No {
                 return None;

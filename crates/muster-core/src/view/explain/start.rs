@@ -1,6 +1,6 @@
 //! Computes a job's position in its lane and its estimated start time.
 
-use super::LOOK_MAX;
+use super::EXAMINED_MAX;
 use crate::collections::refs::{GateRef, JobRef};
 use crate::core::Core;
 use crate::dispatch::{Lane, Turn};
@@ -42,7 +42,7 @@ impl Core {
         let before = self.lane_position(number).map_or(0, |position| position.before);
         for (gate_number, cost) in self.gates_of(&self.dispatch.lanes()[job.lane]) {
             let gate = &self.dispatch.gates()[gate_number];
-            if self.is_paused(gate) || gate.never(cost) || self.is_full(gate) {
+            if self.is_paused(gate) || gate.exceeds_burst(cost) || self.is_full(gate) {
                 return None;
             }
             if gate.throttled_until >= at {
@@ -75,7 +75,7 @@ impl Core {
     /// waiting jobs cannot be determined.
     fn tokens_before(&self, gate: GateRef, number: JobRef) -> Option<u64> {
         let mut tokens = 0_u64;
-        for (lane, before) in self.before_at(gate, number)? {
+        for (lane, before) in self.jobs_ahead_at(gate, number)? {
             let (_, cost) = self.gates_of(lane).find(|(own, _)| *own == gate)?;
             tokens = tokens.saturating_add(before.saturating_mul(u64::from(cost)));
         }
@@ -86,13 +86,13 @@ impl Core {
     ///
     /// Returns `None` if not all waiting lanes were found, or if turns alone do not determine their order, because
     /// different tenants and weighted queues are served by their shares.
-    pub(super) fn before_at(&self, gate: GateRef, number: JobRef) -> Option<Vec<(&Lane, u64)>> {
+    pub(super) fn jobs_ahead_at(&self, gate: GateRef, number: JobRef) -> Option<Vec<(&Lane, u64)>> {
         let job = &self.jobs[number];
         let gate = &self.dispatch.gates()[gate];
         let own = &self.dispatch.lanes()[job.lane];
         let aging = self.aging_of(own);
         let turn = turn(job, aging);
-        let mut lanes = self.lanes_at(gate, LOOK_MAX);
+        let mut lanes = self.lanes_at(gate, EXAMINED_MAX);
         if !lanes.contains(&job.lane) {
             lanes.push(job.lane);
         }
@@ -114,6 +114,6 @@ impl Core {
 }
 
 pub(super) fn turn(job: &Job, aging: Millis) -> Turn {
-    let back = job.spec.priority.level().saturating_mul(aging);
-    (job.available_at.saturating_add(back), job.sequence)
+    let offset = job.spec.priority.level().saturating_mul(aging);
+    (job.available_at.saturating_add(offset), job.sequence)
 }

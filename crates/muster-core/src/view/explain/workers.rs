@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::LOOK_MAX;
+use super::EXAMINED_MAX;
 use crate::collections::refs::{LaneRef, LineRef, Position, TenantRef};
 use crate::core::Core;
 use crate::dispatch::{COMMON, Fit, Lane, TenantRank, fit};
@@ -78,23 +78,24 @@ impl Core {
         let class = classes.max_by(|a, b| (a.sessions, &a.what).cmp(&(b.sessions, &b.what)))?;
         let tenant = &self.tenants[lane.tenant];
         let weight = tenant.row.settings.weight;
-        let own = self.standing(lane.tenant, class.fleet);
-        let mut shelves = class.shelves.iter();
-        let first = shelves.next()?;
+        let own = self.tenant_rank(lane.tenant, class.fleet);
+        let mut groups = class.width_groups.iter();
+        let first = groups.next()?;
         // Most jobs take one slot, so start with that group and add the tenants that have only wider jobs.
-        let wider: BTreeSet<TenantRank> = shelves
-            .flat_map(|shelf| &shelf.runnable)
+        let wider: BTreeSet<TenantRank> = groups
+            .flat_map(|group| &group.runnable)
             .filter(|other| !first.runnable.contains(other))
             .copied()
             .collect();
         let runnable = || first.runnable.iter().chain(&wider);
         let competes = first.runnable.contains(&own) || wider.contains(&own);
-        let few = first.runnable.len() + wider.len() <= LOOK_MAX;
+        let few = first.runnable.len() + wider.len() <= EXAMINED_MAX;
         let others = runnable().filter(|other| **other != own);
         let weights = others.map(|(.., other)| u64::from(self.tenants[*other].row.settings.weight));
-        let count = |runnable: &BTreeSet<TenantRank>, end: TenantRank| runnable.range(..end).take(LOOK_MAX + 1).count();
+        let count =
+            |runnable: &BTreeSet<TenantRank>, end: TenantRank| runnable.range(..end).take(EXAMINED_MAX + 1).count();
         let up_to = |end: TenantRank| {
-            Some(count(&first.runnable, end) + count(&wider, end)).filter(|before| *before <= LOOK_MAX)
+            Some(count(&first.runnable, end) + count(&wider, end)).filter(|before| *before <= EXAMINED_MAX)
         };
         let before = up_to(own);
         // `(true, 0, 0)` is the lowest possible rank of a tenant whose guarantee is met.

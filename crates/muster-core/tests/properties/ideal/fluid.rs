@@ -49,8 +49,8 @@ pub(super) type Service = BTreeMap<(usize, usize), f64>;
 /// Divides `capacity` by water filling among claimants, each given as (weight, floor, demand). No claimant receives
 /// more than its demand. Each receives at least the smaller of its floor and its demand, unless the capacity is too
 /// small for that, in which case the capacity is divided by weight up to those amounts.
-pub(super) fn fill(capacity: f64, wants: &[(f64, f64, f64)]) -> Vec<f64> {
-    let floors: f64 = wants.iter().map(|(_, floor, want)| floor.min(*want)).sum();
+pub(super) fn fill(capacity: f64, demands: &[(f64, f64, f64)]) -> Vec<f64> {
+    let floors: f64 = demands.iter().map(|(_, floor, want)| floor.min(*want)).sum();
     let parts = |level: f64| {
         let part = |(weight, floor, want): &(f64, f64, f64)| {
             if floors > capacity {
@@ -59,17 +59,17 @@ pub(super) fn fill(capacity: f64, wants: &[(f64, f64, f64)]) -> Vec<f64> {
                 want.min(floor.max(weight * level))
             }
         };
-        wants.iter().map(part).collect::<Vec<f64>>()
+        demands.iter().map(part).collect::<Vec<f64>>()
     };
     // The total allocation is a piecewise linear function of the water level. Its breakpoints are where a claimant
     // rises above its floor or reaches its demand.
-    let bends = wants
+    let breakpoints = demands
         .iter()
         .flat_map(|(weight, floor, want)| [floor / weight, want / weight]);
-    let mut bends: Vec<f64> = bends.collect();
-    bends.sort_by(f64::total_cmp);
+    let mut breakpoints: Vec<f64> = breakpoints.collect();
+    breakpoints.sort_by(f64::total_cmp);
     let mut low = 0.0;
-    for high in bends {
+    for high in breakpoints {
         let [below, above] = [low, high].map(|level| parts(level).iter().sum::<f64>());
         if above >= capacity && above > below {
             return parts(low + (high - low) * (capacity - below).max(0.0) / (above - below));
@@ -94,22 +94,22 @@ impl Ideal {
         let demand = |line: &(usize, usize)| self.lines[line].iter().map(|(slots, _)| *slots).sum::<f64>();
         let tenants: Vec<usize> = (0..fleet.weights.len()).collect();
         let of = |tenant: usize| self.lines.keys().filter(move |line| line.0 == tenant);
-        let wants: Vec<_> = tenants
+        let demands: Vec<_> = tenants
             .iter()
             .map(|tenant| {
                 let [weight, floor] = [&fleet.weights, &fleet.guarantees].map(|all| f64::from(all[*tenant]));
                 (weight, floor, of(*tenant).map(demand).sum())
             })
             .collect();
-        let parts = fill(f64::from(slots), &wants);
+        let parts = fill(f64::from(slots), &demands);
         let mut rates = BTreeMap::new();
         for tenant in tenants {
             let lines: Vec<_> = of(tenant).copied().collect();
-            let wants: Vec<_> = lines
+            let demands: Vec<_> = lines
                 .iter()
                 .map(|line| (f64::from(fleet.line_weight(line.1)), 0.0, demand(line)))
                 .collect();
-            for (line, mut part) in lines.iter().zip(fill(parts[tenant], &wants)) {
+            for (line, mut part) in lines.iter().zip(fill(parts[tenant], &demands)) {
                 let jobs = self.lines[line].iter().map(|(slots, _)| {
                     let rate = slots.min(part);
                     part -= rate;
@@ -147,7 +147,7 @@ impl Ideal {
 
 #[test]
 fn water_filling_respects_weights_floors_and_demands() {
-    let without = |wants: [(f64, f64); 2]| fill(10.0, &wants.map(|(weight, want)| (weight, 0.0, want)));
+    let without = |demands: [(f64, f64); 2]| fill(10.0, &demands.map(|(weight, want)| (weight, 0.0, want)));
     assert_eq!(without([(1.0, 100.0), (1.0, 100.0)]), [5.0, 5.0]);
     assert_eq!(without([(3.0, 100.0), (1.0, 100.0)]), [7.5, 2.5]);
     assert_eq!(without([(3.0, 3.0), (1.0, 100.0)]), [3.0, 7.0]);

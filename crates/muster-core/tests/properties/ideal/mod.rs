@@ -147,7 +147,7 @@ fn random_fleets_stay_close_to_ideal() {
         ..defaults
     });
     let seen = std::cell::RefCell::new(Vec::new());
-    let judged = runner.run(&fleet_and_arrivals(), |(fleet, arrivals)| {
+    let result = runner.run(&fleet_and_arrivals(), |(fleet, arrivals)| {
         let (off, off_line) = error(&fleet, &arrivals).map_err(TestCaseError::fail)?;
         seen.borrow_mut().push((off, off_line));
         let tenants = fleet.weights.len() as f64;
@@ -168,5 +168,5 @@ fn random_fleets_stay_close_to_ideal() {
             worst.0
         );
     }
-    judged.expect("all are near the ideal");
+    result.expect("all are near the ideal");
 }

@@ -89,7 +89,7 @@ impl Real {
     }
 
     /// Returns true if no worker uses more slots than it has.
-    fn nobody_is_overloaded(&self, arrivals: &[Arrival], fleet: &Fleet) -> bool {
+    fn no_worker_is_overloaded(&self, arrivals: &[Arrival], fleet: &Fleet) -> bool {
         let mut taken = vec![0; fleet.workers.len()];
         for ((_, job), (_, worker, _)) in &self.running {
             taken[*worker] += arrivals[*job as usize].slots;
@@ -160,7 +160,7 @@ pub(super) fn error(fleet: &Fleet, arrivals: &[Arrival]) -> Result<(f64, f64), S
             let report = real.report(worker, vec![result]);
             real.apply(now, vec![report], arrivals);
         }
-        if !real.nobody_is_overloaded(arrivals, fleet) {
+        if !real.no_worker_is_overloaded(arrivals, fleet) {
             return Err(format!("a worker of {fleet:?} runs more than it has slots for"));
         }
         let received = real.received(now, arrivals, fleet);

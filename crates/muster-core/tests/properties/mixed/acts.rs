@@ -52,7 +52,7 @@ pub enum Act {
     TriggerSchedule(bool),
     Backfill(bool),
     /// Advances the schedules that are due, as the leader would.
-    Look,
+    AdvanceSchedules,
     SetDefaults(Shape),
     Quota(u64),
     Suspend(bool),
@@ -118,7 +118,7 @@ fn act() -> impl Strategy<Value = Act> {
         2 => (any::<bool>(), overlap, shape()).prop_map(|(which, overlap, job)| Act::SetSchedule(which, overlap, job)),
         1 => any::<bool>().prop_map(Act::TriggerSchedule),
         2 => any::<bool>().prop_map(Act::Backfill),
-        4 => Just(Act::Look),
+        4 => Just(Act::AdvanceSchedules),
         1 => shape().prop_map(Act::SetDefaults),
         1 => (0..12u64).prop_map(Act::Quota),
         1 => prop::bool::weighted(0.3).prop_map(Act::Suspend),

@@ -200,10 +200,10 @@ impl Run {
                 }
             }
             Act::Redrive(number) => {
-                let old = self.revivable.swap_remove(pick(0..self.revivable.len(), *number)?);
+                let old = self.redrivable.swap_remove(pick(0..self.redrivable.len(), *number)?);
                 Command::Redrive {
                     from: old.spec.id,
-                    spec: Box::new(old.revived(old.spec.id.revived(), 1, u64::MAX, self.core.level())),
+                    spec: Box::new(old.redriven(old.spec.id.redriven(), 1, u64::MAX, self.core.level())),
                     by: 0,
                 }
             }
@@ -271,7 +271,7 @@ impl Run {
                 instants: vec![1_000, 2_000, 3_000],
             }
             .into(),
-            Act::Look => look(&self.core).into(),
+            Act::AdvanceSchedules => look(&self.core).into(),
             Act::SetDefaults(shape) => SetDefaults {
                 tenant,
                 level: LimitLevel::Kind,

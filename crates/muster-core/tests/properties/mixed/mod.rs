@@ -22,7 +22,7 @@ use crate::run::Rows;
 
 const TENANT: TenantId = TenantId(1);
 /// The number of final entries within which all jobs must finish. No history creates even half as many jobs.
-const LAST_ENTRIES: usize = 1_000;
+const WIND_DOWN_ENTRIES: usize = 1_000;
 
 fn tenant() -> Name {
     "default".into()
@@ -40,7 +40,7 @@ struct Run {
     running: BTreeMap<LeaseId, JobId>,
     live: BTreeSet<JobId>,
     ended: BTreeSet<JobId>,
-    revivable: Vec<Arc<JobRow>>,
+    redrivable: Vec<Arc<JobRow>>,
     replayable: Vec<Arc<JobRow>>,
     workflows: Vec<JobId>,
     batches: Vec<JobId>,
@@ -60,7 +60,7 @@ impl Run {
             running: BTreeMap::new(),
             live: BTreeSet::new(),
             ended: BTreeSet::new(),
-            revivable: Vec::new(),
+            redrivable: Vec::new(),
             replayable: Vec::new(),
             workflows: Vec::new(),
             batches: Vec::new(),
@@ -128,8 +128,8 @@ impl Run {
                     return Err(format!("job {} ended twice", row.spec.id));
                 }
                 self.replayable.push(Arc::clone(row));
-                if row.state.is_revivable() && row.spec.member().is_none() {
-                    self.revivable.push(Arc::clone(row));
+                if row.state.is_redrivable() && row.spec.member().is_none() {
+                    self.redrivable.push(Arc::clone(row));
                 }
             }
             Event::BatchChanged(changed) => {
@@ -176,7 +176,7 @@ impl Run {
             Act::ReleaseOrder,
             Act::Tick,
         ];
-        for _ in 0..LAST_ENTRIES {
+        for _ in 0..WIND_DOWN_ENTRIES {
             if self.live.is_empty() {
                 break;
             }

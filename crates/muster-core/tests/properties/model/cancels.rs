@@ -4,11 +4,11 @@ use muster_core::{
     CancelCommand, JobId, JobSpec, JobState, LimitLevel, Millis, Name, Refusal, Reply, SECOND_RELEASE, ranges,
 };
 
-use super::commands::{Answer, expect};
+use super::commands::{MemoryFloors, expect};
 use super::{Check, Model};
 
 impl Model {
-    pub fn cancel(&mut self, tenant: &Name, id: JobId, reply: &Reply, known: Answer) -> Check {
+    pub fn cancel(&mut self, tenant: &Name, id: JobId, reply: &Reply, known: MemoryFloors) -> Check {
         if self.tenant(tenant).is_none() {
             return expect(
                 matches!(reply, Reply::Refused(Refusal::UnknownTenant(_))),
@@ -23,7 +23,7 @@ impl Model {
     }
 
     /// Cancels one job and returns its new state, or `None` if the tenant has no such job.
-    fn cancel_one(&mut self, tenant: &Name, id: JobId, grace: Option<Millis>, known: Answer) -> Option<JobState> {
+    fn cancel_one(&mut self, tenant: &Name, id: JobId, grace: Option<Millis>, known: MemoryFloors) -> Option<JobState> {
         let owner = self.tenant(tenant).map(|tenant| tenant.id)?;
         let job = self.known(id, known).filter(|job| job.tenant == owner)?;
         if !job.is_live() {
@@ -49,7 +49,7 @@ impl Model {
         Some(JobState::Running)
     }
 
-    pub fn cancelling(&mut self, command: &CancelCommand, reply: &Reply, known: Answer) -> Check {
+    pub fn cancelling(&mut self, command: &CancelCommand, reply: &Reply, known: MemoryFloors) -> Check {
         if self.level < SECOND_RELEASE {
             return expect(matches!(reply, Reply::Refused(_)), "a refusal", reply);
         }

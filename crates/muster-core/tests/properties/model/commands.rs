@@ -11,7 +11,7 @@ use super::{Check, How, Job, Model, Redrive, Session, Tenant};
 /// The log indexes from which the core still remembers finished jobs and closed sessions. The model cannot predict
 /// them, so the test harness supplies them.
 #[derive(Clone, Copy)]
-pub struct Answer {
+pub struct MemoryFloors {
     pub ended_floor: LogIndex,
     pub closed_floor: LogIndex,
 }
@@ -26,7 +26,7 @@ pub fn expect(condition: bool, wanted: &str, reply: &impl std::fmt::Debug) -> Ch
 
 impl Model {
     /// Checks the reply to one command, and applies the command to the model.
-    pub fn command(&mut self, command: &Command, reply: &Reply, known: Answer) -> Check {
+    pub fn command(&mut self, command: &Command, reply: &Reply, known: MemoryFloors) -> Check {
         match command {
             Command::Bootstrap { cluster, .. } => {
                 if self.cluster == 0 {
@@ -144,7 +144,7 @@ impl Model {
                 let (id, settings) = (tenant.id, changes.on(&tenant.settings));
                 // Convert the reply, so that the change can be checked and applied like a `SetTenant`.
                 let reply = match reply {
-                    Reply::TenantChanged(told) if **told == settings => &Reply::Tenant(id),
+                    Reply::TenantChanged(reported) if **reported == settings => &Reply::Tenant(id),
                     other => other,
                 };
                 self.set_tenant(name, &settings, false, reply)
@@ -397,7 +397,7 @@ impl Model {
     }
 
     /// Returns the job if the core still knows it: it is live, or finished at or after `ended_floor`.
-    pub fn known(&self, id: JobId, known: Answer) -> Option<&Job> {
+    pub fn known(&self, id: JobId, known: MemoryFloors) -> Option<&Job> {
         self.job(id)
             .filter(|job| job.ended.is_none_or(|index| index >= known.ended_floor))
     }

@@ -329,7 +329,7 @@ impl Model {
                 }
             }
             let groups = core.unroutable_of(tenant.id, 0, 1_000).0;
-            let told: u64 = groups.iter().map(|group| group.jobs).sum();
+            let reported: u64 = groups.iter().map(|group| group.jobs).sum();
             let lost = |job: &&Job| {
                 job.tenant == tenant.id
                     && job.is_live()
@@ -340,7 +340,7 @@ impl Model {
                         .any(|session| session.open && job.matches(&session.spec.class))
             };
             let wanted = self.jobs.iter().filter(lost).count() as u64;
-            if told != wanted {
+            if reported != wanted {
                 return Err(format!("{groups:?} are unroutable, the model has {wanted}"));
             }
         }

@@ -5,11 +5,11 @@ use muster_core::{
     SetDefaults, Start, Timestamp,
 };
 
-use super::commands::{Answer, expect};
+use super::commands::{MemoryFloors, expect};
 use super::{Check, Job, Model, Redrive};
 
 /// Returns true if two requests count as the same, because they have the same kind, version and payload.
-fn alike(a: &JobSpec, b: &JobSpec) -> bool {
+fn is_same_request(a: &JobSpec, b: &JobSpec) -> bool {
     a.kind == b.kind && a.schema_version == b.schema_version && a.payload == b.payload
 }
 
@@ -22,7 +22,7 @@ enum Verdict {
 
 impl Model {
     /// Predicts the reply to an enqueue, ignoring the quota.
-    fn judge_but_quota(&self, spec: &JobSpec, known: Answer) -> Verdict {
+    fn predict_enqueue_ignoring_quota(&self, spec: &JobSpec, known: MemoryFloors) -> Verdict {
         let Some(tenant) = self.tenant(&spec.tenant) else {
             return Verdict::Refused(|refusal| matches!(refusal, Refusal::UnknownTenant(_)), "UnknownTenant");
         };
@@ -30,7 +30,7 @@ impl Model {
             if first.tenant != tenant.id {
                 return Verdict::Refused(|_| true, "a refusal");
             }
-            if alike(&first.spec, spec) {
+            if is_same_request(&first.spec, spec) {
                 return Verdict::Existed(spec.id);
             }
             return Verdict::Refused(
@@ -46,7 +46,7 @@ impl Model {
             })
         });
         match holder {
-            Some(first) if alike(&first.spec, spec) => Verdict::Existed(first.spec.id),
+            Some(first) if is_same_request(&first.spec, spec) => Verdict::Existed(first.spec.id),
             Some(_) => Verdict::Refused(
                 |refusal| matches!(refusal, Refusal::Conflict { what, .. } if &**what == "idempotency_key"),
                 "Conflict by idempotency_key",
@@ -63,8 +63,8 @@ impl Model {
         }
     }
 
-    fn judge(&self, spec: &JobSpec, known: Answer) -> Verdict {
-        match self.judge_but_quota(spec, known) {
+    fn predict_enqueue(&self, spec: &JobSpec, known: MemoryFloors) -> Verdict {
+        match self.predict_enqueue_ignoring_quota(spec, known) {
             Verdict::New if self.over_quota(spec, &[]) => Verdict::Refused(
                 |refusal| matches!(refusal, Refusal::QuotaExceeded { .. }),
                 "QuotaExceeded",
@@ -77,13 +77,13 @@ impl Model {
         &mut self,
         spec: &JobSpec,
         answer: &Result<Enqueued, Refusal>,
-        known: Answer,
+        known: MemoryFloors,
         from: Option<JobId>,
     ) -> Check {
         let verdict = if self.unblocks(spec, from) {
-            self.judge_but_quota(spec, known)
+            self.predict_enqueue_ignoring_quota(spec, known)
         } else {
-            self.judge(spec, known)
+            self.predict_enqueue(spec, known)
         };
         match (verdict, answer) {
             (
@@ -120,14 +120,14 @@ impl Model {
         let now = self.now;
         let mut spec = spec.clone();
         if redriven_from.is_none() {
-            self.fill_in(&mut spec);
+            self.apply_defaults(&mut spec);
         }
         spec.available_at = self.start_of(&spec).max(now);
         let tenant = self.tenant(&spec.tenant).expect("judged").id;
-        let order = self.place_of(&spec, redriven_from);
+        let order = self.position_of(&spec, redriven_from);
         let state = if spec.available_at > now {
             JobState::Scheduled
-        } else if self.may_go(&spec, order) {
+        } else if self.is_first_in_order(&spec, order) {
             JobState::Available
         } else {
             JobState::Blocked
@@ -155,7 +155,7 @@ impl Model {
             ended: None,
             leaves_at: 0,
             changed: self.index,
-            said: Default::default(),
+            notes: Default::default(),
             spec,
         });
     }
@@ -169,11 +169,21 @@ impl Model {
         }
     }
 
-    pub fn enqueue_many(&mut self, jobs: &[JobSpec], all_or_nothing: bool, reply: &Reply, known: Answer) -> Check {
+    pub fn enqueue_many(
+        &mut self,
+        jobs: &[JobSpec],
+        all_or_nothing: bool,
+        reply: &Reply,
+        known: MemoryFloors,
+    ) -> Check {
         let Reply::EnqueuedMany(answers) = reply else {
             // An unknown tenant may be reported with one error for the whole call.
-            let nobody = jobs.iter().all(|spec| self.tenant(&spec.tenant).is_none());
-            return expect(nobody && matches!(reply, Reply::Refused(_)), "EnqueuedMany", reply);
+            let tenant_is_unknown = jobs.iter().all(|spec| self.tenant(&spec.tenant).is_none());
+            return expect(
+                tenant_is_unknown && matches!(reply, Reply::Refused(_)),
+                "EnqueuedMany",
+                reply,
+            );
         };
         expect(answers.len() == jobs.len(), "one answer per job", reply)?;
         let refused = answers
@@ -197,12 +207,12 @@ impl Model {
                 earlier.id == spec.id
                     || (earlier.idempotency_key.is_some() && earlier.idempotency_key == spec.idempotency_key)
             });
-            let brings = !within && matches!(self.judge_but_quota(spec, known), Verdict::New);
-            let over = brings && self.over_quota(spec, &new);
-            if brings {
+            let adds_job = !within && matches!(self.predict_enqueue_ignoring_quota(spec, known), Verdict::New);
+            let over = adds_job && self.over_quota(spec, &new);
+            if adds_job {
                 seen.push(spec);
             }
-            if brings && !over {
+            if adds_job && !over {
                 new.push(spec);
             }
             if over {
@@ -219,12 +229,12 @@ impl Model {
                     "the first refused item",
                     answer,
                 )?;
-                if let Verdict::Refused(_, wanted) = self.judge_but_quota(spec, known) {
+                if let Verdict::Refused(_, wanted) = self.predict_enqueue_ignoring_quota(spec, known) {
                     return Err(format!("item {at} should be refused by itself: {wanted}"));
                 }
                 continue;
             }
-            match (self.judge_but_quota(spec, known), answer) {
+            match (self.predict_enqueue_ignoring_quota(spec, known), answer) {
                 (Verdict::Refused(test, wanted), Err(refusal)) => expect(test(refusal), wanted, answer)?,
                 (_, Err(Refusal::Conflict { .. })) if within => {}
                 (Verdict::Existed(id), Ok(Enqueued { job, existed: true, .. })) if *job == id => {}
@@ -234,7 +244,7 @@ impl Model {
         Ok(())
     }
 
-    pub fn redrive(&mut self, from: JobId, spec: &JobSpec, reply: &Reply, known: Answer) -> Check {
+    pub fn redrive(&mut self, from: JobId, spec: &JobSpec, reply: &Reply, known: MemoryFloors) -> Check {
         let answer = match reply {
             Reply::Enqueued(enqueued) => Ok(*enqueued),
             Reply::Refused(refusal) => Err(refusal.clone()),
@@ -248,7 +258,7 @@ impl Model {
             return self.enqueue(spec, &answer, known, Some(from));
         }
         if let Some(old) = self.known(from, known)
-            && (old.tenant != tenant.id || !self.may_revive(old))
+            && (old.tenant != tenant.id || !self.may_redrive(old))
         {
             return expect(answer.is_err(), "a refusal", reply);
         }
@@ -288,7 +298,7 @@ impl Model {
         }
     }
 
-    pub fn may_revive(&self, job: &Job) -> bool {
+    pub fn may_redrive(&self, job: &Job) -> bool {
         job.is(JobState::Dead) || (self.level >= 3 && (job.is(JobState::Cancelled) || job.is(JobState::Expired)))
     }
 
@@ -306,7 +316,7 @@ impl Model {
 
     /// Applies the defaults of the job's kind and queue. In these tests, an option that has its built-in default value
     /// counts as unset.
-    fn fill_in(&self, spec: &mut JobSpec) {
+    fn apply_defaults(&self, spec: &mut JobSpec) {
         let of = |level, name: &Name| self.defaults.get(&(spec.tenant.clone(), level, name.clone()));
         let (kind, queue) = (of(LimitLevel::Kind, &spec.kind), of(LimitLevel::Queue, &spec.queue));
         let expires_in = kind

@@ -47,7 +47,7 @@ impl Model {
         {
             return Some("its time");
         }
-        if has(|reason| matches!(reason, WaitReason::Ordering(_))) == self.may_go(&job.spec, job.order) {
+        if has(|reason| matches!(reason, WaitReason::Ordering(_))) == self.is_first_in_order(&job.spec, job.order) {
             return Some("its ordering key");
         }
         let open = || self.sessions.iter().filter(|session| session.open);

@@ -58,7 +58,7 @@ impl Model {
         if self.held_up(job) > HeldUp::Perhaps {
             return fault("a limit does not allow it");
         }
-        if !self.may_go(&job.spec, job.order) {
+        if !self.is_first_in_order(&job.spec, job.order) {
             return fault("an earlier job of its ordering key has not ended");
         }
         let turn = self.turn(job);
@@ -86,7 +86,7 @@ impl Model {
             ));
         }
 
-        if given.checkpoint != *job.said.checkpoint() {
+        if given.checkpoint != *job.notes.checkpoint() {
             return fault("it does not get what the attempt before left for it");
         }
 
@@ -102,7 +102,7 @@ impl Model {
             since: now,
             deadline,
         });
-        job.said.begin();
+        job.notes.begin();
         job.leases.push((given.lease, given.session, None));
         self.tenant_of(tenant).started += 1;
         self.take_tokens(&given.spec);
@@ -169,7 +169,7 @@ impl Model {
         for session in self.sessions.iter().filter(waiting) {
             // A session that is gathering slots must have a waiting job for which it has too few.
             if let Some(gathers) = session.gathers {
-                self.gathers_for_something(session, gathers)?;
+                self.check_gathering(session, gathers)?;
                 continue;
             }
             let fits = |job: &&Job| u64::from(job.spec.options.slots) <= session.free();
@@ -195,7 +195,7 @@ impl Model {
 
     /// Checks that a gathering session is justified: a job needs that many slots, the session does not have them yet,
     /// and no other session of its class is gathering.
-    fn gathers_for_something(&self, session: &Session, gathers: GatherRow) -> Check {
+    fn check_gathering(&self, session: &Session, gathers: GatherRow) -> Check {
         // While the cluster's limit blocks all starts, the core does not re-evaluate gathering.
         if self.cluster_may_be_closed() {
             return Ok(());
@@ -239,7 +239,7 @@ impl Model {
 
     /// Checks that a session gathers slots whenever a startable job needs more slots than the sessions of its class
     /// have free.
-    pub fn wide_jobs_come_to_their_turn(&self) -> Check {
+    pub fn wide_jobs_do_not_starve(&self) -> Check {
         for session in self
             .sessions
             .iter()

@@ -20,7 +20,7 @@ pub struct Bucket {
     pub arrival: u128,
     /// The jobs that this bucket has or may have blocked, and until when. A block ends only with a tick or when the job
     /// stops waiting.
-    pub shut_for: Vec<(JobId, Timestamp)>,
+    pub blocked_jobs: Vec<(JobId, Timestamp)>,
 }
 
 /// Whether a limit prevents a job from starting.
@@ -40,7 +40,7 @@ impl Bucket {
         Self {
             rate,
             arrival: 0,
-            shut_for: Vec::new(),
+            blocked_jobs: Vec::new(),
         }
     }
 
@@ -71,7 +71,7 @@ impl Bucket {
     }
 
     pub fn ticked(&mut self, now: Timestamp) {
-        self.shut_for.retain(|(_, until)| *until > now);
+        self.blocked_jobs.retain(|(_, until)| *until > now);
     }
 
     /// Returns the number of remaining tokens.
@@ -253,7 +253,7 @@ impl Model {
                     .iter()
                     .any(|job| job.spec.id == id && job.is(JobState::Available))
             };
-            if bucket.shut_for.iter().any(|(id, _)| refused(*id)) || self.behind(limiter, costlier) > 0 {
+            if bucket.blocked_jobs.iter().any(|(id, _)| refused(*id)) || self.behind(limiter, costlier) > 0 {
                 return HeldUp::Perhaps;
             }
             HeldUp::No
@@ -263,7 +263,7 @@ impl Model {
 
     /// Records the rate limits that may stay closed until a tick because they block a waiting job. Called at the end of
     /// an entry.
-    pub fn note_shut(&mut self) {
+    pub fn record_blocked_jobs(&mut self) {
         let now = self.now;
         let waiting: Vec<(JobId, Limiter, u32)> = self
             .jobs
@@ -280,7 +280,7 @@ impl Model {
                 continue;
             };
             if cost <= bucket.rate.burst && !bucket.allows(now, cost) {
-                bucket.shut_for.push((id, bucket.allows_at(now, cost)));
+                bucket.blocked_jobs.push((id, bucket.allows_at(now, cost)));
                 self.set_bucket(limiter, bucket);
             }
         }

@@ -24,10 +24,10 @@ use muster_core::{
 };
 
 use self::limits::{Bucket, Limiter};
-use self::notes::Said;
+use self::notes::LatestNotes;
 use self::orders::Hold;
 
-pub use self::commands::Answer;
+pub use self::commands::MemoryFloors;
 pub use self::compare::same_past;
 
 /// The result of a check, with a description of the failure as the error.
@@ -117,7 +117,7 @@ pub struct Job {
     /// The names of the job's saved steps.
     pub steps: Vec<Name>,
     /// Every lease that the job has had, with the holder's report if it was accepted.
-    pub leases: Vec<(LeaseId, SessionId, Option<Taken>)>,
+    pub leases: Vec<(LeaseId, SessionId, Option<AcceptedReport>)>,
     /// The number of consecutive attempts that ended without a result. It is counted only from level 3 onwards.
     pub returns: u32,
     pub cancel_asked: bool,
@@ -129,11 +129,11 @@ pub struct Job {
     pub leaves_at: Timestamp,
     /// The index of the entry that last changed the job's state.
     pub changed: LogIndex,
-    pub said: Said,
+    pub notes: LatestNotes,
 }
 
 /// An accepted report and the feature level at that time. Below level 3, the core does not record the report's outcome.
-pub struct Taken {
+pub struct AcceptedReport {
     pub outcome: AttemptOutcome,
     pub level: u32,
 }

@@ -7,14 +7,14 @@ use super::{Check, Job, Model};
 
 /// The latest notes from a job's attempts.
 #[derive(Default)]
-pub struct Said {
+pub struct LatestNotes {
     /// The time and value of the last attempt's latest progress report.
     done: Option<(Timestamp, u64)>,
     /// The time and contents of the job checkpoint that the next attempt receives.
     checkpoint: (Timestamp, Bytes),
 }
 
-impl Said {
+impl LatestNotes {
     /// Resets the progress and the checkpoint's time when an attempt starts.
     pub fn begin(&mut self) {
         self.done = None;
@@ -44,17 +44,17 @@ impl Model {
                 continue;
             };
             if let Some(state) = &note.checkpoint
-                && said_at >= job.said.checkpoint.0
+                && said_at >= job.notes.checkpoint.0
             {
-                job.said.checkpoint = (said_at, state.clone());
+                job.notes.checkpoint = (said_at, state.clone());
             }
             if let Some(progress) = &note.progress
                 && job
-                    .said
+                    .notes
                     .done
                     .is_none_or(|(at, done)| said_at >= at && progress.done >= done)
             {
-                job.said.done = Some((said_at, progress.done));
+                job.notes.done = Some((said_at, progress.done));
             }
             let expected = NoteReply::Taken {
                 cancel_asked: job.cancel_asked,
@@ -80,7 +80,7 @@ impl Model {
         for job in self.jobs.iter().filter(|job| job.is_live()) {
             let shown = core.job(job.spec.id).and_then(|row| Some(row.progress.as_ref()?.done));
             let kept = core.checkpoint_of(job.spec.id);
-            if shown != job.said.done.map(|(_, done)| done) || kept != *job.said.checkpoint() {
+            if shown != job.notes.done.map(|(_, done)| done) || kept != *job.notes.checkpoint() {
                 return Err(format!("job {} is at {shown:?} and left {kept:?}", job.spec.id));
             }
         }

@@ -32,7 +32,7 @@ impl Group {
 impl Model {
     /// Returns the position of a new job in the order of acceptance. The redrive of a dead job that blocks its ordering
     /// key takes that job's position and removes the block.
-    pub fn place_of(&mut self, spec: &JobSpec, redriven_from: Option<JobId>) -> u64 {
+    pub fn position_of(&mut self, spec: &JobSpec, redriven_from: Option<JobId>) -> u64 {
         let next = self.jobs.len() as u64;
         let group = Group::of(spec);
         let hold = self
@@ -54,7 +54,7 @@ impl Model {
     }
 
     /// Returns true if a job at position `order` would be the first of its ordering key.
-    pub fn may_go(&self, spec: &JobSpec, order: u64) -> bool {
+    pub fn is_first_in_order(&self, spec: &JobSpec, order: u64) -> bool {
         let Some(group) = Group::of(spec) else {
             return true;
         };
@@ -77,7 +77,7 @@ impl Model {
             self.holds.push(Hold { group, job, order });
             return;
         }
-        self.go_on(&group);
+        self.unblock_next(&group);
     }
 
     pub fn release(&mut self, tenant: &Name, queue: &Name, key: &Name) {
@@ -87,14 +87,16 @@ impl Model {
             key: key.clone(),
         };
         self.holds.retain(|hold| hold.group != group);
-        self.go_on(&group);
+        self.unblock_next(&group);
     }
 
-    fn go_on(&mut self, group: &Group) {
+    fn unblock_next(&mut self, group: &Group) {
         let index = self.index;
         let next = (0..self.jobs.len()).find(|at| {
             let job = &self.jobs[*at];
-            job.is_live() && Group::of(&job.spec).as_ref() == Some(group) && self.may_go(&job.spec, job.order)
+            job.is_live()
+                && Group::of(&job.spec).as_ref() == Some(group)
+                && self.is_first_in_order(&job.spec, job.order)
         });
         if let Some(at) = next
             && self.jobs[at].is(JobState::Blocked)

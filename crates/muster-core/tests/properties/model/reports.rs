@@ -2,11 +2,11 @@
 
 use muster_core::{AttemptOutcome, JobState, LeaseId, ReportReply, SessionId};
 
-use super::commands::{Answer, expect};
-use super::{Check, How, Model, Taken};
+use super::commands::{MemoryFloors, expect};
+use super::{AcceptedReport, Check, How, Model};
 
 impl Model {
-    pub fn report(&mut self, report: &muster_core::AttemptReport, answer: ReportReply, known: Answer) -> Check {
+    pub fn report(&mut self, report: &muster_core::AttemptReport, answer: ReportReply, known: MemoryFloors) -> Check {
         // Only the lease token matters, not the session, because a worker may report an attempt that it ran before it
         // reconnected.
         let found = self
@@ -17,8 +17,8 @@ impl Model {
             // A duplicate of a job's last accepted report must be recognised. For older reports, either reply is
             // permitted.
             let job = self.job(report.job);
-            let repeats = |(lease, _, taken): &(LeaseId, SessionId, Option<Taken>)| {
-                let same = |taken: &Taken| taken.level < 3 || taken.outcome == report.outcome;
+            let repeats = |(lease, _, taken): &(LeaseId, SessionId, Option<AcceptedReport>)| {
+                let same = |taken: &AcceptedReport| taken.level < 3 || taken.outcome == report.outcome;
                 *lease == report.lease && taken.as_ref().is_some_and(same)
             };
             let taken = job.is_some_and(|job| job.leases.iter().any(repeats));
@@ -46,9 +46,9 @@ impl Model {
             }
             AttemptOutcome::Crashed { .. } => (How::Crashed, None),
             AttemptOutcome::Preempted => (How::Uncounted, None),
-            AttemptOutcome::Snoozed { delay, .. } => (How::Uncounted, Some(self.put_off(at, *delay))),
+            AttemptOutcome::Snoozed { delay, .. } => (How::Uncounted, Some(self.requested_delay_bounds(at, *delay))),
             AttemptOutcome::Throttled { key, retry_after, .. } => {
-                let wait = self.put_off(at, *retry_after);
+                let wait = self.requested_delay_bounds(at, *retry_after);
                 let job = &self.jobs[at];
                 let carried = job.spec.options.limits.keys.iter().any(|own| own.key == *key);
                 if carried {
@@ -65,7 +65,7 @@ impl Model {
         };
         let level = self.level;
         if let Some(last) = self.jobs[at].leases.last_mut() {
-            last.2 = Some(Taken {
+            last.2 = Some(AcceptedReport {
                 outcome: report.outcome.clone(),
                 level,
             });

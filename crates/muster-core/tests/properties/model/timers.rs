@@ -46,7 +46,7 @@ impl Model {
             if !job.is_live() || job.lease.is_some() || !(job.is(Scheduled) || job.is(Retrying)) || due.0 > now {
                 continue;
             }
-            let state = if self.may_go(&job.spec, job.order) {
+            let state = if self.is_first_in_order(&job.spec, job.order) {
                 Available
             } else {
                 Blocked
@@ -84,7 +84,7 @@ impl Model {
     }
 
     /// Returns the shortest and longest delay of a job whose handler requested the delay `asked`.
-    pub fn put_off(&self, at: usize, asked: Millis) -> (Millis, Millis) {
+    pub fn requested_delay_bounds(&self, at: usize, asked: Millis) -> (Millis, Millis) {
         let job = &self.jobs[at];
         let (least, most) = match asked {
             _ if self.level < 3 => return (asked, asked),

@@ -24,8 +24,8 @@ use crate::ids::IdGenerator;
 use crate::services::dead::merge::merged;
 
 /// The interval at which active redrives are polled, and the delay after an error.
-const LOOK: Duration = Duration::from_millis(250);
-const PATIENCE: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const ERROR_DELAY: Duration = Duration::from_secs(2);
 /// The timeout for one part.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of jobs in one part, and the maximum total size of their payloads.
@@ -41,7 +41,7 @@ const REASON_MAX: usize = 300;
 
 /// The outcome of one part of a redrive.
 #[derive(PartialEq, Eq)]
-enum Part {
+enum PartOutcome {
     /// The part is complete, and the next one can start immediately.
     Done,
     /// The redrive cannot make progress now.
@@ -71,7 +71,7 @@ impl LeaderTask for Redrives {
 
     fn pause(&self, _: Duration) -> Sleep {
         match self.pause {
-            None | Some(LOOK) => muster_raft::next_tick(LOOK),
+            None | Some(POLL_INTERVAL) => muster_raft::next_tick(POLL_INTERVAL),
             Some(pause) => tokio::time::sleep(pause),
         }
     }
@@ -81,22 +81,22 @@ impl Api {
     /// Runs one part of each redrive, so that no redrive waits for another to finish. Returns the delay until the next
     /// round.
     async fn redrive_parts(&self, copies: &mut Copies, sortings: &mut HashMap<RedriveId, Sorting>) -> Duration {
-        let (mut pause, now) = (LOOK, self.raft().clock());
+        let (mut pause, now) = (POLL_INTERVAL, self.raft().clock());
         copies.retain(|_, blob| now < blob.stored_at + BLOB_WAIT_MAX / 2);
         // Keep the sorting state only for redrives that are still running.
         let mut earlier = std::mem::take(sortings);
-        let under_way = |row: &&RedriveRow| row.ended_at == 0;
-        let rows = |core: &Core| core.redrives().filter(under_way).cloned().collect::<Vec<_>>();
+        let is_active = |row: &&RedriveRow| row.ended_at == 0;
+        let rows = |core: &Core| core.redrives().filter(is_active).cloned().collect::<Vec<_>>();
         for row in self.raft().read(rows) {
             let id = row.what.id;
             let sorting = sortings.entry(id).or_insert(earlier.remove(&id).unwrap_or_default());
             match self.redrive_part(&row, copies, sorting).await {
-                Ok(Part::Done) => pause = Duration::ZERO,
-                Ok(Part::Waits) => {}
+                Ok(PartOutcome::Done) => pause = Duration::ZERO,
+                Ok(PartOutcome::Waits) => {}
                 Err(error) => {
                     tracing::warn!(redrive = row.what.id, %error, "a bulk redrive could not continue; retrying");
                     if !pause.is_zero() {
-                        pause = PATIENCE;
+                        pause = ERROR_DELAY;
                     }
                 }
             }
@@ -104,17 +104,22 @@ impl Api {
         pause
     }
 
-    async fn redrive_part(&self, row: &RedriveRow, copies: &mut Copies, sorting: &mut Sorting) -> Result<Part, Error> {
+    async fn redrive_part(
+        &self,
+        row: &RedriveRow,
+        copies: &mut Copies,
+        sorting: &mut Sorting,
+    ) -> Result<PartOutcome, Error> {
         let deadline = Instant::now() + TIMEOUT;
         let what = &row.what;
         // A blocked redrive retries with a single job.
         let most = if row.waits.is_empty() { JOBS_MAX } else { 1 };
         let most = row.allowance(self.raft().clock(), most);
         if what.limit != 0 && row.revived >= what.limit {
-            return self.advance(row, None, &Tried::default(), deadline).await;
+            return self.advance(row, None, &PartResult::default(), deadline).await;
         }
         if most == 0 {
-            return Ok(Part::Waits);
+            return Ok(PartOutcome::Waits);
         }
         // Read the applied index before searching the history. The core itself checks the jobs that finish after that
         // index.
@@ -139,7 +144,7 @@ impl Api {
             .await
             .map_err(|error| Error::Internal(format!("reading the history: {error}")))??;
         *sorting = taken;
-        let Some(page) = page else { return Ok(Part::Done) };
+        let Some(page) = page else { return Ok(PartOutcome::Done) };
         let (mut visits, next) = self.prepare_part(row, page, searched, copies, deadline).await?;
         let mut tried = self.propose_part(row.what.id, &mut visits, deadline).await?;
         // The position advances to just before the first job that has to be tried again.
@@ -172,15 +177,15 @@ impl Api {
             .await?
             .settings
             .payload_bytes_max as usize;
-        let (level, mut mint) = (self.raft().read(Core::level), IdGenerator::new());
+        let (level, mut generator) = (self.raft().read(Core::level), IdGenerator::new());
         let (mut visits, mut bytes) = (Vec::<Visit>::new(), 0);
         let mut rounds: HashMap<(Name, Name), usize> = HashMap::new();
         for (position, job) in page.jobs {
             let id = row.what.new_id(job.spec.id);
             let spec = if row.what.replay {
-                job.replayed(id, mint.seed(), searched, level)
+                job.replayed(id, generator.seed(), searched, level)
             } else {
-                job.revived(id, mint.seed(), searched, level)
+                job.redriven(id, generator.seed(), searched, level)
             };
             let mut spec = with_payload(&job, spec, row.what.payload.as_ref(), bytes_max);
             // Copying a large payload takes time regardless of its size, so each copy has a minimum cost.
@@ -228,8 +233,8 @@ impl Api {
 
     /// Proposes the jobs round by round, and stops after a round in which a job has to wait. No job can then overtake an earlier job of its
     /// ordering key.
-    async fn propose_part(&self, by: RedriveId, visits: &mut [Visit], deadline: Instant) -> Result<Tried, Error> {
-        let mut tried = Tried::default();
+    async fn propose_part(&self, by: RedriveId, visits: &mut [Visit], deadline: Instant) -> Result<PartResult, Error> {
+        let mut tried = PartResult::default();
         for round in 0..ROUNDS_MAX {
             let due = visits.iter_mut().filter(|visit| visit.round == round);
             let (commands, mut due): (Vec<_>, Vec<_>) =
@@ -271,12 +276,12 @@ impl Api {
         &self,
         row: &RedriveRow,
         to: Option<Seen>,
-        tried: &Tried,
+        tried: &PartResult,
         deadline: Instant,
-    ) -> Result<Part, Error> {
+    ) -> Result<PartOutcome, Error> {
         let waits = !tried.waits.is_empty();
         if to == Some(row.seen) && tried.waits == row.waits && tried.jobs == 0 {
-            return Ok(Part::Waits);
+            return Ok(PartOutcome::Waits);
         }
         let advance = RedriveStep {
             id: row.what.id,
@@ -295,7 +300,7 @@ impl Api {
         self.raft()
             .propose(DeadCommand::Advance(Box::new(advance)).into(), deadline)
             .await?;
-        Ok(if waits { Part::Waits } else { Part::Done })
+        Ok(if waits { PartOutcome::Waits } else { PartOutcome::Done })
     }
 }
 
@@ -319,7 +324,7 @@ impl Visit {
 
 /// The result of a part.
 #[derive(Default)]
-struct Tried {
+struct PartResult {
     /// The number of jobs that count towards the redrive's rate limit.
     jobs: u32,
     skipped: Vec<Skipped>,
@@ -327,7 +332,7 @@ struct Tried {
     waits: Name,
 }
 
-impl Tried {
+impl PartResult {
     fn skip(&mut self, job: JobId, error: &Error) {
         let item = error.item();
         let skipped = Skipped {

@@ -29,7 +29,7 @@ impl Api {
             rule: validate::name("name", name)?,
             action,
         };
-        self.done(command.into(), caller).await
+        self.propose_admin(command.into(), caller).await
     }
 
     pub(crate) async fn set_alert_rule(
@@ -149,7 +149,7 @@ impl Api {
         });
         v1::AlertRuleStatus {
             tenant: self.tenant_name(row.tenant),
-            rule: Some(rule::described(&row.rule)),
+            rule: Some(rule::rule_to_proto(&row.rule)),
             firing: firing.collect(),
             silenced_until: time.of(row.silenced_until).filter(|_| is_silenced),
             silence_note: if is_silenced {

@@ -149,7 +149,7 @@ impl Notice<'_> {
         applied: LogIndex,
     ) -> Result<JobSpec, Violation> {
         let mut context = Context::new(self.at, applied);
-        context.serve(tenant, PAYLOAD_BYTES_MAX);
+        context.use_tenant(tenant, PAYLOAD_BYTES_MAX);
         let payload = v1::Payload {
             data: body.to_string().into(),
             content_type: "application/json".to_owned(),

@@ -120,7 +120,7 @@ fn destination(given: &v1::AlertDestination, webhooks: &[Name]) -> Result<AlertD
     })
 }
 
-pub(super) fn described(rule: &AlertRule) -> v1::AlertRule {
+pub(super) fn rule_to_proto(rule: &AlertRule) -> v1::AlertRule {
     let condition = match rule.condition {
         AlertCondition::FailureRate { percent, min_attempts } => {
             Condition::FailureRate(v1::FailureRateCondition { percent, min_attempts })

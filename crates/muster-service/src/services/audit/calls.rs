@@ -1,6 +1,6 @@
 //! Handlers for the audit log's RPCs.
 
-use muster_core::ranges::AUDIT_KEPT;
+use muster_core::ranges::AUDIT_RETENTION;
 use muster_core::{AuditCommand, AuditRecord, AuditRow, Right, SetAudit};
 use muster_proto::v1;
 use muster_raft::blocking;
@@ -13,12 +13,12 @@ use crate::caller::Caller;
 use crate::convert::{self, TimeOfDay};
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
-use crate::services::audit::search::{Of, Search};
+use crate::services::audit::search::{Search, TenantFilter};
 use crate::validate;
 use crate::validate::filter::optional_text;
 
 /// The maximum number of records that one `VerifyAudit` call checks.
-const PART: usize = 20_000;
+const VERIFY_PAGE_SIZE: usize = 20_000;
 
 impl Api {
     pub(crate) async fn list_audit(
@@ -30,7 +30,7 @@ impl Api {
         let limit = validate::number("page_size", request.page_size, 1, PAGE_SIZE_MAX, PAGE_SIZE_DEFAULT)?;
         let tenant = text("tenant", &request.tenant)?;
         let mut search = Search {
-            of: Of::All,
+            of: TenantFilter::All,
             caller: text("caller", &request.caller)?,
             action: text("action", &request.action)?,
             object: text("object", &request.object)?,
@@ -45,17 +45,17 @@ impl Api {
         if !sees_all {
             let name = if tenant.is_empty() { &caller.tenant } else { &tenant };
             caller.access.check(Right::Audit, name)?;
-            search.of = Of::Id(self.tenant_id(name, caller.deadline).await?);
+            search.of = TenantFilter::Id(self.tenant_id(name, caller.deadline).await?);
         } else if !tenant.is_empty() {
-            search.of = Of::Name(tenant);
+            search.of = TenantFilter::Name(tenant);
         }
         let (first, last) = self.raft().read(|core| (core.audit().first(), core.audit().last));
         let (records, next) = self
-            .audited(caller.deadline, move |store| search.run(store, first, last))
+            .read_audit_log(caller.deadline, move |store| search.run(store, first, last))
             .await?;
         let time = self.time_of_day();
         Ok(v1::ListAuditResponse {
-            records: records.iter().map(|record| shown(record, time)).collect(),
+            records: records.iter().map(|record| record_to_proto(record, time)).collect(),
             next,
         })
     }
@@ -72,13 +72,13 @@ impl Api {
             // The last verified record has been removed since, so restart at the oldest record, whose predecessor's
             // hash is known.
             number if number < row.first() - 1 => (row.first() - 1, row.before()),
-            number => (number, digits("hash", &request.hash)?),
+            number => (number, parse_hash("hash", &request.hash)?),
         };
         let verify = move |store: &StateStore| {
-            let records = store.audit(number.saturating_add(1)..row.last + 1, false, PART)?;
-            Ok(follow(&records, number, hash, &row))
+            let records = store.audit(number.saturating_add(1)..row.last + 1, false, VERIFY_PAGE_SIZE)?;
+            Ok(verify_chain(&records, number, hash, &row))
         };
-        self.audited(caller.deadline, verify).await
+        self.read_audit_log(caller.deadline, verify).await
     }
 
     pub(crate) async fn get_audit(
@@ -99,13 +99,14 @@ impl Api {
     ) -> Result<v1::SetAuditResponse, Error> {
         let deadline = caller.deadline;
         let keep = request.keep.as_ref();
-        let keep = keep.map(|keep| validate::span("keep", Some(keep), *AUDIT_KEPT.start(), *AUDIT_KEPT.end(), 0));
+        let keep =
+            keep.map(|keep| validate::span("keep", Some(keep), *AUDIT_RETENTION.start(), *AUDIT_RETENTION.end(), 0));
         let set = SetAudit {
             keep: keep.transpose()?,
             bytes_max: request.bytes_max,
         };
         set.check().map_err(Violation::from)?;
-        self.done(AuditCommand::Set(set).into(), caller).await?;
+        self.propose_admin(AuditCommand::Set(set).into(), caller).await?;
         // The change has been applied, so a failure to read it back must not be reported as "not done".
         let seen = self.linearize(deadline).await;
         seen.map_err(|error| Error::Unknown(format!("reading the stored value: {error}")))?;
@@ -115,10 +116,10 @@ impl Api {
     }
 
     /// Returns the audit record with this number, if it exists.
-    pub(crate) async fn recorded(&self, number: u64, deadline: Instant) -> Result<Option<v1::AuditRecord>, Error> {
-        let look = move |store: &StateStore| store.audit(number..number + 1, false, 1);
-        let record = self.audited(deadline, look).await?.pop();
-        Ok(record.map(|record| shown(&record, self.time_of_day())))
+    pub(crate) async fn audit_record(&self, number: u64, deadline: Instant) -> Result<Option<v1::AuditRecord>, Error> {
+        let read = move |store: &StateStore| store.audit(number..number + 1, false, 1);
+        let record = self.read_audit_log(deadline, read).await?.pop();
+        Ok(record.map(|record| record_to_proto(&record, self.time_of_day())))
     }
 
     fn audit_log(&self) -> v1::Audit {
@@ -135,13 +136,13 @@ impl Api {
         })
     }
 
-    async fn audited<T: Send + 'static>(
+    async fn read_audit_log<T: Send + 'static>(
         &self,
         deadline: Instant,
-        look: impl FnOnce(&StateStore) -> muster_store::Result<T> + Send + 'static,
+        read: impl FnOnce(&StateStore) -> muster_store::Result<T> + Send + 'static,
     ) -> Result<T, Error> {
         let store = self.history().clone();
-        match tokio::time::timeout_at(deadline, blocking(move || look(&store))).await {
+        match tokio::time::timeout_at(deadline, blocking(move || read(&store))).await {
             Ok(Ok(found)) => Ok(found?),
             Ok(Err(error)) => Err(Error::Internal(format!("reading the audit log: {error}"))),
             Err(_) => Err(Error::DeadlinePassed("timed out reading the audit log")),
@@ -150,7 +151,7 @@ impl Api {
 }
 
 /// Verifies the hash chain of the records that follow record `number`, whose hash is `hash`.
-fn follow(
+fn verify_chain(
     records: &[std::sync::Arc<AuditRecord>],
     mut number: u64,
     mut hash: [u8; 32],
@@ -169,7 +170,7 @@ fn follow(
         (number, hash) = (record.number, follows);
     }
     let more = fault.is_empty() && number < row.last;
-    if more && records.len() < PART {
+    if more && records.len() < VERIFY_PAGE_SIZE {
         fault = format!("record {} is missing", number + 1);
     } else if fault.is_empty() && !more && hash != row.hash {
         fault = format!("record {number} does not match the last record known to the cluster");
@@ -182,7 +183,7 @@ fn follow(
     }
 }
 
-fn shown(record: &AuditRecord, time: TimeOfDay) -> v1::AuditRecord {
+fn record_to_proto(record: &AuditRecord, time: TimeOfDay) -> v1::AuditRecord {
     let call = &record.call;
     let (issuer, subject) = call
         .account
@@ -218,7 +219,7 @@ fn hex(hash: &[u8; 32]) -> String {
     blake3::Hash::from_bytes(*hash).to_hex().to_string()
 }
 
-fn digits(field: &str, text: &str) -> Result<[u8; 32], Violation> {
+fn parse_hash(field: &str, text: &str) -> Result<[u8; 32], Violation> {
     let hash = blake3::Hash::from_hex(text);
     let hash =
         hash.map_err(|_| Violation::new(Reason::IdInvalid, field, validate::shown(text), "64 hexadecimal digits"));

@@ -12,7 +12,7 @@ const CHUNK: usize = 500;
 const BUDGET: usize = 10_000;
 
 /// The tenants whose records are returned.
-pub(super) enum Of {
+pub(super) enum TenantFilter {
     /// All tenants.
     All,
     /// Every tenant that has had this name.
@@ -23,7 +23,7 @@ pub(super) enum Of {
 
 /// The criteria of a search. An empty field matches every record.
 pub(super) struct Search {
-    pub(super) of: Of,
+    pub(super) of: TenantFilter,
     pub(super) caller: Name,
     pub(super) action: Name,
     pub(super) object: Name,
@@ -47,17 +47,17 @@ impl Search {
     ) -> muster_store::Result<(Vec<Arc<AuditRecord>>, u64)> {
         let mut range = first..last + 1;
         if self.from != 0 {
-            range.start = since(store, self.from, first, last)?;
+            range.start = first_record_since(store, self.from, first, last)?;
         }
         if self.before != 0 {
-            range.end = since(store, self.before, first, last)?;
+            range.end = first_record_since(store, self.before, first, last)?;
         }
         match self.after {
             0 => {}
             after if self.oldest_first => range.start = range.start.max(after.saturating_add(1)),
             after => range.end = range.end.min(after),
         }
-        let (mut found, mut looked) = (Vec::new(), 0);
+        let (mut found, mut examined) = (Vec::new(), 0);
         while !range.is_empty() {
             let records = store.audit(range.clone(), !self.oldest_first, CHUNK)?;
             for record in &records {
@@ -66,11 +66,11 @@ impl Search {
                 } else {
                     range.end = record.number;
                 }
-                looked += 1;
+                examined += 1;
                 if self.fits(record) {
                     found.push(Arc::clone(record));
                 }
-                if (found.len() >= self.limit || looked >= BUDGET) && !range.is_empty() {
+                if (found.len() >= self.limit || examined >= BUDGET) && !range.is_empty() {
                     return Ok((found, record.number));
                 }
             }
@@ -86,9 +86,9 @@ impl Search {
         let call = &record.call;
         let is = |wanted: &str, found: &str| wanted.is_empty() || wanted == found;
         let is_of = match &self.of {
-            Of::All => true,
-            Of::Name(name) => call.tenant == *name,
-            Of::Id(tenant) => record.tenant == *tenant,
+            TenantFilter::All => true,
+            TenantFilter::Name(name) => call.tenant == *name,
+            TenantFilter::Id(tenant) => record.tenant == *tenant,
         };
         is_of
             && is(&self.action, &call.action)
@@ -103,7 +103,7 @@ impl Search {
 }
 
 /// Returns the number of the first record at or after the time `at`.
-fn since(store: &StateStore, at: Timestamp, first: u64, last: u64) -> muster_store::Result<u64> {
+fn first_record_since(store: &StateStore, at: Timestamp, first: u64, last: u64) -> muster_store::Result<u64> {
     let (mut low, mut high) = (first, last + 1);
     while low < high {
         let middle = low + (high - low) / 2;

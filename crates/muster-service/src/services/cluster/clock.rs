@@ -11,7 +11,7 @@ use crate::errors::{Error, Violation};
 use crate::validate;
 
 /// The clock skew below which the cluster's time counts as correct, in milliseconds.
-const RIGHT: u64 = 1_000;
+const SKEW_TOLERANCE: u64 = 1_000;
 
 impl Api {
     /// Returns the converter from replicated time to wall-clock time.
@@ -53,7 +53,11 @@ fn ahead(clocks: &ClockStatus) -> Result<i64, Error> {
         let shown: Vec<_> = clocks.nodes.iter().map(show).collect();
         Error::ClocksDiffer(shown.join(", "))
     })?;
-    Ok(if ahead.unsigned_abs() < RIGHT { 0 } else { ahead })
+    Ok(if ahead.unsigned_abs() < SKEW_TOLERANCE {
+        0
+    } else {
+        ahead
+    })
 }
 
 #[cfg(test)]

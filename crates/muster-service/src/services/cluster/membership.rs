@@ -75,7 +75,7 @@ impl Api {
         request: v1::RemoveNodeRequest,
     ) -> Result<v1::RemoveNodeResponse, Error> {
         let node = validate::node("node_id", request.node_id)?;
-        self.quorum_without(node, caller.deadline).await?;
+        self.check_quorum_without(node, caller.deadline).await?;
         let change_id = self.change(&caller, MembershipChange::Remove { node }).await?;
         Ok(v1::RemoveNodeResponse { change_id })
     }
@@ -96,7 +96,7 @@ impl Api {
         request: v1::DemoteNodeRequest,
     ) -> Result<v1::DemoteNodeResponse, Error> {
         let node = validate::node("node_id", request.node_id)?;
-        self.quorum_without(node, caller.deadline).await?;
+        self.check_quorum_without(node, caller.deadline).await?;
         let change_id = self.change(&caller, MembershipChange::Demote { node }).await?;
         Ok(v1::DemoteNodeResponse { change_id })
     }
@@ -112,13 +112,13 @@ impl Api {
         self.linearize(caller.deadline).await?;
         self.raft().read(|core| {
             if let Some(row) = core.node(node) {
-                let as_it_is = |given: &mut Name, known: &Name| {
+                let keep_if_unset = |given: &mut Name, known: &Name| {
                     if given.is_empty() {
                         given.clone_from(known);
                     }
                 };
-                as_it_is(&mut peer, &row.peer);
-                as_it_is(&mut api, &row.api);
+                keep_if_unset(&mut peer, &row.peer);
+                keep_if_unset(&mut api, &row.api);
             }
         });
         let change = MembershipChange::SetAddress { node, peer, api };
@@ -210,7 +210,7 @@ impl Api {
     /// Otherwise the change would never complete, or the cluster would stall afterwards. The check cannot be
     /// overridden, because a forced change could not complete either. Unreachable voters must first be removed or
     /// restarted.
-    async fn quorum_without(&self, node: NodeId, deadline: Instant) -> Result<(), Error> {
+    async fn check_quorum_without(&self, node: NodeId, deadline: Instant) -> Result<(), Error> {
         let membership = self.raft().membership();
         if !membership.is_voter(node) {
             return Ok(());
@@ -218,13 +218,13 @@ impl Api {
         let progress = self.raft().progress(deadline).await?;
         let leader = self.raft().leader().map(|leader| leader.id);
         let voters: std::collections::BTreeSet<_> = membership.voters.iter().flatten().copied().collect();
-        let answers = |voter: &NodeId| Some(*voter) == leader || progress.answered.get(voter) == Some(&true);
-        let silent: Vec<NodeId> = voters.iter().copied().filter(|voter| !answers(voter)).collect();
+        let is_reachable = |voter: &NodeId| Some(*voter) == leader || progress.answered.get(voter) == Some(&true);
+        let silent: Vec<NodeId> = voters.iter().copied().filter(|voter| !is_reachable(voter)).collect();
         if silent.len() * 2 >= voters.len() {
             return Err(Error::MajorityLost { silent });
         }
         let left: Vec<NodeId> = voters.into_iter().filter(|voter| *voter != node).collect();
-        let (answering, silent): (Vec<NodeId>, Vec<NodeId>) = left.iter().partition(|voter| answers(voter));
+        let (answering, silent): (Vec<NodeId>, Vec<NodeId>) = left.iter().partition(|voter| is_reachable(voter));
         let needed = left.len() / 2 + 1;
         // The core rejects the removal of the last voter.
         if left.is_empty() || answering.len() >= needed {

@@ -52,15 +52,15 @@ impl Api {
         let joint = membership.is_joint();
         // Only the leader has replication results. For the other members, use the status that all nodes exchange.
         for other in raft.member_levels() {
-            let heard = other.understands.is_some();
-            status.answered.entry(other.node).or_insert(heard);
+            let is_reachable = other.understands.is_some();
+            status.answered.entry(other.node).or_insert(is_reachable);
         }
         let clocks = raft.clocks();
         let members = membership.members.into_iter();
         let members = members.map(|config| member(config, &status, &clocks, leader, &nodes));
         let members = members.collect();
         let time = self.time_of_day();
-        let under_way = |row: &ChangeRow| v1::MembershipChange {
+        let in_progress = |row: &ChangeRow| v1::MembershipChange {
             stage: raft.stage().unwrap_or_default(),
             ..change(row, time)
         };
@@ -83,7 +83,7 @@ impl Api {
             blocked: live.blocked,
             membership_index: membership.index,
             joint,
-            change: changes.current.as_ref().map(under_way),
+            change: changes.current.as_ref().map(in_progress),
             last_change: changes.last.as_ref().map(|ended| {
                 let (outcome, reason) = match &ended.outcome {
                     ChangeOutcome::Done => (v1::membership_change::Outcome::Done, String::new()),

@@ -18,7 +18,7 @@ impl Api {
         let members = self.raft().member_levels();
         Ok(v1::GetUpgradeResponse {
             level: self.raft().read(muster_core::Core::level),
-            level_possible: possible(&members).unwrap_or(0),
+            level_possible: highest_common_level(&members).unwrap_or(0),
             members: members.into_iter().map(member).collect(),
         })
     }
@@ -31,7 +31,7 @@ impl Api {
         // Catch up first, so that `level_before` is not stale.
         self.linearize(caller.deadline).await?;
         let level_before = self.raft().read(muster_core::Core::level);
-        let level = allowed(&self.raft().member_levels(), request.level)?;
+        let level = level_to_activate(&self.raft().member_levels(), request.level)?;
         match self.propose(Command::SetLevel { level }, caller.deadline).await? {
             Reply::Done => Ok(v1::UpgradeResponse { level, level_before }),
             other => Err(unexpected(&other)),
@@ -40,7 +40,7 @@ impl Api {
 }
 
 /// Returns the highest level that all members support, or `None` if any member has not reported recently.
-fn possible(members: &[MemberLevel]) -> Option<u32> {
+fn highest_common_level(members: &[MemberLevel]) -> Option<u32> {
     let levels: Option<Vec<u32>> = members
         .iter()
         .map(|member| Some(member.understands.as_ref()?.1))
@@ -49,21 +49,21 @@ fn possible(members: &[MemberLevel]) -> Option<u32> {
 }
 
 /// Returns the level to activate, if every member supports it. A request for 0 selects the highest such level.
-fn allowed(members: &[MemberLevel], asked: u32) -> Result<u32, Error> {
-    let stands_against = |member: &MemberLevel| match &member.understands {
+fn level_to_activate(members: &[MemberLevel], requested: u32) -> Result<u32, Error> {
+    let objection = |member: &MemberLevel| match &member.understands {
         None => Some(format!("node {} has not responded recently", member.node)),
-        Some((version, level)) if asked > *level => Some(format!(
+        Some((version, level)) if requested > *level => Some(format!(
             "node {} runs version {version}, which supports feature levels up to {level}",
             member.node
         )),
         Some(_) => None,
     };
-    let against: Vec<_> = members.iter().filter_map(stands_against).collect();
-    match possible(members) {
-        Some(level) if asked == 0 => Ok(level),
-        _ if against.is_empty() => Ok(asked),
+    let against: Vec<_> = members.iter().filter_map(objection).collect();
+    match highest_common_level(members) {
+        Some(level) if requested == 0 => Ok(level),
+        _ if against.is_empty() => Ok(requested),
         _ => Err(Error::LevelUnsupported {
-            level: asked,
+            level: requested,
             against: against.join("; "),
         }),
     }
@@ -96,17 +96,21 @@ mod tests {
         };
         let all = members([Some(2), Some(3), Some(2)]);
         assert_eq!(
-            (allowed(&all, 0).ok(), allowed(&all, 2).ok(), allowed(&all, 1).ok()),
+            (
+                level_to_activate(&all, 0).ok(),
+                level_to_activate(&all, 2).ok(),
+                level_to_activate(&all, 1).ok()
+            ),
             (Some(2), Some(2), Some(1))
         );
-        let refused = allowed(&all, 3).unwrap_err().to_string();
+        let refused = level_to_activate(&all, 3).unwrap_err().to_string();
         assert!(
             refused.contains("node 1 runs version 1.0") && !refused.contains("node 2"),
             "{refused}"
         );
         let silent = members([Some(2), None, Some(2)]);
-        for asked in [0, 2] {
-            let refused = allowed(&silent, asked).unwrap_err().to_string();
+        for requested in [0, 2] {
+            let refused = level_to_activate(&silent, requested).unwrap_err().to_string();
             assert!(refused.contains("node 2 has not responded recently"), "{refused}");
         }
     }

@@ -35,7 +35,7 @@ impl Api {
         groups.sort_by_key(|(id, group)| (Reverse(group.jobs), *id));
         let more = groups.split_off(groups.len().min(GROUPS_MAX));
         Ok(v1::ListDeadGroupsResponse {
-            groups: groups.into_iter().map(shown).collect(),
+            groups: groups.into_iter().map(group_to_proto).collect(),
             more_groups: more.len() as u64,
             more_jobs: more.iter().map(|(_, group)| group.jobs).sum(),
             incomplete: !complete,
@@ -44,7 +44,7 @@ impl Api {
     }
 }
 
-fn shown((id, group): (GroupId, DeadGroup)) -> v1::DeadGroup {
+fn group_to_proto((id, group): (GroupId, DeadGroup)) -> v1::DeadGroup {
     v1::DeadGroup {
         id: group_name(id),
         jobs: group.jobs,

@@ -35,7 +35,7 @@ impl Api {
             (Some(payload), "") => {
                 // Validate the payload like that of a new job.
                 let mut context = Context::new(self.raft().clock(), 0);
-                context.serve(&caller.tenant, settings.payload_bytes_max);
+                context.use_tenant(&caller.tenant, settings.payload_bytes_max);
                 let job = v1::JobSpec {
                     kind: "any".to_owned(),
                     payload: Some(payload),
@@ -68,7 +68,7 @@ impl Api {
             payload,
             replay: false,
         };
-        self.done(DeadCommand::Redrive(Box::new(redrive)).into(), caller)
+        self.propose_admin(DeadCommand::Redrive(Box::new(redrive)).into(), caller)
             .await?;
         Ok(v1::StartRedriveResponse { id: name(id) })
     }
@@ -86,7 +86,7 @@ impl Api {
         });
         rows.sort_by_key(|row| (row.begun_at, row.what.id));
         Ok(v1::ListRedrivesResponse {
-            redrives: rows.iter().map(|row| shown(row, time)).collect(),
+            redrives: rows.iter().map(|row| redrive_to_proto(row, time)).collect(),
         })
     }
 
@@ -103,7 +103,7 @@ impl Api {
                 Violation::new(Reason::IdInvalid, "id", validate::shown(&request.id), allowed)
             })?;
         let tenant = caller.tenant.clone();
-        self.done(DeadCommand::StopRedrive { tenant, id }.into(), caller)
+        self.propose_admin(DeadCommand::StopRedrive { tenant, id }.into(), caller)
             .await?;
         Ok(v1::StopRedriveResponse {})
     }
@@ -113,7 +113,7 @@ pub(super) fn name(id: RedriveId) -> String {
     format!("{id:016x}")
 }
 
-fn shown(row: &RedriveRow, time: TimeOfDay) -> v1::Redrive {
+fn redrive_to_proto(row: &RedriveRow, time: TimeOfDay) -> v1::Redrive {
     v1::Redrive {
         id: name(row.what.id),
         jobs: Some(ended_jobs(&row.what.jobs, time)),

@@ -45,7 +45,8 @@ impl Api {
             payload: None,
             replay: true,
         };
-        self.done(DeadCommand::Redrive(Box::new(replay)).into(), caller).await?;
+        self.propose_admin(DeadCommand::Redrive(Box::new(replay)).into(), caller)
+            .await?;
         Ok(v1::StartReplayResponse { id: name(id) })
     }
 
@@ -121,7 +122,7 @@ impl Api {
     async fn replay_once(&self, caller: &Caller, row: &JobRow, applied: LogIndex) -> Result<JobId, Error> {
         let (from, deadline) = (row.spec.id, caller.deadline);
         let id = from.replayed(replay_id(caller));
-        if self.known(row.tenant, id, deadline).await?.is_some() {
+        if self.find_known_job(row.tenant, id, deadline).await?.is_some() {
             return Ok(id);
         }
         let mut spec = Box::new(row.replayed(id, id.0 as u64, applied, self.raft().read(Core::level)));

@@ -2,7 +2,7 @@
 
 mod rules;
 
-use muster_core::ranges::EVENT_KEPT_MAX;
+use muster_core::ranges::EVENT_RETENTION_MAX;
 use muster_core::{EventCommand, LogIndex, Millis, NewEvent, Published, Refusal, Reply, TenantId};
 use muster_proto::v1;
 use tokio::time::Instant;
@@ -19,7 +19,7 @@ use crate::validate::{self, Context};
 
 /// The default retention of an event with a key. It is long enough for a job whose enqueue is in flight, even if the
 /// producer retries a few times.
-const KEPT_DEFAULT: Millis = 600_000;
+const RETENTION_DEFAULT: Millis = 600_000;
 
 impl Api {
     pub(crate) async fn publish_event(
@@ -28,11 +28,11 @@ impl Api {
         request: v1::PublishEventRequest,
     ) -> Result<v1::PublishEventResponse, Error> {
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
-        let event = described(request, &mut self.context_of(&owner, &caller.access))?;
-        let _room = self
+        let event = validate_event(request, &mut self.validation_context(&owner, &caller.access))?;
+        let _permit = self
             .job_bytes()
             .enter_with_jobs(&owner.name, event.call.memory() as usize)?;
-        self.check_room(&owner, std::slice::from_ref(&event.call))?;
+        self.check_memory_budget(&owner, std::slice::from_ref(&event.call))?;
         let (event, tenant, deadline) = (&event, owner.id, caller.deadline);
         let attempt =
             |(), applied| async move { unless_stale(self.publish_once(tenant, event, applied, deadline).await) };
@@ -47,7 +47,7 @@ impl Api {
         deadline: Instant,
     ) -> Result<v1::PublishEventResponse, Error> {
         if self.was_published(tenant, event).await? {
-            return Ok(answer(event, None));
+            return Ok(publish_response(event, None));
         }
         let mut searched = event.clone();
         searched.call.history_searched = applied;
@@ -55,7 +55,7 @@ impl Api {
             Reply::Published(done) => {
                 let jobs = done.iter().flat_map(|done| &done.jobs);
                 count_accepted(jobs.filter(|(_, job)| !job.existed).count() as u64);
-                Ok(answer(event, done.as_deref()))
+                Ok(publish_response(event, done.as_deref()))
             }
             other => Err(unexpected(&other)),
         }
@@ -79,11 +79,11 @@ impl Api {
     }
 }
 
-fn described(request: v1::PublishEventRequest, context: &mut Context) -> Result<NewEvent, Violation> {
+fn validate_event(request: v1::PublishEventRequest, context: &mut Context) -> Result<NewEvent, Violation> {
     validate::name("name", &request.name)?;
     let key = validate::text("key", &request.key, EVENT_KEY_BYTES_MAX)?;
-    let kept = if key.is_empty() { 0 } else { KEPT_DEFAULT };
-    let keep_for = validate::span("keep_for", request.keep_for.as_ref(), 0, EVENT_KEPT_MAX, kept)?;
+    let kept = if key.is_empty() { 0 } else { RETENTION_DEFAULT };
+    let keep_for = validate::span("keep_for", request.keep_for.as_ref(), 0, EVENT_RETENTION_MAX, kept)?;
     // The payload and metadata are passed on to jobs, so validate them against the limits of a job.
     let call = v1::JobSpec {
         kind: request.name,
@@ -99,7 +99,7 @@ fn described(request: v1::PublishEventRequest, context: &mut Context) -> Result<
     Ok(NewEvent::new(id, key, keep_for, call))
 }
 
-fn answer(event: &NewEvent, done: Option<&Published>) -> v1::PublishEventResponse {
+fn publish_response(event: &NewEvent, done: Option<&Published>) -> v1::PublishEventResponse {
     let jobs = done.iter().flat_map(|done| &done.jobs);
     v1::PublishEventResponse {
         id: event.id.to_string(),

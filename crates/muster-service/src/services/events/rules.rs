@@ -19,12 +19,12 @@ impl Api {
         request: v1::SetEventRuleRequest,
     ) -> Result<v1::SetEventRuleResponse, Error> {
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
-        let rule = described(
+        let rule = validate_rule(
             request.rule.unwrap_or_default(),
-            &mut self.context_of(&owner, &caller.access),
+            &mut self.validation_context(&owner, &caller.access),
         );
         let rule = rule.map_err(|violation| violation.within("rule"))?;
-        self.done(EventCommand::SetRule(rule).into(), caller).await?;
+        self.propose_admin(EventCommand::SetRule(rule).into(), caller).await?;
         Ok(v1::SetEventRuleResponse {})
     }
 
@@ -34,7 +34,7 @@ impl Api {
         request: v1::DeleteEventRuleRequest,
     ) -> Result<v1::DeleteEventRuleResponse, Error> {
         let (tenant, name) = (caller.tenant.clone(), validate::name("name", &request.name)?);
-        self.done(EventCommand::DeleteRule { tenant, name }.into(), caller)
+        self.propose_admin(EventCommand::DeleteRule { tenant, name }.into(), caller)
             .await?;
         Ok(v1::DeleteEventRuleResponse {})
     }
@@ -52,13 +52,13 @@ impl Api {
             .raft()
             .read(|core| core.event_rules(tenant, after).take(size + 1).cloned().collect());
         Ok(v1::ListEventRulesResponse {
-            rules: rows.iter().take(size).map(|row| shown(row, time)).collect(),
+            rules: rows.iter().take(size).map(|row| rule_to_proto(row, time)).collect(),
             more: rows.len() > size,
         })
     }
 }
 
-fn described(rule: v1::EventRule, context: &mut Context) -> Result<EventRule, Violation> {
+fn validate_rule(rule: v1::EventRule, context: &mut Context) -> Result<EventRule, Violation> {
     let rule = EventRule {
         name: validate::name("name", &rule.name)?,
         event: validate::name("event", &rule.event)?,
@@ -72,7 +72,7 @@ fn described(rule: v1::EventRule, context: &mut Context) -> Result<EventRule, Vi
     Ok(rule)
 }
 
-fn shown(row: &EventRuleRow, time: TimeOfDay) -> v1::EventRule {
+fn rule_to_proto(row: &EventRuleRow, time: TimeOfDay) -> v1::EventRule {
     v1::EventRule {
         name: row.rule.name.to_string(),
         event: row.rule.event.to_string(),

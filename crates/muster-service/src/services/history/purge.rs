@@ -28,7 +28,7 @@ impl Api {
             tenant: caller.tenant.clone(),
             filter: self.ended_jobs(request.jobs, caller.deadline).await?,
         };
-        self.done(purge.into(), caller).await?;
+        self.propose_admin(purge.into(), caller).await?;
         Ok(v1::PurgeHistoryResponse {})
     }
 
@@ -55,7 +55,7 @@ impl Api {
         filter.as_of = as_of;
         let cursor = match request.page_token.as_str() {
             "" => BEGIN,
-            text => match token::parse(text, query)?.place {
+            text => match token::parse(text, query)?.cursor {
                 PageCursor::Ended(cursor) => cursor,
                 PageCursor::Live(_) => {
                     let allowed = "the next_page_token of the previous response";

@@ -15,7 +15,7 @@ impl Api {
         request: v1::SetHistoryQuotaRequest,
     ) -> Result<v1::SetHistoryQuotaResponse, Error> {
         let tenant = validate::name("name", &request.name)?;
-        self.done(
+        self.propose_admin(
             SettingsCommand::SetHistoryQuota {
                 tenant,
                 bytes_max: request.bytes_max,

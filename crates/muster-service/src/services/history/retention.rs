@@ -8,7 +8,7 @@ use crate::caller::Caller;
 use crate::convert::TimeOfDay;
 use crate::convert::retention;
 use crate::errors::{Error, Violation};
-use crate::validate::retention::keeps;
+use crate::validate::retention::retention_rules;
 
 impl Api {
     pub(crate) async fn get_history(
@@ -32,12 +32,16 @@ impl Api {
     ) -> Result<v1::SetHistoryResponse, Error> {
         let deadline = caller.deadline;
         let set = SetHistory {
-            retention: request.retention.as_ref().map(|rules| keeps("", rules)).transpose()?,
+            retention: request
+                .retention
+                .as_ref()
+                .map(|rules| retention_rules("", rules))
+                .transpose()?,
             disk_percent: request.disk_percent,
             bytes_max: request.bytes_max,
         };
         set.check().map_err(Violation::from)?;
-        self.done(HistoryCommand::Set(set).into(), caller).await?;
+        self.propose_admin(HistoryCommand::Set(set).into(), caller).await?;
         // The change has been applied, so a failure to read it back must not be reported as "not done".
         let seen = self.linearize(deadline).await;
         seen.map_err(|error| Error::Unknown(format!("reading the stored value: {error}")))?;
@@ -82,7 +86,7 @@ mod tests {
                 rule("mail", v1::JobState::Dead, 0),
             ],
         };
-        let keeps = keeps("", &given).expect("valid");
+        let keeps = retention_rules("", &given).expect("valid");
         assert_eq!(keeps[1].state, Some(JobState::Dead));
         assert_eq!(retention(&keeps), Some(given));
         assert_eq!(retention(&[]), None);
@@ -104,7 +108,7 @@ mod tests {
             ),
             (vec![rule("", dead, 60); 65], "retention.rules", Reason::TooMany),
         ] {
-            let refused = keeps("", &v1::Retention { rules }).expect_err(field);
+            let refused = retention_rules("", &v1::Retention { rules }).expect_err(field);
             assert_eq!((refused.field.as_str(), refused.reason), (field, reason));
         }
     }

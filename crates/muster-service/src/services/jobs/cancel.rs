@@ -10,7 +10,7 @@ use crate::api::{Api, unexpected};
 use crate::caller::Caller;
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
-use crate::services::jobs::selection::Chosen;
+use crate::services::jobs::selection::JobSelection;
 use crate::{convert, validate};
 
 impl Api {
@@ -54,43 +54,48 @@ impl Api {
         request: v1::CancelJobsRequest,
     ) -> Result<v1::CancelJobsResponse, Error> {
         let grace = grace(request.grace.as_ref())?;
-        let chosen = Chosen::of(&request.ids, request.filter.as_ref(), &request.page_token)?;
+        let chosen = JobSelection::of(&request.ids, request.filter.as_ref(), &request.page_token)?;
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
-        let mut answer = v1::CancelJobsResponse::default();
+        let mut response = v1::CancelJobsResponse::default();
         let (jobs, by_id) = match chosen {
-            Chosen::Ids(jobs) => (jobs, true),
-            Chosen::Filter(filter, page) => {
-                let chosen = self.choose(tenant, &filter, &page, |row| Some((row.spec.id, row.state)))?;
-                answer.next_page_token = chosen.1;
+            JobSelection::Ids(jobs) => (jobs, true),
+            JobSelection::Filter(filter, page) => {
+                let chosen = self.select_jobs(tenant, &filter, &page, |row| Some((row.spec.id, row.state)))?;
+                response.next_page_token = chosen.1;
                 if request.dry_run {
-                    count(&mut answer, chosen.0.iter().map(|(_, state)| after(*state)));
-                    return Ok(answer);
+                    count(
+                        &mut response,
+                        chosen.0.iter().map(|(_, state)| state_after_cancel(*state)),
+                    );
+                    return Ok(response);
                 }
                 (chosen.0.into_iter().map(|(job, _)| job).collect(), false)
             }
         };
         if jobs.is_empty() {
-            return Ok(answer);
+            return Ok(response);
         }
         let states: Vec<_> = if request.dry_run {
             self.raft().read(|core| {
                 let mine = |job: &JobId| core.job(*job).filter(|row| row.tenant == tenant);
-                jobs.iter().map(|job| mine(job).map(|row| after(row.state))).collect()
+                jobs.iter()
+                    .map(|job| mine(job).map(|row| state_after_cancel(row.state)))
+                    .collect()
             })
         } else {
             self.cancel_each(&caller, jobs.clone(), grace).await?
         };
         // Count a job that is listed twice only once.
         let distinct: HashMap<_, _> = jobs.iter().zip(&states).collect();
-        count(&mut answer, distinct.into_values().copied().flatten());
+        count(&mut response, distinct.into_values().copied().flatten());
         if by_id {
-            answer.states = states
+            response.states = states
                 .into_iter()
                 .map(|state| state.map_or(0, convert::state))
                 .collect();
         }
-        Ok(answer)
+        Ok(response)
     }
 
     async fn cancel_each(
@@ -126,7 +131,7 @@ impl Api {
             name: validate::name("name", &request.name)?,
             grace: grace(request.grace.as_ref())?,
         };
-        self.done(command.into(), caller).await?;
+        self.propose_admin(command.into(), caller).await?;
         Ok(v1::SetCancelGraceResponse {})
     }
 
@@ -138,12 +143,12 @@ impl Api {
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
         let graces = self.raft().read(|core| {
-            let told = core.cancel_graces(tenant).map(|row| v1::CancelGrace {
+            let converted = core.cancel_graces(tenant).map(|row| v1::CancelGrace {
                 level: convert::level(row.level),
                 name: row.name.to_string(),
                 grace: Some(convert::millis(row.grace)),
             });
-            told.collect()
+            converted.collect()
         });
         Ok(v1::ListCancelGracesResponse { graces })
     }
@@ -159,7 +164,7 @@ pub(crate) fn grace(given: Option<&prost_types::Duration>) -> Result<Option<Mill
 }
 
 /// Returns the state that a live job would have immediately after a cancellation.
-fn after(state: JobState) -> JobState {
+fn state_after_cancel(state: JobState) -> JobState {
     if state == JobState::Running {
         state
     } else {
@@ -167,11 +172,11 @@ fn after(state: JobState) -> JobState {
     }
 }
 
-fn count(answer: &mut v1::CancelJobsResponse, states: impl Iterator<Item = JobState>) {
+fn count(response: &mut v1::CancelJobsResponse, states: impl Iterator<Item = JobState>) {
     for state in states {
         match state {
-            JobState::Cancelled => answer.cancelled += 1,
-            JobState::Running => answer.running += 1,
+            JobState::Cancelled => response.cancelled += 1,
+            JobState::Running => response.running += 1,
             _ => {}
         }
     }

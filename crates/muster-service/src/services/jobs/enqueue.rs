@@ -11,7 +11,7 @@ use crate::admission::duplicates::{self, DuplicateQuery};
 use crate::admission::level::new_enqueue_option;
 use crate::admission::owners::check_one_owner;
 use crate::admission::pending::{Outcome, Pending, check_size, count_accepted};
-use crate::admission::quota::count_refused;
+use crate::admission::quota::count_rejected;
 use crate::api::{Api, unexpected};
 use crate::caller::Caller;
 use crate::caller::access::Access;
@@ -62,11 +62,11 @@ impl Api {
         jobs: Vec<v1::JobSpec>,
         all_or_nothing: bool,
     ) -> Result<Vec<Outcome>, Error> {
-        self.accept_as(caller, deadline, jobs, all_or_nothing, |_| {}).await
+        self.accept_with(caller, deadline, jobs, all_or_nothing, |_| {}).await
     }
 
     /// Like `accept`, but applies `amend` to each job after validation.
-    pub(crate) async fn accept_as(
+    pub(crate) async fn accept_with(
         &self,
         caller: &Access,
         deadline: Instant,
@@ -95,7 +95,7 @@ impl Api {
                 if let Some(error) = too_new.as_ref().filter(|_| new_enqueue_option(&job).is_some()) {
                     return Err(error.clone());
                 }
-                context.serve(&owner.name, owner.payload_bytes_max);
+                context.use_tenant(&owner.name, owner.payload_bytes_max);
                 let mut spec = validate::job_spec(job, &mut context)?;
                 amend(&mut spec);
                 if spec.payload.data.len() > owner.payload_bytes_max as usize {
@@ -112,7 +112,7 @@ impl Api {
                 Err(error) => outcomes.push(Some(Err(error))),
             }
         }
-        if !owners.is_one() {
+        if !owners.is_single_tenant() {
             wanted.sort_by_key(|(job, _)| job.tenant);
         }
         let (wanted, positions) = wanted.into_iter().unzip();
@@ -133,7 +133,7 @@ impl Api {
             .iter()
             .filter(|outcome| matches!(outcome, Some(Ok(job)) if !job.existed));
         count_accepted(new.count() as u64);
-        count_refused(&outcomes);
+        count_rejected(&outcomes);
         outcomes
             .into_iter()
             .map(|outcome| outcome.ok_or_else(|| Error::Internal("no outcome was returned for the job".to_owned())))
@@ -152,11 +152,12 @@ impl Api {
                 wanted.spec.history_searched = applied;
             }
             pending = self.search(pending, outcomes).await?;
-            pending = self.refuse_without_room(pending, outcomes);
+            pending = self.reject_over_capacity(pending, outcomes);
             pending = self.store_payloads(pending, deadline, outcomes).await;
             if !pending.wanted.is_empty() {
                 let mut replies = self.propose_jobs(&pending, deadline).await?;
-                self.know_own(&pending.wanted, &mut replies, deadline).await;
+                self.mark_created_by_this_call(&pending.wanted, &mut replies, deadline)
+                    .await;
                 pending = pending.keep_unsearched(replies, outcomes);
             }
             Ok(if pending.wanted.is_empty() {
@@ -170,24 +171,32 @@ impl Api {
 
     /// Clears `existed` for each job that this same call created. Such a job looks like a duplicate if the call or its
     /// proposal was retried.
-    async fn know_own(&self, wanted: &[DuplicateQuery], outcomes: &mut [Outcome], deadline: Instant) {
-        let mut looked = false;
+    async fn mark_created_by_this_call(&self, wanted: &[DuplicateQuery], outcomes: &mut [Outcome], deadline: Instant) {
+        let mut linearized = false;
         for (wanted, outcome) in wanted.iter().zip(outcomes) {
             let Ok(job) = outcome else { continue };
             if !job.existed {
                 continue;
             }
             // The reply came from the leader, and this node may not have applied the entry yet.
-            if !std::mem::replace(&mut looked, true) && self.linearize(deadline).await.is_err() {
+            if !std::mem::replace(&mut linearized, true) && self.linearize(deadline).await.is_err() {
                 return;
             }
-            job.existed = !self.is_own(wanted.tenant, job.job, wanted.spec.seed, deadline).await;
+            job.existed = !self
+                .was_created_with_seed(wanted.tenant, job.job, wanted.spec.seed, deadline)
+                .await;
         }
     }
 
     /// Returns whether the job was created by the call that supplied this seed.
-    pub(crate) async fn is_own(&self, tenant: TenantId, job: JobId, seed: u64, deadline: Instant) -> bool {
-        let known = self.known(tenant, job, deadline).await;
+    pub(crate) async fn was_created_with_seed(
+        &self,
+        tenant: TenantId,
+        job: JobId,
+        seed: u64,
+        deadline: Instant,
+    ) -> bool {
+        let known = self.find_known_job(tenant, job, deadline).await;
         known.is_ok_and(|known| known.is_some_and(|known| known.seed == seed))
     }
 
@@ -223,7 +232,7 @@ impl Api {
 
     /// Refreshes the state of a duplicate's original job. The earlier call may have been merged into another job, which
     /// may still be live or may have finished since.
-    fn as_it_stands(&self, first: Enqueued) -> Result<Enqueued, Error> {
+    fn with_current_state(&self, first: Enqueued) -> Result<Enqueued, Error> {
         let live = self.raft().read(|core| core.job(first.job).map(|job| job.state));
         let state = match live {
             Some(state) => state,
@@ -238,20 +247,23 @@ impl Api {
     /// Records the outcomes of the jobs that are found in the history, and returns the remaining jobs.
     async fn search(&self, mut pending: Pending, outcomes: &mut [Option<Outcome>]) -> Result<Pending, Error> {
         let now = self.raft().read(|core| {
-            pending.wanted.iter_mut().for_each(|wanted| wanted.ask(core));
+            pending
+                .wanted
+                .iter_mut()
+                .for_each(|wanted| wanted.check_id_forgotten(core));
             core.meta().now
         });
         let (wanted, found) = duplicates::search(self.history(), now, pending.wanted).await?;
         // In an atomic enqueue, one conflict rejects all jobs and nothing is proposed.
         let conflict = found.iter().position(|found| matches!(found, Some(Err(_))));
-        let refuse_all = conflict.filter(|_| pending.all_or_nothing);
+        let reject_all = conflict.filter(|_| pending.all_or_nothing);
         let mut rest = Pending {
             wanted: Vec::with_capacity(wanted.len()),
             positions: Vec::new(),
             ..pending
         };
         for ((wanted, found), position) in wanted.into_iter().zip(found).zip(pending.positions) {
-            match (found, refuse_all) {
+            match (found, reject_all) {
                 (Some(Err(error)), _) => outcomes[position] = Some(Err(error)),
                 (_, Some(item)) => {
                     let refusal = Refusal::OtherItemRefused {
@@ -259,7 +271,7 @@ impl Api {
                     };
                     outcomes[position] = Some(Err(refusal.into()));
                 }
-                (Some(Ok(first)), None) => outcomes[position] = Some(Ok(self.as_it_stands(first)?)),
+                (Some(Ok(first)), None) => outcomes[position] = Some(Ok(self.with_current_state(first)?)),
                 (None, None) => {
                     rest.wanted.push(wanted);
                     rest.positions.push(position);
@@ -306,7 +318,7 @@ mod tests {
     fn pending(all_or_nothing: bool) -> Pending {
         let wanted = |_| {
             let mut context = Context::new(0, 0);
-            context.serve(&"acme".into(), 1);
+            context.use_tenant(&"acme".into(), 1);
             let job = v1::JobSpec {
                 kind: "mail".into(),
                 ..Default::default()
@@ -329,11 +341,11 @@ mod tests {
     fn early_rejection_affects_other_jobs_only_when_atomic() {
         let refusals = || vec![None, Some(Error::Stopping), None];
         let mut outcomes = vec![None, None, None, None];
-        let rest = pending(false).refuse(refusals(), &mut outcomes);
+        let rest = pending(false).reject(refusals(), &mut outcomes);
         assert_eq!((rest.wanted.len(), rest.positions), (2, vec![1, 3]));
         assert!(outcomes[2].is_some() && outcomes[1].is_none());
         let mut outcomes = vec![None, None, None, None];
-        let rest = pending(true).refuse(refusals(), &mut outcomes);
+        let rest = pending(true).reject(refusals(), &mut outcomes);
         assert!(rest.wanted.is_empty());
         let Some(Err(Error::Refused(refusal))) = &outcomes[3] else {
             panic!("{:?}", outcomes[3])

@@ -10,7 +10,7 @@ use crate::api::Api;
 use crate::bounds::STREAM_FRAMES_MAX;
 use crate::caller::access::Access;
 use crate::caller::deadline;
-use crate::caller::{Answers, CallContext, Frames};
+use crate::caller::{CallContext, Frames, ResponseStream};
 use crate::errors::{Error, StreamError};
 use crate::services::jobs::enqueue::result;
 
@@ -24,33 +24,33 @@ impl Api {
         &self,
         context: CallContext,
         frames: Frames<v1::EnqueueStreamRequest>,
-    ) -> Result<Answers<v1::EnqueueStreamResponse>, Error> {
+    ) -> Result<ResponseStream<v1::EnqueueStreamResponse>, Error> {
         let access = context.access;
         let permit = self.streams().enter_with_jobs(&access.tenant, 1)?;
         let caller = access.clone();
         let api = self.clone();
         let stopping = self.stopping().clone();
-        let answers = frames
+        let responses = frames
             // Frames that are in flight when the node stops still receive a response.
             .take_until(stopping.clone().cancelled_owned())
             .map(move |frame| {
                 let (api, access) = (api.clone(), access.clone());
-                async move { api.answer(&access, frame?).await }
+                async move { api.enqueue_frame(&access, frame?).await }
             })
             .buffer_unordered(STREAM_FRAMES_MAX)
             .map(Some)
             .chain(futures::stream::once(async move {
                 stopping.is_cancelled().then(|| Err(Error::Stopping.into()))
             }))
-            .filter_map(move |answer| {
+            .filter_map(move |response| {
                 // Hold the permit until the stream is dropped.
                 let _ = &permit;
-                futures::future::ready(answer)
+                futures::future::ready(response)
             });
-        Ok(caller.hold(end_after_error(answers)))
+        Ok(caller.while_authorized(end_after_error(responses)))
     }
 
-    async fn answer(
+    async fn enqueue_frame(
         &self,
         access: &Access,
         frame: v1::EnqueueStreamRequest,
@@ -85,11 +85,11 @@ impl Api {
 
 /// Forwards a stream up to and including its first error.
 fn end_after_error<T: Send + 'static>(
-    answers: impl Stream<Item = Result<T, StreamError>> + Send + 'static,
-) -> Answers<T> {
-    Box::pin(answers.scan(false, |failed, answer| {
+    responses: impl Stream<Item = Result<T, StreamError>> + Send + 'static,
+) -> ResponseStream<T> {
+    Box::pin(responses.scan(false, |failed, response| {
         let ended = *failed;
-        *failed = answer.is_err();
-        futures::future::ready((!ended).then_some(answer))
+        *failed = response.is_err();
+        futures::future::ready((!ended).then_some(response))
     }))
 }

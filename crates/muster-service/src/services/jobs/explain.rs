@@ -21,7 +21,7 @@ impl Api {
         let read = self.begin_read(request.consistency, caller.deadline).await?;
         let tenant = self.tenant_of_read(&caller.tenant)?;
         let live = self.raft().read(|core| core.explain(tenant, id));
-        let mut answer = if let Some(explained) = live {
+        let mut response = if let Some(explained) = live {
             self.explained(tenant, &explained)
         } else {
             let ended = self.find(tenant, id, caller.deadline).await?;
@@ -32,7 +32,7 @@ impl Api {
         };
         if caller.access.check_all(muster_core::Right::Read).is_err() {
             // The cluster's limit counts the jobs of all tenants.
-            for reason in &mut answer.reasons {
+            for reason in &mut response.reasons {
                 if let Some(Why::Limit(wait)) = &mut reason.reason
                     && wait.level == convert::level(LimitLevel::Cluster)
                 {
@@ -40,8 +40,8 @@ impl Api {
                 }
             }
         }
-        answer.freshness = read.freshness();
-        Ok(answer)
+        response.freshness = read.freshness();
+        Ok(response)
     }
 
     fn explained(&self, tenant: TenantId, explained: &Explanation) -> v1::ExplainJobResponse {

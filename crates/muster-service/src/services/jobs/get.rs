@@ -29,16 +29,16 @@ impl Api {
         let read = self.begin_read(request.consistency, caller.deadline).await?;
         let tenant = self.tenant_of_read(&caller.tenant)?;
         let row = self.find(tenant, id, caller.deadline).await?;
-        let mut job = if caller.access.is_known() && self.is_cut_off() {
+        let mut job = if caller.access.is_authenticated() && self.is_cut_off() {
             v1::Job {
                 data_withheld: true,
                 ..convert::job_without_data(&row)
             }
         } else {
-            self.told(&row, &caller.access)
+            self.job_view(&row, &caller.access)
         };
         self.fetch_payload(&row.spec, &mut job, caller.deadline).await;
-        self.tell_revived(
+        self.fill_legacy_redrives(
             std::slice::from_ref(&row),
             std::slice::from_mut(&mut job),
             caller.deadline,
@@ -60,7 +60,7 @@ impl Api {
     pub(crate) async fn find(&self, tenant: TenantId, id: JobId, deadline: Instant) -> Result<Arc<JobRow>, Error> {
         let row = match self.raft().read(|core| core.job(id)) {
             Some(row) => Some(row),
-            None => self.ended(deadline, move |store| store.history_job(id)).await?,
+            None => self.read_history(deadline, move |store| store.history_job(id)).await?,
         };
         // Treat another tenant's job as nonexistent.
         row.filter(|row| row.tenant == tenant).ok_or(Error::JobNotFound(id))
@@ -68,7 +68,7 @@ impl Api {
 
     /// Returns the summary of a tenant's job, which is available even after the job's row has been removed from the
     /// history.
-    pub(crate) async fn known(
+    pub(crate) async fn find_known_job(
         &self,
         tenant: TenantId,
         id: JobId,
@@ -76,19 +76,19 @@ impl Api {
     ) -> Result<Option<KnownJob>, Error> {
         let known = match self.raft().read(|core| core.job(id)) {
             Some(row) => Some(KnownJob::from(&*row)),
-            None => self.ended(deadline, move |store| store.known_job(id)).await?,
+            None => self.read_history(deadline, move |store| store.known_job(id)).await?,
         };
         Ok(known.filter(|known| known.tenant == tenant))
     }
 
     /// Reads the history on a blocking thread, so that other calls are not delayed.
-    pub(crate) async fn ended<T: Send + 'static>(
+    pub(crate) async fn read_history<T: Send + 'static>(
         &self,
         deadline: Instant,
-        look: impl FnOnce(&StateStore) -> muster_store::Result<T> + Send + 'static,
+        read: impl FnOnce(&StateStore) -> muster_store::Result<T> + Send + 'static,
     ) -> Result<T, Error> {
         let store = self.history().clone();
-        let search = blocking(move || look(&store));
+        let search = blocking(move || read(&store));
         match tokio::time::timeout_at(deadline, search).await {
             Ok(Ok(found)) => Ok(found?),
             Ok(Err(error)) => Err(Error::Internal(format!("reading the history: {error}"))),

@@ -14,15 +14,15 @@ use crate::errors::Error;
 impl Api {
     /// Sets `redriven_as` for the dead jobs that release 0.1 redrove. `jobs` must be the converted `rows`, in the same
     /// order.
-    pub(crate) async fn tell_revived(
+    pub(crate) async fn fill_legacy_redrives(
         &self,
         rows: &[Arc<JobRow>],
         jobs: &mut [v1::Job],
         deadline: Instant,
     ) -> Result<(), Error> {
-        let untold = |row: &JobRow| row.state == JobState::Dead && row.group == 0 && row.redriven_as.is_none();
-        let dead = rows.iter().enumerate().filter(|(_, row)| untold(row));
-        let wanted: Vec<_> = dead.map(|(at, row)| (at, row.spec.id.revived())).collect();
+        let is_legacy = |row: &JobRow| row.state == JobState::Dead && row.group == 0 && row.redriven_as.is_none();
+        let dead = rows.iter().enumerate().filter(|(_, row)| is_legacy(row));
+        let wanted: Vec<_> = dead.map(|(at, row)| (at, row.spec.id.redriven())).collect();
         if wanted.is_empty() {
             return Ok(());
         }

@@ -13,11 +13,11 @@ use crate::api::{Api, unexpected};
 use crate::caller::Caller;
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
-use crate::services::jobs::selection::{CHOSEN_MAX, Chosen};
+use crate::services::jobs::selection::{JobSelection, SELECTED_MAX};
 use crate::validate;
 
 /// The status of a job that is not live.
-enum Past {
+enum HistoryStatus {
     /// The job is in the history, with this final state.
     Ended(JobState),
     /// The job existed, but has been deleted or has aged out of the history.
@@ -32,57 +32,60 @@ impl Api {
         caller: Caller,
         request: v1::RunJobsNowRequest,
     ) -> Result<v1::RunJobsNowResponse, Error> {
-        let chosen = Chosen::of(&request.ids, request.filter.as_ref(), &request.page_token)?;
+        let chosen = JobSelection::of(&request.ids, request.filter.as_ref(), &request.page_token)?;
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
-        let mut answer = v1::RunJobsNowResponse::default();
+        let mut response = v1::RunJobsNowResponse::default();
         let command = |jobs| {
             let tenant = caller.tenant.clone();
             Command::from(OperateCommand::RunNow { tenant, jobs })
         };
         let jobs = match chosen {
-            Chosen::Ids(jobs) => jobs,
-            Chosen::Filter(mut filter, page) => {
+            JobSelection::Ids(jobs) => jobs,
+            JobSelection::Filter(mut filter, page) => {
                 if filter.states.is_empty() {
                     filter.states = vec![JobState::Scheduled, JobState::Retrying];
                 }
                 let waits = |row: &JobRow| waits_for_time(row.state).then_some(row.spec.id);
-                let (jobs, next) = self.choose(tenant, &filter, &page, waits)?;
-                answer.next_page_token = next;
-                answer.changed = jobs.len() as u32;
+                let (jobs, next) = self.select_jobs(tenant, &filter, &page, waits)?;
+                response.next_page_token = next;
+                response.changed = jobs.len() as u32;
                 if !jobs.is_empty() && !request.dry_run {
-                    let met = met(self.propose(command(jobs), caller.deadline).await?)?;
-                    answer.changed = count(&met);
+                    let prior = prior_states(self.propose(command(jobs), caller.deadline).await?)?;
+                    response.changed = count(&prior);
                 }
-                return Ok(answer);
+                return Ok(response);
             }
         };
-        let met = if request.dry_run {
+        let prior = if request.dry_run {
             self.raft().read(|core| {
                 let mine = |job: &JobId| core.job(*job).filter(|row| row.tenant == tenant);
                 jobs.iter().map(|job| mine(job).map(|row| row.state)).collect()
             })
         } else {
             let command = command(jobs.clone());
-            met(self.propose_once(caller.request, command, caller.deadline).await?)?
+            prior_states(self.propose_once(caller.request, command, caller.deadline).await?)?
         };
-        answer.changed = count(&met);
+        response.changed = count(&prior);
         // Jobs that the core does not know may have finished long ago.
-        let unknown = jobs.iter().zip(&met).filter(|(_, met)| met.is_none());
+        let unknown = jobs.iter().zip(&prior).filter(|(_, prior)| prior.is_none());
         let unknown = unknown.map(|(job, _)| *job).collect();
-        let mut past = self.past(tenant, unknown, caller.deadline).await?.into_iter();
-        for (job, met) in jobs.into_iter().zip(met) {
-            let error = match met {
+        let mut past = self
+            .history_statuses(tenant, unknown, caller.deadline)
+            .await?
+            .into_iter();
+        for (job, prior) in jobs.into_iter().zip(prior) {
+            let error = match prior {
                 Some(state) if state == JobState::Running || state.is_terminal() => Error::JobNotWaiting { job, state },
                 Some(_) => continue,
                 None => match past.next() {
-                    Some(Past::Ended(state)) => Error::JobNotWaiting { job, state },
+                    Some(HistoryStatus::Ended(state)) => Error::JobNotWaiting { job, state },
                     _ => Error::JobNotFound(job),
                 },
             };
-            answer.refused.push(refused(job, &error));
+            response.refused.push(refused(job, &error));
         }
-        Ok(answer)
+        Ok(response)
     }
 
     pub(crate) async fn delete_jobs(
@@ -93,7 +96,7 @@ impl Api {
         if request.ids.is_empty() {
             return Err(validate::required("ids", "ids of finished jobs").into());
         }
-        validate::count("ids", request.ids.len(), CHOSEN_MAX)?;
+        validate::count("ids", request.ids.len(), SELECTED_MAX)?;
         let jobs = request.ids.iter().map(|id| validate::job_id("ids", id));
         let mut jobs: Vec<JobId> = jobs.collect::<Result<_, _>>()?;
         let mut named = HashSet::new();
@@ -104,26 +107,26 @@ impl Api {
             let state = |job: &JobId| core.job(*job).filter(|row| row.tenant == tenant).map(|row| row.state);
             (jobs.iter().map(state).collect::<Vec<_>>(), core.order_holders(tenant))
         });
-        let past = self.past(tenant, jobs.clone(), caller.deadline).await?;
-        let mut answer = v1::DeleteJobsResponse::default();
+        let past = self.history_statuses(tenant, jobs.clone(), caller.deadline).await?;
+        let mut response = v1::DeleteJobsResponse::default();
         let mut ended = Vec::new();
         for ((job, live), past) in jobs.into_iter().zip(live).zip(past) {
             let error = match (live, past) {
                 (Some(state), _) => Error::JobNotOver { job, state },
-                (None, Past::Ended(_)) if holders.contains(&job) => Error::JobHoldsOrder(job),
-                (None, Past::Ended(_)) => {
+                (None, HistoryStatus::Ended(_)) if holders.contains(&job) => Error::JobHoldsOrder(job),
+                (None, HistoryStatus::Ended(_)) => {
                     ended.push(job);
                     continue;
                 }
-                (None, Past::Gone) => {
-                    answer.deleted += 1;
+                (None, HistoryStatus::Gone) => {
+                    response.deleted += 1;
                     continue;
                 }
-                (None, Past::Unknown) => Error::JobNotFound(job),
+                (None, HistoryStatus::Unknown) => Error::JobNotFound(job),
             };
-            answer.refused.push(refused(job, &error));
+            response.refused.push(refused(job, &error));
         }
-        answer.deleted += ended.len() as u32;
+        response.deleted += ended.len() as u32;
         if !ended.is_empty() {
             // Do not deduplicate by request id, because a retry finds fewer jobs and so builds a different command.
             let command = HistoryCommand::Delete {
@@ -135,27 +138,40 @@ impl Api {
                 other => return Err(unexpected(&other)),
             }
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Looks up the history status of each job, in order.
-    async fn past(&self, tenant: TenantId, jobs: Vec<JobId>, deadline: Instant) -> Result<Vec<Past>, Error> {
+    async fn history_statuses(
+        &self,
+        tenant: TenantId,
+        jobs: Vec<JobId>,
+        deadline: Instant,
+    ) -> Result<Vec<HistoryStatus>, Error> {
         if jobs.is_empty() {
             return Ok(Vec::new());
         }
-        let look = move |store: &StateStore| {
+        let read = move |store: &StateStore| {
             let past = |job: JobId| {
                 if let Some(row) = store.history_job(job)? {
                     let own = row.tenant == tenant;
-                    return Ok(if own { Past::Ended(row.state) } else { Past::Unknown });
+                    return Ok(if own {
+                        HistoryStatus::Ended(row.state)
+                    } else {
+                        HistoryStatus::Unknown
+                    });
                 }
                 let known = store.known_job(job)?;
                 let was = known.is_some_and(|known| known.tenant == tenant && known.merged_into.is_none());
-                Ok(if was { Past::Gone } else { Past::Unknown })
+                Ok(if was {
+                    HistoryStatus::Gone
+                } else {
+                    HistoryStatus::Unknown
+                })
             };
             jobs.into_iter().map(past).collect::<muster_store::Result<Vec<_>>>()
         };
-        self.ended(deadline, look).await
+        self.read_history(deadline, read).await
     }
 
     pub(crate) async fn drain_worker(
@@ -186,7 +202,10 @@ impl Api {
                 "a worker with a stream; to drain a polling worker, stop its process, or pause its queue or kind";
             return Err(Violation::new(Reason::OutOfRange, "session_id", value, allowed).into());
         }
-        match self.done(OperateCommand::DrainWorker { session }.into(), caller).await {
+        match self
+            .propose_admin(OperateCommand::DrainWorker { session }.into(), caller)
+            .await
+        {
             Err(Error::Refused(Refusal::SessionClosed)) => Err(unknown()),
             other => other.map(|()| v1::DrainWorkerResponse { running: view.running }),
         }
@@ -198,15 +217,15 @@ fn waits_for_time(state: JobState) -> bool {
 }
 
 /// Extracts from the reply the state that each job had when the command was applied.
-fn met(reply: Reply) -> Result<Vec<Option<JobState>>, Error> {
+fn prior_states(reply: Reply) -> Result<Vec<Option<JobState>>, Error> {
     match reply {
-        Reply::RunNow(met) => Ok(met),
+        Reply::RunNow(prior) => Ok(prior),
         other => Err(unexpected(&other)),
     }
 }
 
-fn count(met: &[Option<JobState>]) -> u32 {
-    met.iter().flatten().filter(|state| waits_for_time(**state)).count() as u32
+fn count(prior: &[Option<JobState>]) -> u32 {
+    prior.iter().flatten().filter(|state| waits_for_time(**state)).count() as u32
 }
 
 fn refused(job: JobId, error: &Error) -> v1::RefusedJob {

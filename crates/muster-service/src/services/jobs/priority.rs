@@ -6,7 +6,7 @@ use muster_proto::v1;
 use crate::api::{Api, unexpected};
 use crate::caller::Caller;
 use crate::errors::Error;
-use crate::services::jobs::selection::Chosen;
+use crate::services::jobs::selection::JobSelection;
 use crate::validate;
 
 impl Api {
@@ -19,18 +19,18 @@ impl Api {
             return Err(validate::required("priority", "1 (critical) to 5 (bulk)").into());
         }
         let priority = validate::priority(request.priority)?;
-        let chosen = Chosen::of(&request.ids, request.filter.as_ref(), &request.page_token)?;
+        let chosen = JobSelection::of(&request.ids, request.filter.as_ref(), &request.page_token)?;
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
-        let mut answer = v1::SetPriorityResponse::default();
+        let mut response = v1::SetPriorityResponse::default();
         let set = |jobs| Command::SetPriority {
             tenant: caller.tenant.clone(),
             jobs,
             priority,
         };
         let reply = match chosen {
-            Chosen::Ids(jobs) => {
-                answer.not_live = self.raft().read(|core| {
+            JobSelection::Ids(jobs) => {
+                response.not_live = self.raft().read(|core| {
                     let mine = |id: &JobId| core.job(*id).is_some_and(|row| row.tenant == tenant);
                     let gone = jobs.iter().filter(|id| !mine(id));
                     gone.map(ToString::to_string).collect()
@@ -38,13 +38,13 @@ impl Api {
                 // Include the jobs that have finished, because a retry must produce the same command.
                 self.propose_once(caller.request, set(jobs), caller.deadline).await?
             }
-            Chosen::Filter(filter, page) => {
-                let (jobs, next) = self.choose(tenant, &filter, &page, |row| {
+            JobSelection::Filter(filter, page) => {
+                let (jobs, next) = self.select_jobs(tenant, &filter, &page, |row| {
                     (row.spec.priority != priority).then_some(row.spec.id)
                 })?;
-                answer.next_page_token = next;
+                response.next_page_token = next;
                 if jobs.is_empty() {
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 // Do not deduplicate by request id. A retry selects different jobs, because the original jobs already
                 // have the new priority.
@@ -52,9 +52,9 @@ impl Api {
             }
         };
         match reply {
-            Reply::Prioritised { changed } => answer.changed = changed,
+            Reply::Prioritised { changed } => response.changed = changed,
             other => return Err(unexpected(&other)),
         }
-        Ok(answer)
+        Ok(response)
     }
 }

@@ -38,19 +38,19 @@ impl Api {
         let (seed, deadline) = (caller.request.0 as u64, caller.deadline);
         let tenant = self.tenant_id(&caller.tenant, deadline).await?;
         let dead = self.find(tenant, from, deadline).await?;
-        if !dead.state.is_revivable() {
+        if !dead.state.is_redrivable() {
             return Err(Error::JobNotDead {
                 job: from,
                 state: dead.state,
             });
         }
-        let id = new_id.unwrap_or(from.revived());
+        let id = new_id.unwrap_or(from.redriven());
         if let Some(workflow) = dead.retried_with(id) {
             return Err(Error::JobOfWorkflow { job: from, workflow });
         }
         // Without `new_id`, a job is redriven only once, even if the first redrive used a custom id.
         let earlier = new_id.or(dead.redriven_as).unwrap_or(id);
-        if let Some(first) = self.known(tenant, earlier, deadline).await? {
+        if let Some(first) = self.find_known_job(tenant, earlier, deadline).await? {
             if first.redriven_from != Some(from) {
                 let what = "new_id".into();
                 return Err(Refusal::Conflict { first: earlier, what }.into());
@@ -61,7 +61,7 @@ impl Api {
                 existed: first.seed != seed,
             });
         }
-        let mut spec = Box::new(dead.revived(id, seed, applied, self.raft().read(Core::level)));
+        let mut spec = Box::new(dead.redriven(id, seed, applied, self.raft().read(Core::level)));
         if !self.copy_payload(&mut spec, deadline).await? {
             return Err(Error::PayloadLost(from));
         }
@@ -69,7 +69,8 @@ impl Api {
             Reply::Enqueued(mut job) => {
                 // If the proposal was resent, its first copy may have created the existing job.
                 job.existed = job.existed
-                    && (self.linearize(deadline).await.is_err() || !self.is_own(tenant, id, seed, deadline).await);
+                    && (self.linearize(deadline).await.is_err()
+                        || !self.was_created_with_seed(tenant, id, seed, deadline).await);
                 count_accepted(u64::from(!job.existed));
                 Ok(job)
             }

@@ -12,21 +12,21 @@ use crate::validate::filter;
 use crate::validate::filter::{optional_name, optional_text};
 
 /// The maximum number of jobs that one call selects.
-pub(crate) const CHOSEN_MAX: usize = 1_000;
+pub(crate) const SELECTED_MAX: usize = 1_000;
 /// The maximum number of live jobs examined per acquisition of the state lock.
-const LOOK_BUDGET: usize = 2_000;
+const JOBS_PER_LOCK: usize = 2_000;
 /// The maximum number of lock acquisitions per call. A call may reach it before finding any job, and then returns only
 /// a page token.
-const LOOKS: usize = 50;
+const SCANS_MAX: usize = 50;
 
 /// The jobs that a request selects.
-pub(crate) enum Chosen {
+pub(crate) enum JobSelection {
     Ids(Vec<JobId>),
     /// A filter and a page token.
     Filter(Box<JobFilter>, String),
 }
 
-impl Chosen {
+impl JobSelection {
     pub(crate) fn of(ids: &[String], filter: Option<&v1::JobFilter>, page_token: &str) -> Result<Self, Error> {
         let exclusive = |field| {
             let given = "set together with ids";
@@ -36,7 +36,7 @@ impl Chosen {
             if ids.is_empty() {
                 return Err(validate::required("ids", "job ids or a filter").into());
             }
-            validate::count("ids", ids.len(), CHOSEN_MAX)?;
+            validate::count("ids", ids.len(), SELECTED_MAX)?;
             if !page_token.is_empty() {
                 return exclusive("page_token");
             }
@@ -66,7 +66,7 @@ pub(crate) fn job_filter(filter: &v1::JobFilter) -> Result<JobFilter, Error> {
 impl Api {
     /// Returns one page of the live jobs that match the filter, mapped and filtered by `wanted`, and the token of the
     /// next page.
-    pub(crate) fn choose<T>(
+    pub(crate) fn select_jobs<T>(
         &self,
         tenant: TenantId,
         filter: &JobFilter,
@@ -74,16 +74,16 @@ impl Api {
         wanted: impl Fn(&JobRow) -> Option<T>,
     ) -> Result<(Vec<T>, String), Error> {
         let query = token::query(tenant, filter);
-        let mut before = place(page_token, query)?;
+        let mut before = parse_cursor(page_token, query)?;
         let mut jobs = Vec::new();
-        for _ in 0..LOOKS {
-            let left = CHOSEN_MAX - jobs.len();
+        for _ in 0..SCANS_MAX {
+            let left = SELECTED_MAX - jobs.len();
             let (rows, next) = self
                 .raft()
-                .read(|core| core.jobs(tenant, filter, before, left, LOOK_BUDGET));
+                .read(|core| core.jobs(tenant, filter, before, left, JOBS_PER_LOCK));
             jobs.extend(rows.iter().filter_map(|row| wanted(row)));
             before = next;
-            if before.is_none() || jobs.len() >= CHOSEN_MAX {
+            if before.is_none() || jobs.len() >= SELECTED_MAX {
                 break;
             }
         }
@@ -93,11 +93,11 @@ impl Api {
 }
 
 /// Parses a page token into a position among the live jobs. Rejects a token for finished jobs.
-fn place(token: &str, query: u64) -> Result<Option<Acceptance>, Error> {
+fn parse_cursor(token: &str, query: u64) -> Result<Option<Acceptance>, Error> {
     if token.is_empty() {
         return Ok(None);
     }
-    match token::parse(token, query)?.place {
+    match token::parse(token, query)?.cursor {
         PageCursor::Live(before) => Ok(before),
         PageCursor::Ended(_) => {
             let allowed = "the next_page_token of the previous response";

@@ -10,9 +10,9 @@ use crate::convert::{self, TimeOfDay};
 
 impl Api {
     /// Converts a job, including its running attempt, and omits the data that the caller may not see.
-    pub(crate) fn told(&self, row: &JobRow, access: &Access) -> v1::Job {
+    pub(crate) fn job_view(&self, row: &JobRow, access: &Access) -> v1::Job {
         let mut job = if access.sees_payloads() {
-            self.notes().shown(access, row);
+            self.notes().record_job_read(access, row);
             v1::Job {
                 checkpoint: self.raft().read(|core| core.checkpoint_of(row.spec.id)),
                 ..convert::job(row)

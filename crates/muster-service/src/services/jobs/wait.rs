@@ -9,7 +9,7 @@ use crate::api::Api;
 use crate::bounds::WAIT_MAX;
 use crate::caller::access::Access;
 use crate::caller::deadline;
-use crate::caller::{Answers, CallContext};
+use crate::caller::{CallContext, ResponseStream};
 use crate::errors::{Error, StreamError};
 use crate::validate;
 
@@ -28,17 +28,17 @@ impl Api {
         let mut watch = self.node().watch_job(id);
         self.linearize(soon).await?;
         let tenant = self.tenant_id(&access.tenant, soon).await?;
-        let mut ended = std::pin::pin!(access.clone().ended());
+        let mut invalidated = std::pin::pin!(access.clone().credential_invalidated());
         let mut job = self.find(tenant, id, soon).await?;
         while !job.state.is_terminal() {
             let change = tokio::select! {
                 change = tokio::time::timeout_at(until, watch.next()) => change,
-                error = &mut ended => return Err(error),
+                error = &mut invalidated => return Err(error),
             };
             match change {
                 Ok(Some(JobChange::Ended(row))) => job = row,
                 Ok(Some(JobChange::State { .. } | JobChange::Progress)) => {}
-                Ok(Some(JobChange::LookAgain)) => job = self.find(tenant, id, until).await?,
+                Ok(Some(JobChange::StateReplaced)) => job = self.find(tenant, id, until).await?,
                 Ok(None) => return Err(Error::Stopping),
                 // The wait has timed out, so return the job's current state.
                 Err(_) => {
@@ -48,7 +48,7 @@ impl Api {
             }
         }
         Ok(v1::WaitJobResponse {
-            job: Some(self.told(&job, &access)),
+            job: Some(self.job_view(&job, &access)),
         })
     }
 
@@ -56,7 +56,7 @@ impl Api {
         &self,
         context: CallContext,
         request: v1::WatchJobRequest,
-    ) -> Result<Answers<v1::WatchJobResponse>, Error> {
+    ) -> Result<ResponseStream<v1::WatchJobResponse>, Error> {
         let caller = self.caller(context)?;
         let permit = self.waits().enter(&caller.tenant)?;
         let id = validate::job_id("id", &request.id)?;
@@ -70,11 +70,11 @@ impl Api {
             WatchState::Watch(watch)
         };
         let first = v1::WatchJobResponse {
-            job: Some(self.told(&job, &caller.access)),
+            job: Some(self.job_view(&job, &caller.access)),
         };
-        let shown = (job.state, job.attempts);
+        let last_sent = (job.state, job.attempts);
         let access = caller.access.clone();
-        let changes = futures::stream::unfold((self.clone(), next, shown), move |(api, step, shown)| {
+        let changes = futures::stream::unfold((self.clone(), next, last_sent), move |(api, step, last_sent)| {
             // Hold the permit until the stream is dropped.
             let _ = &permit;
             let access = access.clone();
@@ -82,12 +82,12 @@ impl Api {
                 let WatchState::Watch(watch) = step else {
                     return None;
                 };
-                let (answer, next, shown) = api.next_change(watch, &access, tenant, id, shown).await;
-                Some((answer, (api, next, shown)))
+                let (response, next, last_sent) = api.next_change(watch, &access, tenant, id, last_sent).await;
+                Some((response, (api, next, last_sent)))
             }
         });
-        let answers = futures::StreamExt::chain(futures::stream::iter([Ok(first)]), changes);
-        Ok(caller.access.hold(answers))
+        let responses = futures::StreamExt::chain(futures::stream::iter([Ok(first)]), changes);
+        Ok(caller.access.while_authorized(responses))
     }
 
     async fn next_change(
@@ -96,13 +96,13 @@ impl Api {
         access: &Access,
         tenant: TenantId,
         id: JobId,
-        shown: (JobState, u32),
+        last_sent: (JobState, u32),
     ) -> (Result<v1::WatchJobResponse, StreamError>, WatchState, (JobState, u32)) {
         loop {
             let job = match watch.next().await {
                 Some(JobChange::Ended(row)) => Ok(row),
-                Some(JobChange::State { state, attempts }) if (state, attempts) == shown => continue,
-                Some(JobChange::State { .. } | JobChange::Progress | JobChange::LookAgain) => {
+                Some(JobChange::State { state, attempts }) if (state, attempts) == last_sent => continue,
+                Some(JobChange::State { .. } | JobChange::Progress | JobChange::StateReplaced) => {
                     self.find(tenant, id, Instant::now() + self.call_timeout()).await
                 }
                 None => Err(Error::Stopping),
@@ -114,12 +114,12 @@ impl Api {
                     } else {
                         WatchState::Watch(watch)
                     };
-                    let answer = v1::WatchJobResponse {
-                        job: Some(self.told(&job, access)),
+                    let response = v1::WatchJobResponse {
+                        job: Some(self.job_view(&job, access)),
                     };
-                    (Ok(answer), next, (job.state, job.attempts))
+                    (Ok(response), next, (job.state, job.attempts))
                 }
-                Err(error) => (Err(error.into()), WatchState::Over, shown),
+                Err(error) => (Err(error.into()), WatchState::Over, last_sent),
             };
         }
     }

@@ -12,13 +12,13 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::Api;
-use crate::caller::{Answers, CallContext};
+use crate::caller::{CallContext, ResponseStream};
 use crate::convert;
 use crate::errors::{Error, StreamError};
 use crate::services::jobs::selection::job_filter;
 
 /// The maximum number of job updates buffered for one client.
-const UNTOLD_MAX: usize = 1_000;
+const PENDING_MAX: usize = 1_000;
 
 /// A job's change index and progress time when it was last sent. Used to skip updates that contain nothing new.
 type JobRevision = (LogIndex, Timestamp);
@@ -29,13 +29,13 @@ struct PendingUpdates {
     jobs: HashMap<JobId, v1::Job>,
     order: VecDeque<JobId>,
     missed: bool,
-    over: Option<Error>,
+    error: Option<Error>,
 }
 
 /// The buffer between the task that receives changes and the response stream, which advances at the client's pace.
 #[derive(Default)]
 struct Outbox {
-    untold: Mutex<PendingUpdates>,
+    pending: Mutex<PendingUpdates>,
     ready: Notify,
 }
 
@@ -47,7 +47,7 @@ impl PendingUpdates {
             return;
         }
         self.order.push_back(id);
-        if self.order.len() > UNTOLD_MAX
+        if self.order.len() > PENDING_MAX
             && let Some(oldest) = self.order.pop_front()
         {
             self.jobs.remove(&oldest);
@@ -63,8 +63,8 @@ impl PendingUpdates {
 }
 
 impl Outbox {
-    fn tell(&self, change: impl FnOnce(&mut PendingUpdates)) {
-        change(&mut self.untold.lock());
+    fn modify(&self, change: impl FnOnce(&mut PendingUpdates)) {
+        change(&mut self.pending.lock());
         self.ready.notify_one();
     }
 
@@ -73,11 +73,11 @@ impl Outbox {
         loop {
             let ready = self.ready.notified();
             {
-                let mut untold = self.untold.lock();
-                if let Some(told) = untold.take() {
-                    return Some(Ok(told));
+                let mut pending = self.pending.lock();
+                if let Some(update) = pending.take() {
+                    return Some(Ok(update));
                 }
-                if let Some(error) = untold.over.take() {
+                if let Some(error) = pending.error.take() {
                     return Some(Err(error.into()));
                 }
             }
@@ -91,7 +91,7 @@ impl Api {
         &self,
         context: CallContext,
         request: v1::WatchJobsRequest,
-    ) -> Result<Answers<v1::WatchJobsResponse>, Error> {
+    ) -> Result<ResponseStream<v1::WatchJobsResponse>, Error> {
         let caller = self.caller(context)?;
         let permit = self.follows().enter(&caller.tenant)?;
         let filter = job_filter(&request.filter.unwrap_or_default())?;
@@ -104,23 +104,23 @@ impl Api {
         let (api, own, stopped) = (self.clone(), Arc::clone(&outbox), stop.clone());
         tokio::spawn(async move {
             tokio::select! {
-                () = api.pass_on(feed, tenant, &filter, &own) => {}
+                () = api.forward_changes(feed, tenant, &filter, &own) => {}
                 () = stopped.cancelled() => {}
             }
         });
         // Both are dropped with the stream.
         let held = (permit, stop.drop_guard());
-        let answers = futures::stream::unfold((outbox, held), |(outbox, held)| async move {
-            let told = outbox.next().await?;
-            Some((told, (outbox, held)))
+        let responses = futures::stream::unfold((outbox, held), |(outbox, held)| async move {
+            let update = outbox.next().await?;
+            Some((update, (outbox, held)))
         });
         // An immediate empty response notifies the caller that the subscription is active.
-        let begun = futures::stream::once(async { Ok(v1::WatchJobsResponse::default()) });
-        Ok(caller.access.hold(begun.chain(answers)))
+        let first = futures::stream::once(async { Ok(v1::WatchJobsResponse::default()) });
+        Ok(caller.access.while_authorized(first.chain(responses)))
     }
 
     /// Reads the changed jobs into the outbox, whether or not the client keeps up.
-    async fn pass_on(&self, mut feed: JobFeed, tenant: TenantId, filter: &JobFilter, outbox: &Outbox) {
+    async fn forward_changes(&self, mut feed: JobFeed, tenant: TenantId, filter: &JobFilter, outbox: &Outbox) {
         let mut before: HashMap<JobId, JobRevision> = HashMap::new();
         while let Some(JobChanges { jobs, missed }) = feed.next().await {
             let rows: Vec<Arc<JobRow>> = self.raft().read(|core| {
@@ -132,18 +132,18 @@ impl Api {
             });
             let fits = |row: &&Arc<JobRow>| row.tenant == tenant && filter.fits(&row.spec, row.state);
             let mut now = HashMap::new();
-            outbox.tell(|untold| {
-                untold.missed |= missed;
+            outbox.modify(|pending| {
+                pending.missed |= missed;
                 for row in rows.iter().filter(fits) {
-                    let (id, stands) = (row.spec.id, (row.changed_index, row.progress_at));
-                    if now.insert(id, stands) != Some(stands) && before.get(&id) != Some(&stands) {
-                        untold.add(id, convert::job_without_data(row));
+                    let (id, revision) = (row.spec.id, (row.changed_index, row.progress_at));
+                    if now.insert(id, revision) != Some(revision) && before.get(&id) != Some(&revision) {
+                        pending.add(id, convert::job_without_data(row));
                     }
                 }
             });
             before = now;
         }
-        outbox.tell(|untold| untold.over = Some(Error::Stopping));
+        outbox.modify(|pending| pending.error = Some(Error::Stopping));
     }
 }
 
@@ -153,26 +153,26 @@ mod tests {
 
     #[test]
     fn slow_client_gets_latest_state_and_missed_flag() {
-        let mut untold = PendingUpdates::default();
+        let mut pending = PendingUpdates::default();
         let job = |attempts| v1::Job {
             attempts,
             ..v1::Job::default()
         };
-        let told = |untold: &mut PendingUpdates| {
-            let told = untold.take()?;
-            Some((told.job?.attempts, told.missed))
+        let update = |pending: &mut PendingUpdates| {
+            let update = pending.take()?;
+            Some((update.job?.attempts, update.missed))
         };
-        untold.add(JobId(1), job(1));
-        untold.add(JobId(2), job(2));
-        untold.add(JobId(1), job(3));
-        assert_eq!(told(&mut untold), Some((3, false)));
-        assert_eq!(told(&mut untold), Some((2, false)));
-        assert_eq!(told(&mut untold), None);
-        for id in 0..=UNTOLD_MAX {
-            untold.add(JobId(id as u128), job(id as u32));
+        pending.add(JobId(1), job(1));
+        pending.add(JobId(2), job(2));
+        pending.add(JobId(1), job(3));
+        assert_eq!(update(&mut pending), Some((3, false)));
+        assert_eq!(update(&mut pending), Some((2, false)));
+        assert_eq!(update(&mut pending), None);
+        for id in 0..=PENDING_MAX {
+            pending.add(JobId(id as u128), job(id as u32));
         }
-        assert_eq!((untold.jobs.len(), untold.order.len()), (UNTOLD_MAX, UNTOLD_MAX));
-        assert_eq!(told(&mut untold), Some((1, true)), "the oldest is gone");
-        assert_eq!(told(&mut untold), Some((2, false)));
+        assert_eq!((pending.jobs.len(), pending.order.len()), (PENDING_MAX, PENDING_MAX));
+        assert_eq!(update(&mut pending), Some((1, true)), "the oldest is gone");
+        assert_eq!(update(&mut pending), Some((2, false)));
     }
 }

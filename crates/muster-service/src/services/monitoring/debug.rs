@@ -53,7 +53,7 @@ impl Api {
                 )?,
             }
         };
-        self.done(command.into(), caller).await?;
+        self.propose_admin(command.into(), caller).await?;
         Ok(v1::SetDebugResponse {})
     }
 

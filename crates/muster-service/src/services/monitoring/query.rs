@@ -238,7 +238,7 @@ impl Api {
             v1::StatsGroup {
                 total: Some(activity(&group.total, period.start, end - period.start)),
                 points: points.collect(),
-                ..self.described_group(key, &group)
+                ..self.group_to_proto(key, &group)
             }
         });
         Ok(v1::QueryStatsResponse {
@@ -252,7 +252,7 @@ impl Api {
         })
     }
 
-    fn described_group(&self, key: Key, group: &Group) -> v1::StatsGroup {
+    fn group_to_proto(&self, key: Key, group: &Group) -> v1::StatsGroup {
         let other = key.is_none();
         let (tenant, queue, kind) = key.unwrap_or((ALL_TENANTS, Name::default(), Name::default()));
         let oldest_wait = group

@@ -27,7 +27,7 @@ impl Api {
         add: impl Fn(&mut S, StatsRow) + Send + 'static,
     ) -> Result<S, Error> {
         let recent = self.raft().read(|core| core.recent_stats(scope));
-        self.ended(deadline, move |store| {
+        self.read_history(deadline, move |store| {
             store.statistics(resolution, period, recent, &mut |row| add(&mut state, row))?;
             Ok(state)
         })

@@ -42,13 +42,14 @@ impl Api {
         // A retry finds no held key, but must succeed like the original request.
         let held = self.raft().read(|core| {
             let order = core.order(tenant, &queue, &key);
-            order.is_some_and(|order| order.held_by.is_some()) || core.has_done(caller.request)
+            order.is_some_and(|order| order.held_by.is_some()) || core.has_applied_request(caller.request)
         });
         if !held {
             return Err(Error::OrderNotHeld { queue, key });
         }
         let tenant = caller.tenant.clone();
-        self.done(Command::ReleaseOrder { tenant, queue, key }, caller).await?;
+        self.propose_admin(Command::ReleaseOrder { tenant, queue, key }, caller)
+            .await?;
         Ok(v1::ReleaseOrderResponse {})
     }
 }

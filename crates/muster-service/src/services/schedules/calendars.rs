@@ -40,7 +40,7 @@ impl Api {
             name,
             days: days.into(),
         };
-        self.done(command.into(), caller).await?;
+        self.propose_admin(command.into(), caller).await?;
         Ok(v1::SetCalendarResponse {})
     }
 
@@ -50,7 +50,7 @@ impl Api {
         request: v1::DeleteCalendarRequest,
     ) -> Result<v1::DeleteCalendarResponse, Error> {
         let (tenant, name) = (caller.tenant.clone(), validate::name("name", &request.name)?);
-        self.done(ScheduleCommand::DeleteCalendar { tenant, name }.into(), caller)
+        self.propose_admin(ScheduleCommand::DeleteCalendar { tenant, name }.into(), caller)
             .await?;
         Ok(v1::DeleteCalendarResponse {})
     }

@@ -136,11 +136,11 @@ fn same_job(a: &JobSpec, b: &JobSpec) -> bool {
     if a.payload.digest == 0 || a.payload.digest != b.payload.digest {
         return a == b;
     }
-    let open = |job: &JobSpec| JobSpec {
+    let without_payload = |job: &JobSpec| JobSpec {
         payload: Payload::default(),
         ..job.clone()
     };
-    open(a) == open(b)
+    without_payload(a) == without_payload(b)
 }
 
 /// Returns the protobuf names of the fields that differ between two definitions.
@@ -188,7 +188,7 @@ mod tests {
         };
         change(&mut schedule);
         let mut context = Context::new(0, 0);
-        context.serve(&"acme".into(), 1 << 20);
+        context.use_tenant(&"acme".into(), 1 << 20);
         schedule_spec(schedule, &mut context)
             .map(|(_, spec)| spec)
             .map_err(|violation| (violation.field, violation.reason))
@@ -289,12 +289,12 @@ mod tests {
             schedule.job.as_mut().unwrap().slots = 2;
         });
         assert_eq!(changed(&before, &after.unwrap()), ["zone", "job"]);
-        let sealed = |data: &[u8], digest| {
+        let encrypted = |data: &[u8], digest| {
             let mut spec = before.clone();
             (spec.job.payload.data, spec.job.payload.digest) = (data.to_vec().into(), digest);
             spec
         };
-        assert!(changed(&sealed(b"x", 7), &sealed(b"y", 7)).is_empty());
-        assert_eq!(changed(&sealed(b"x", 7), &sealed(b"x", 8)), ["job"]);
+        assert!(changed(&encrypted(b"x", 7), &encrypted(b"y", 7)).is_empty());
+        assert_eq!(changed(&encrypted(b"x", 7), &encrypted(b"x", 8)), ["job"]);
     }
 }

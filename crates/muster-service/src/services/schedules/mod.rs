@@ -33,7 +33,7 @@ impl Api {
         caller: Caller,
         request: v1::CreateScheduleRequest,
     ) -> Result<v1::CreateScheduleResponse, Error> {
-        let (name, spec) = self.described(&caller, request.schedule).await?;
+        let (name, spec) = self.validate_schedule(&caller, request.schedule).await?;
         let (tenant, deadline) = (caller.tenant.clone(), caller.deadline);
         self.set_schedule(caller, name.clone(), spec, true).await?;
         Ok(v1::CreateScheduleResponse {
@@ -46,7 +46,7 @@ impl Api {
         caller: Caller,
         request: v1::UpdateScheduleRequest,
     ) -> Result<v1::UpdateScheduleResponse, Error> {
-        let (name, mut spec) = self.described(&caller, request.schedule).await?;
+        let (name, mut spec) = self.validate_schedule(&caller, request.schedule).await?;
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_of_read(&caller.tenant)?;
         let before = self.raft().read(|core| core.schedule(tenant, &name));
@@ -62,7 +62,7 @@ impl Api {
             Arc::make_mut(&mut spec).timing = before.row.spec.timing.clone();
         }
         let schedule = if request.dry_run {
-            self.show_new(&name, spec)
+            self.dry_run_to_proto(&name, spec)
         } else {
             let (of, deadline) = (caller.tenant.clone(), caller.deadline);
             if created || !changed.is_empty() {
@@ -78,7 +78,7 @@ impl Api {
     }
 
     /// Validates a schedule from a request, including its cron pattern and time zone.
-    async fn described(
+    async fn validate_schedule(
         &self,
         caller: &Caller,
         given: Option<v1::Schedule>,
@@ -88,7 +88,7 @@ impl Api {
         };
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
         let mut context = Context::new(0, 0);
-        context.serve(&caller.tenant, owner.settings.payload_bytes_max);
+        context.use_tenant(&caller.tenant, owner.settings.payload_bytes_max);
         context.enqueued_by = self.enqueuer(&caller.access);
         let (name, mut spec) = schedule_spec(given, &mut context).map_err(|violation| violation.within("schedule"))?;
         if let Timing::Cron { pattern, rule_by_times } = &mut spec.timing {
@@ -136,7 +136,7 @@ impl Api {
         spec: Arc<ScheduleSpec>,
         create: bool,
     ) -> Result<(), Error> {
-        self.done(ScheduleCommand::Set { name, spec, create }.into(), caller)
+        self.propose_admin(ScheduleCommand::Set { name, spec, create }.into(), caller)
             .await
     }
 
@@ -145,7 +145,7 @@ impl Api {
         let read = async {
             self.linearize(deadline).await?;
             let tenant = self.tenant_of_read(tenant)?;
-            Ok(self.show(&self.schedule(tenant, name)?, true))
+            Ok(self.schedule_to_proto(&self.schedule(tenant, name)?, true))
         };
         read.await
             .map_err(|error: Error| Error::Unknown(format!("reading the stored value: {error}")))
@@ -162,7 +162,7 @@ impl Api {
         request: v1::DeleteScheduleRequest,
     ) -> Result<v1::DeleteScheduleResponse, Error> {
         let (tenant, name) = (caller.tenant.clone(), validate::name("name", &request.name)?);
-        self.done(ScheduleCommand::Delete { tenant, name }.into(), caller)
+        self.propose_admin(ScheduleCommand::Delete { tenant, name }.into(), caller)
             .await?;
         Ok(v1::DeleteScheduleResponse {})
     }
@@ -176,7 +176,7 @@ impl Api {
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_of_read(&caller.tenant)?;
         let view = self.schedule(tenant, name)?;
-        let mut schedule = self.show(&view, true);
+        let mut schedule = self.schedule_to_proto(&view, true);
         if !self
             .notes()
             .may_show(&caller.access, &view.row.name, &view.row.spec.job)
@@ -185,7 +185,7 @@ impl Api {
         }
         for tick in &mut schedule.ticks {
             if let Ok(job) = tick.job_id.parse::<JobId>() {
-                let known = self.known(tenant, job, caller.deadline).await?;
+                let known = self.find_known_job(tenant, job, caller.deadline).await?;
                 tick.job_state = known.map_or(0, |known| convert::state(known.state));
             }
         }
@@ -210,7 +210,7 @@ impl Api {
         let more = views.len() > size;
         views.truncate(size);
         Ok(v1::ListSchedulesResponse {
-            schedules: views.iter().map(|view| self.show(view, false)).collect(),
+            schedules: views.iter().map(|view| self.schedule_to_proto(view, false)).collect(),
             more,
         })
     }
@@ -221,7 +221,7 @@ impl Api {
         request: v1::PauseScheduleRequest,
     ) -> Result<v1::PauseScheduleResponse, Error> {
         let note = validate::text("note", &request.note, NOTE_BYTES_MAX)?;
-        self.rest(caller, &request.name, true, note).await?;
+        self.set_schedule_paused(caller, &request.name, true, note).await?;
         Ok(v1::PauseScheduleResponse {})
     }
 
@@ -230,18 +230,19 @@ impl Api {
         caller: Caller,
         request: v1::ResumeScheduleRequest,
     ) -> Result<v1::ResumeScheduleResponse, Error> {
-        self.rest(caller, &request.name, false, "".into()).await?;
+        self.set_schedule_paused(caller, &request.name, false, "".into())
+            .await?;
         Ok(v1::ResumeScheduleResponse {})
     }
 
-    async fn rest(&self, caller: Caller, name: &str, paused: bool, note: Name) -> Result<(), Error> {
+    async fn set_schedule_paused(&self, caller: Caller, name: &str, paused: bool, note: Name) -> Result<(), Error> {
         let command = ScheduleCommand::Pause {
             tenant: caller.tenant.clone(),
             name: validate::name("name", name)?,
             paused,
             note,
         };
-        self.done(command.into(), caller).await
+        self.propose_admin(command.into(), caller).await
     }
 
     pub(crate) async fn trigger_schedule(
@@ -306,7 +307,7 @@ impl Api {
                 name,
                 instants,
             };
-            self.done(command.into(), caller).await?;
+            self.propose_admin(command.into(), caller).await?;
         }
         Ok(v1::BackfillScheduleResponse { runs })
     }
@@ -347,7 +348,7 @@ impl Api {
                 if given.name.is_empty() {
                     "preview".clone_into(&mut given.name);
                 }
-                self.described(&caller, Some(given)).await?.1
+                self.validate_schedule(&caller, Some(given)).await?.1
             }
             (name, None) => self.schedule(tenant, validate::name("name", name)?)?.row.spec,
             _ => {
@@ -373,11 +374,11 @@ impl Api {
     /// Checks that this node has the cluster's active time zone rules, which are the only rules that may be used to
     /// compute ticks. Nodes can have different rules during an upgrade.
     fn check_zones(&self) -> Result<(), Error> {
-        let (own, in_force) = (muster_cron::rules(), self.raft().read(|core| core.zone_rules().clone()));
-        if in_force.is_empty() || &*in_force == own {
+        let (own, active) = (muster_cron::rules(), self.raft().read(|core| core.zone_rules().clone()));
+        if active.is_empty() || &*active == own {
             return Ok(());
         }
-        let why = format!("this node has time zone database {own}, but the cluster uses {in_force}; try another node");
+        let why = format!("this node has time zone database {own}, but the cluster uses {active}; try another node");
         Err(Error::NotDone(why))
     }
 

@@ -14,9 +14,9 @@ use crate::convert::options;
 
 impl Api {
     /// Converts a schedule to protobuf. `with_details` includes the payload and the recent ticks.
-    pub(super) fn show(&self, view: &ScheduleView, whole: bool) -> v1::Schedule {
+    pub(super) fn schedule_to_proto(&self, view: &ScheduleView, with_details: bool) -> v1::Schedule {
         let (row, ticks) = (&view.row, &view.ticks);
-        let records = ticks.records.iter().rev().filter(|_| whole);
+        let records = ticks.records.iter().rev().filter(|_| with_details);
         v1::Schedule {
             paused: row.paused.is_some(),
             note: row.paused.as_deref().unwrap_or_default().to_owned(),
@@ -30,12 +30,12 @@ impl Api {
                 state: convert::state(run.state),
                 at: convert::timestamp(run.at),
             }),
-            ..described(&row.name, &row.spec, whole)
+            ..spec_to_proto(&row.name, &row.spec, with_details)
         }
     }
 
     /// Converts the schedule that a dry run would create.
-    pub(super) fn show_new(&self, name: &Name, spec: Arc<ScheduleSpec>) -> v1::Schedule {
+    pub(super) fn dry_run_to_proto(&self, name: &Name, spec: Arc<ScheduleSpec>) -> v1::Schedule {
         let (now, tenant) = self
             .raft()
             .read(|core| (core.time_of_day(), core.tenant_id(&spec.job.tenant)));
@@ -50,12 +50,12 @@ impl Api {
         };
         v1::Schedule {
             next: convert::timestamp(self.next_run(&row, now, 0)),
-            ..described(name, &row.spec, true)
+            ..spec_to_proto(name, &row.spec, true)
         }
     }
 }
 
-fn described(name: &Name, spec: &ScheduleSpec, whole: bool) -> v1::Schedule {
+fn spec_to_proto(name: &Name, spec: &ScheduleSpec, with_details: bool) -> v1::Schedule {
     let (cron, every) = match &spec.timing {
         Timing::Cron { pattern, .. } => (pattern.to_string(), None),
         Timing::Every { period } => (String::new(), Some(convert::millis(*period))),
@@ -71,7 +71,7 @@ fn described(name: &Name, spec: &ScheduleSpec, whole: bool) -> v1::Schedule {
         except: spec.except.iter().map(ToString::to_string).collect(),
         overlap: overlap(spec.overlap).into(),
         catch_up: Some(catch_up(spec.catch_up)),
-        job: Some(options::spec(&spec.job, whole)),
+        job: Some(options::spec(&spec.job, with_details)),
         ..v1::Schedule::default()
     }
 }

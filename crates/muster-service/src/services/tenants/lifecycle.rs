@@ -16,9 +16,9 @@ use crate::services::jobs::list::HISTORY_BUDGET;
 use crate::validate;
 
 /// How long one call purges before it returns the remaining count.
-const PART: Duration = Duration::from_secs(2);
+const PURGE_TIME_PER_CALL: Duration = Duration::from_secs(2);
 /// The time before the deadline at which counting the history stops, so that the call can still complete.
-const REST: Duration = Duration::from_secs(2);
+const DEADLINE_RESERVE: Duration = Duration::from_secs(2);
 
 impl Api {
     pub(crate) async fn suspend_tenant(
@@ -33,14 +33,14 @@ impl Api {
             name: name.clone(),
             note,
         };
-        self.done(suspend.into(), caller).await?;
+        self.propose_admin(suspend.into(), caller).await?;
         while request.cancel_running
             && self
-                .left(TenancyCommand::StopJobs { name: name.clone() }, deadline)
+                .run_tenancy_step(TenancyCommand::StopJobs { name: name.clone() }, deadline)
                 .await?
                 > 0
         {}
-        let tenant = self.tenant_again(&name, deadline).await?;
+        let tenant = self.read_back_tenant(&name, deadline).await?;
         Ok(v1::SuspendTenantResponse { tenant: Some(tenant) })
     }
 
@@ -51,9 +51,9 @@ impl Api {
     ) -> Result<v1::ResumeTenantResponse, Error> {
         let name = validate::name("name", &request.name)?;
         let deadline = caller.deadline;
-        self.done(TenancyCommand::Resume { name: name.clone() }.into(), caller)
+        self.propose_admin(TenancyCommand::Resume { name: name.clone() }.into(), caller)
             .await?;
-        let tenant = self.tenant_again(&name, deadline).await?;
+        let tenant = self.read_back_tenant(&name, deadline).await?;
         Ok(v1::ResumeTenantResponse { tenant: Some(tenant) })
     }
 
@@ -63,17 +63,17 @@ impl Api {
         request: v1::PurgeTenantRequest,
     ) -> Result<v1::PurgeTenantResponse, Error> {
         let name = validate::name("name", &request.name)?;
-        let (deadline, pause) = (caller.deadline, Instant::now() + PART);
+        let (deadline, pause) = (caller.deadline, Instant::now() + PURGE_TIME_PER_CALL);
         let part = |left| v1::PurgeTenantResponse { left, receipt: None };
         self.linearize(deadline).await?;
         // A retry finds no tenant with that name, but must return the original receipt.
-        let answered = self.raft().read(|core| core.answer_to(caller.request).cloned());
+        let answered = self.raft().read(|core| core.reply_to_request(caller.request).cloned());
         if let Some(Reply::Purged(receipt)) = answered {
-            return self.purged(&receipt, deadline).await;
+            return self.purge_response(&receipt, deadline).await;
         }
         loop {
             let left = self
-                .left(TenancyCommand::Empty { name: name.clone() }, deadline)
+                .run_tenancy_step(TenancyCommand::Empty { name: name.clone() }, deadline)
                 .await?;
             if left == 0 {
                 break;
@@ -87,7 +87,7 @@ impl Api {
         let ended_jobs = self.count_ended(id, deadline).await?;
         let remove = TenancyCommand::Remove { name, ended_jobs };
         match self.propose_once(caller.request, remove.into(), deadline).await? {
-            Reply::Purged(receipt) => self.purged(&receipt, deadline).await,
+            Reply::Purged(receipt) => self.purge_response(&receipt, deadline).await,
             Reply::Left { count } => Ok(part(count)),
             other => Err(unexpected(&other)),
         }
@@ -95,7 +95,7 @@ impl Api {
 
     /// Runs one step of a multi-step operation, and returns the remaining count. The call as a whole is audited, not
     /// its individual steps.
-    async fn left(&self, step: TenancyCommand, deadline: Instant) -> Result<u64, Error> {
+    async fn run_tenancy_step(&self, step: TenancyCommand, deadline: Instant) -> Result<u64, Error> {
         match self.raft().propose(step.into(), deadline).await? {
             Reply::Left { count } => Ok(count),
             Reply::Refused(refusal) => Err(refusal.into()),
@@ -106,7 +106,7 @@ impl Api {
     /// Counts a tenant's finished jobs. The count is incomplete if time runs out.
     async fn count_ended(&self, tenant: TenantId, deadline: Instant) -> Result<u64, Error> {
         let (mut count, mut cursor) = (0, None);
-        while Instant::now() + REST < deadline {
+        while Instant::now() + DEADLINE_RESERVE < deadline {
             let store = self.history().clone();
             let filter = JobFilter::default();
             let part = blocking(move || store.history_list(tenant, &filter, cursor, HISTORY_BUDGET, HISTORY_BUDGET));
@@ -124,11 +124,15 @@ impl Api {
     }
 
     /// Builds the response for a completed purge, including its audit record.
-    async fn purged(&self, receipt: &PurgeReceipt, deadline: Instant) -> Result<v1::PurgeTenantResponse, Error> {
+    async fn purge_response(
+        &self,
+        receipt: &PurgeReceipt,
+        deadline: Instant,
+    ) -> Result<v1::PurgeTenantResponse, Error> {
         // The purge is complete, so a failure to read its record must not be reported as "not done".
         let seen = self.linearize(deadline).await;
         seen.map_err(|error| Error::Unknown(format!("reading the receipt: {error}")))?;
-        let record = self.recorded(receipt.record, deadline).await?;
+        let record = self.audit_record(receipt.record, deadline).await?;
         let receipt = v1::PurgeReceipt {
             live_jobs: receipt.live_jobs,
             ended_jobs: receipt.ended_jobs,
@@ -144,7 +148,7 @@ impl Api {
     }
 
     /// Reads a tenant after a change has been applied.
-    async fn tenant_again(&self, name: &Name, deadline: Instant) -> Result<v1::Tenant, Error> {
+    async fn read_back_tenant(&self, name: &Name, deadline: Instant) -> Result<v1::Tenant, Error> {
         let read_back = async {
             self.linearize(deadline).await?;
             self.tenant(name, deadline).await

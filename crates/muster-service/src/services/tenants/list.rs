@@ -27,11 +27,11 @@ impl Api {
         // The sums need every tenant, and there may be 100,000. Only candidates for the page are retained.
         let mut cursor = Some(TenantId(0));
         while let Some(after) = cursor {
-            let mut some;
-            (some, cursor) = self.raft().read(|core| core.tenants_after(after, ROWS_PER_LOCK));
-            some.retain(|view| caller.access.may(Right::Read, view.id));
-            add_to_sums(&mut sums, &some);
-            tenants.append(&mut some);
+            let mut chunk;
+            (chunk, cursor) = self.raft().read(|core| core.tenants_after(after, ROWS_PER_LOCK));
+            chunk.retain(|view| caller.access.may(Right::Read, view.id));
+            add_to_sums(&mut sums, &chunk);
+            tenants.append(&mut chunk);
             if tenants.len() / 2 > wanted.size {
                 tenants = wanted.with_one_more().page(&tenants).0.into_iter().cloned().collect();
             }
@@ -52,14 +52,14 @@ struct TenantQuery<'a> {
     size: usize,
     after: &'a str,
     /// The substring that names must contain, in lower case.
-    part: String,
+    name_contains: String,
     order: TenantOrder,
 }
 
 impl<'a> TenantQuery<'a> {
     fn new(request: &'a v1::ListTenantsRequest) -> Result<Self, Violation> {
         validate::text("after", &request.after, TEXT_MAX)?;
-        let part = validate::text("name_contains", &request.name_contains, TEXT_MAX)?;
+        let name_contains = validate::text("name_contains", &request.name_contains, TEXT_MAX)?;
         let order = TenantOrder::try_from(request.order)
             .map_err(|_| Violation::new(Reason::EnumInvalid, "order", request.order.to_string(), "0 to 2"))?;
         if order != TenantOrder::Unspecified && !request.after.is_empty() {
@@ -78,7 +78,7 @@ impl<'a> TenantQuery<'a> {
         Ok(Self {
             size,
             after: &request.after,
-            part: part.to_ascii_lowercase(),
+            name_contains: name_contains.to_ascii_lowercase(),
             order,
         })
     }
@@ -87,17 +87,19 @@ impl<'a> TenantQuery<'a> {
     fn with_one_more(&self) -> Self {
         Self {
             size: self.size + 1,
-            part: self.part.clone(),
+            name_contains: self.name_contains.clone(),
             ..*self
         }
     }
 
     /// Returns the first page of matching tenants in the requested order, and whether there are more.
     fn page<'t>(&self, tenants: &'t [TenantView]) -> (Vec<&'t TenantView>, bool) {
-        let fits =
-            |name: &str| name > self.after && (self.part.is_empty() || name.to_ascii_lowercase().contains(&self.part));
+        let fits = |name: &str| {
+            name > self.after
+                && (self.name_contains.is_empty() || name.to_ascii_lowercase().contains(&self.name_contains))
+        };
         let mut page: Vec<_> = tenants.iter().filter(|view| fits(&view.name)).collect();
-        let place = |view: &&'t TenantView| {
+        let sort_key = |view: &&'t TenantView| {
             let rank = match self.order {
                 TenantOrder::Unspecified => (0, 0),
                 TenantOrder::Busiest => (view.running_slots, view.live.available),
@@ -110,10 +112,10 @@ impl<'a> TenantQuery<'a> {
         };
         let more = page.len() > self.size;
         if more {
-            page.select_nth_unstable_by_key(self.size, place);
+            page.select_nth_unstable_by_key(self.size, sort_key);
             page.truncate(self.size);
         }
-        page.sort_unstable_by_key(place);
+        page.sort_unstable_by_key(sort_key);
         (page, more)
     }
 }
@@ -152,11 +154,11 @@ mod tests {
     }
 
     /// Returns the names on the page, followed by `+` if there are more, or the reason of the error.
-    fn list(page_size: u32, after: &str, part: &str, order: i32) -> String {
+    fn list(page_size: u32, after: &str, name_contains: &str, order: i32) -> String {
         let request = v1::ListTenantsRequest {
             page_size,
             after: after.into(),
-            name_contains: part.into(),
+            name_contains: name_contains.into(),
             order,
             consistency: 0,
         };

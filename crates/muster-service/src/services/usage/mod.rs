@@ -125,7 +125,7 @@ impl Api {
             return Err(Violation::new(Reason::OutOfRange, "group_by", given.join(", "), allowed).into());
         }
 
-        let prices = prices::described(&self.prices());
+        let prices = prices::prices_to_proto(&self.prices());
         let by_day = report.group_by.contains(&UsageDimension::Day);
         let factor = projection(&period, report.first_day.unwrap_or(period.start), now);
         let priced = |usage: &Usage, projected: bool| {

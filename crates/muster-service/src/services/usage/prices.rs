@@ -13,7 +13,7 @@ const PARTS: f64 = 1e6;
 const PRICE_MAX: f64 = 1e9;
 const CURRENCY_BYTES_MAX: usize = 8;
 
-pub(super) fn described(prices: &Prices) -> v1::Prices {
+pub(super) fn prices_to_proto(prices: &Prices) -> v1::Prices {
     let price = |parts: u64| Some(parts as f64 / PARTS);
     v1::Prices {
         currency: Some(prices.currency.to_string()),
@@ -73,7 +73,7 @@ impl Api {
     ) -> Result<v1::GetPricesResponse, Error> {
         self.linearize(caller.deadline).await?;
         Ok(v1::GetPricesResponse {
-            prices: Some(described(&self.prices())),
+            prices: Some(prices_to_proto(&self.prices())),
         })
     }
 
@@ -85,9 +85,10 @@ impl Api {
         self.linearize(caller.deadline).await?;
         let prices = changed(self.prices(), request.prices.unwrap_or_default())?;
         let response = v1::SetPricesResponse {
-            prices: Some(described(&prices)),
+            prices: Some(prices_to_proto(&prices)),
         };
-        self.done(SettingsCommand::SetPrices(prices).into(), caller).await?;
+        self.propose_admin(SettingsCommand::SetPrices(prices).into(), caller)
+            .await?;
         Ok(response)
     }
 }

@@ -14,10 +14,10 @@ use crate::validate::{self, Context};
 
 /// The timeout for preparing the children of one frame. It is short because the worker's later frames, including its
 /// heartbeats, wait meanwhile.
-const FRAME_TIME: Duration = Duration::from_secs(3);
+const FRAME_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The child jobs in a frame, with the index of the report that they belong to.
-pub(crate) type OfFrame = Vec<(usize, Vec<v1::JobSpec>)>;
+pub(crate) type FrameChildren = Vec<(usize, Vec<v1::JobSpec>)>;
 
 /// Removes the children from a report. They can be validated only once the parent's tenant is known.
 pub(crate) fn take(report: &mut v1::AttemptReport) -> Option<Vec<v1::JobSpec>> {
@@ -30,7 +30,7 @@ pub(crate) fn take(report: &mut v1::AttemptReport) -> Option<Vec<v1::JobSpec>> {
 }
 
 /// Removes the children from all reports in a frame.
-pub(crate) fn take_all(frame: &mut v1::WorkerFrame) -> OfFrame {
+pub(crate) fn take_all(frame: &mut v1::WorkerFrame) -> FrameChildren {
     frame
         .reports
         .iter_mut()
@@ -62,7 +62,7 @@ impl Api {
         let Some(owner) = owner.filter(|owner| access.may(Right::Work, owner.id)) else {
             return Ok(());
         };
-        let mut context = self.context_of(&owner, access);
+        let mut context = self.validation_context(&owner, access);
         context.large = self.large_payloads();
         let children = given.into_iter().enumerate().map(|(at, job)| {
             child(job, &owner.name, &mut context)
@@ -70,7 +70,7 @@ impl Api {
         });
         let mut children = children.collect::<Result<Vec<_>, _>>()?;
         // Check capacity here, because the leader admits all reports on the assumption that they free capacity.
-        if !self.raft().takes_jobs() {
+        if !self.raft().accepts_jobs() {
             return Err(Error::NotDone(
                 "this node does not have enough disk space or memory for more jobs".to_owned(),
             ));
@@ -85,11 +85,16 @@ impl Api {
 
     /// Like `add_children`, but for a stream, where a report cannot be rejected. An error changes the attempt's outcome
     /// instead.
-    pub(crate) async fn add_all_children(&self, access: &Access, reports: &mut [AttemptReport], children: OfFrame) {
-        let deadline = Instant::now() + FRAME_TIME;
+    pub(crate) async fn add_all_children(
+        &self,
+        access: &Access,
+        reports: &mut [AttemptReport],
+        children: FrameChildren,
+    ) {
+        let deadline = Instant::now() + FRAME_TIMEOUT;
         for (at, given) in children {
             if let Err(error) = self.add_children(access, &mut reports[at], given, deadline).await {
-                reports[at].outcome = refused(&error);
+                reports[at].outcome = outcome_for_rejected_children(&error);
             }
         }
     }
@@ -120,7 +125,7 @@ fn child(job: v1::JobSpec, tenant: &str, context: &mut Context) -> Result<JobSpe
     validate::job_spec(job, context)
 }
 
-fn refused(error: &Error) -> AttemptOutcome {
+fn outcome_for_rejected_children(error: &Error) -> AttemptOutcome {
     let why = JobError {
         class: CHILD_REFUSED.into(),
         message: error.to_string().into(),

@@ -45,11 +45,11 @@ impl Api {
         // An empty response is decided from this node's state, which must contain every acknowledged job.
         self.linearize(soon).await?;
         let until = until.min(Instant::now() + Duration::from_millis(wait));
-        let mut ended = std::pin::pin!(access.clone().ended());
+        let mut invalidated = std::pin::pin!(access.clone().credential_invalidated());
         let jobs = tokio::select! {
             jobs = self.node().fetch(worker, lease_for, until) => jobs?,
             // The caller's credential was revoked or expired during the wait.
-            error = &mut ended => return Err(error),
+            error = &mut invalidated => return Err(error),
         };
         let now = self.raft().clock();
         let leased = |job| {
@@ -70,7 +70,7 @@ impl Api {
         mut request: v1::ReportAttemptRequest,
     ) -> Result<v1::ReportAttemptResponse, Error> {
         let children = request.report.as_mut().and_then(children::take);
-        let mut report = validate::ended_attempt(request.report)?;
+        let mut report = validate::unary_report(request.report)?;
         self.adapt_reports_to_level(std::slice::from_mut(&mut report));
         if let Some(children) = children {
             let added = self

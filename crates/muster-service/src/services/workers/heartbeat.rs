@@ -24,7 +24,7 @@ impl Api {
         };
         // A heartbeat without data may be handled from this node's state alone, so that state must be current.
         self.linearize(caller.deadline).await?;
-        let answer = tokio::time::timeout_at(caller.deadline, self.node().hear(note)).await;
+        let answer = tokio::time::timeout_at(caller.deadline, self.node().submit_note(note)).await;
         match answer.map_err(|_| Error::Unknown("timed out waiting for the replicated log".to_owned()))? {
             Some(NoteReply::Taken { cancel_asked, until }) => Ok(v1::HeartbeatResponse {
                 cancel_asked,

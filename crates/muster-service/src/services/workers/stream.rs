@@ -16,13 +16,13 @@ use super::has_error;
 use crate::api::{Api, WeakApi};
 use crate::bounds::MESSAGE_BYTES_MAX;
 use crate::caller::access::Access;
-use crate::caller::{Answers, CallContext, Caller, Frames};
+use crate::caller::{CallContext, Caller, Frames, ResponseStream};
 use crate::errors::{Error, Reason, StreamError, Violation};
 use crate::services::workers::children;
 use crate::{convert, validate};
 
 /// The maximum number of queued acknowledgements for reports on jobs that the caller may not run.
-const STRAYS_MAX: usize = 1_000;
+const FOREIGN_ACKS_MAX: usize = 1_000;
 /// The timeout for the first frame of a new stream.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -32,41 +32,46 @@ impl Api {
         &self,
         context: CallContext,
         frames: Frames<v1::WorkRequest>,
-    ) -> Result<Answers<v1::WorkResponse>, Error> {
+    ) -> Result<ResponseStream<v1::WorkResponse>, Error> {
         let CallContext { access, headers } = context;
         let permit = self.streams().enter(&access.tenant)?;
         let caller = access.clone();
-        let takes_more = is_rust_client(&headers);
+        let accepts_large_messages = is_rust_client(&headers);
         let api = self.clone();
         // Send the response headers immediately, because some clients wait for them before sending their first frame.
         let opening = async move {
-            match api.open(access, takes_more, frames).await {
+            match api.open(access, accepts_large_messages, frames).await {
                 Ok(opened) => opened,
                 Err(error) => futures::stream::iter([Err(error)]).boxed(),
             }
         };
-        let answers = futures::stream::once(opening).flatten().inspect(move |_| {
+        let responses = futures::stream::once(opening).flatten().inspect(move |_| {
             // Hold the permit until the stream is dropped.
             let _ = &permit;
         });
-        Ok(caller.hold(answers))
+        Ok(caller.while_authorized(responses))
     }
 
     async fn open(
         &self,
         access: Access,
-        takes_more: bool,
+        accepts_large_messages: bool,
         mut frames: Frames<v1::WorkRequest>,
-    ) -> Result<Answers<v1::WorkResponse>, StreamError> {
+    ) -> Result<ResponseStream<v1::WorkResponse>, StreamError> {
         let mut hello = match tokio::time::timeout(HELLO_TIMEOUT, frames.try_next()).await {
             Ok(Ok(Some(v1::WorkRequest {
                 frame: Some(v1::work_request::Frame::Hello(hello)),
             }))) => hello,
-            Ok(Ok(_)) => return Err(out_of_turn("a different type of frame", "a hello as the first frame")),
+            Ok(Ok(_)) => {
+                return Err(unexpected_frame(
+                    "a different type of frame",
+                    "a hello as the first frame",
+                ));
+            }
             Ok(Err(error)) => return Err(error),
-            Err(_) => return Err(out_of_turn("missing", "a hello frame within 10 s")),
+            Err(_) => return Err(unexpected_frame("missing", "a hello frame within 10 s")),
         };
-        if takes_more && hello.message_bytes_max == 0 {
+        if accepts_large_messages && hello.message_bytes_max == 0 {
             hello.message_bytes_max = MESSAGE_BYTES_MAX as u32;
         }
         let hello = validate::hello(hello, &access.tenant).map_err(Error::from)?;
@@ -86,7 +91,7 @@ impl Api {
         };
         let (sender, receiver) = session.split();
         let failure = Arc::new(OnceLock::new());
-        let (stray, strays) = mpsc::channel(STRAYS_MAX);
+        let (foreign_ack_sender, foreign_acks) = mpsc::channel(FOREIGN_ACKS_MAX);
         // Each worker has one reader task, which exits when either the request stream or the session ends.
         tokio::spawn(read(
             self.downgrade(),
@@ -94,7 +99,7 @@ impl Api {
             sender,
             Arc::clone(&failure),
             access,
-            stray,
+            foreign_ack_sender,
         ));
         let first = v1::WorkResponse {
             frame: Some(v1::work_response::Frame::Welcome(welcome)),
@@ -102,7 +107,7 @@ impl Api {
         Ok(futures::stream::iter([Ok(first)])
             .chain(futures::stream::select(
                 outputs(self.raft().clone(), receiver, failure),
-                ReceiverStream::new(strays).map(|ack| Ok(lost(ack))),
+                ReceiverStream::new(foreign_acks).map(|ack| Ok(ack_response(ack))),
             ))
             .boxed())
     }
@@ -115,7 +120,7 @@ impl Api {
         let read = self.begin_read(request.consistency, caller.deadline).await?;
         let (mut sessions, time) = (self.raft().read(muster_core::Core::workers), self.time_of_day());
         if caller.access.check_all(Right::Read).is_err() {
-            sessions.retain_mut(|view| serve(&mut view.row.spec.class, &caller.tenant));
+            sessions.retain_mut(|view| restrict_to_tenant(&mut view.row.spec.class, &caller.tenant));
         }
         Ok(v1::ListWorkersResponse {
             workers: sessions.iter().map(|view| convert::worker(view, time)).collect(),
@@ -125,7 +130,7 @@ impl Api {
 }
 
 /// Returns whether a worker serves `tenant`, and hides the worker's other tenants.
-fn serve(class: &mut WorkerClass, tenant: &Name) -> bool {
+fn restrict_to_tenant(class: &mut WorkerClass, tenant: &Name) -> bool {
     let serves = class.tenants.is_empty() || class.tenants.contains(tenant);
     class.tenants = vec![tenant.clone()];
     serves
@@ -142,7 +147,7 @@ async fn read(
     sender: SessionSender,
     failure: Failure,
     access: Access,
-    stray: mpsc::Sender<v1::ReportAck>,
+    foreign_ack_sender: mpsc::Sender<v1::ReportAck>,
 ) {
     loop {
         let frame = tokio::select! {
@@ -176,7 +181,8 @@ async fn read(
         for report in access.take_foreign(&mut input.reports) {
             // Drop the acknowledgement if the queue is full. A caller that sends so many foreign reports does not need
             // a response to each.
-            let _full = stray.try_send(convert::ack(report.job, report.lease.fence(), ReportReply::LeaseLost));
+            let _full =
+                foreign_ack_sender.try_send(convert::ack(report.job, report.lease.fence(), ReportReply::LeaseLost));
         }
         access.drop_foreign_notes(&mut input.notes);
         let bye = input.bye;
@@ -188,7 +194,7 @@ async fn read(
 }
 
 /// Wraps the acknowledgement of a report that was not passed to the session.
-fn lost(ack: v1::ReportAck) -> v1::WorkResponse {
+fn ack_response(ack: v1::ReportAck) -> v1::WorkResponse {
     let frame = v1::NodeFrame {
         acks: vec![ack],
         ..v1::NodeFrame::default()
@@ -198,7 +204,7 @@ fn lost(ack: v1::ReportAck) -> v1::WorkResponse {
     }
 }
 
-fn input(frame: v1::WorkRequest) -> Result<(SessionInput, children::OfFrame), Error> {
+fn input(frame: v1::WorkRequest) -> Result<(SessionInput, children::FrameChildren), Error> {
     match frame.frame {
         Some(v1::work_request::Frame::Work(mut work)) => {
             let children = children::take_all(&mut work);
@@ -217,7 +223,7 @@ fn input(frame: v1::WorkRequest) -> Result<(SessionInput, children::OfFrame), Er
 }
 
 /// Returns the stream of frames for the worker, followed by the error that ended the session, if any.
-fn outputs(raft: Raft, receiver: SessionReceiver, failure: Failure) -> Answers<v1::WorkResponse> {
+fn outputs(raft: Raft, receiver: SessionReceiver, failure: Failure) -> ResponseStream<v1::WorkResponse> {
     futures::stream::unfold(Some((raft, receiver, failure)), |open| async move {
         let (raft, mut receiver, failure) = open?;
         if let Some(output) = receiver.next().await {
@@ -276,6 +282,6 @@ fn is_rust_client(metadata: &HeaderMap) -> bool {
     agent.is_some_and(|agent| agent.contains("tonic/"))
 }
 
-fn out_of_turn(given: &str, allowed: &str) -> StreamError {
+fn unexpected_frame(given: &str, allowed: &str) -> StreamError {
     Error::from(Violation::new(Reason::FrameInvalid, "frame", given, allowed)).into()
 }

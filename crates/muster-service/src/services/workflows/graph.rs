@@ -13,7 +13,7 @@ use crate::errors::Violation;
 use crate::validate::{self, Context, required, shown};
 
 /// The maximum number of job names that an error lists for a cycle.
-const CIRCLE_MAX: usize = 10;
+const CYCLE_NAMES_MAX: usize = 10;
 
 /// The jobs of a workflow in topological order, and the index of each in the request.
 pub(super) struct Graph {
@@ -232,14 +232,14 @@ fn order(given: &[v1::WorkflowJob], parents: &[Vec<(usize, Need)>]) -> Result<Ve
     if order.len() == given.len() {
         return Ok(order);
     }
-    let circle = circle(&waits, parents);
-    let names: Vec<&str> = circle
+    let cycle = find_cycle(&waits, parents);
+    let names: Vec<&str> = cycle
         .iter()
-        .take(CIRCLE_MAX)
+        .take(CYCLE_NAMES_MAX)
         .map(|at| given[*at].name.as_str())
         .collect();
-    let more = if circle.len() > CIRCLE_MAX { " …" } else { "" };
-    let field = format!("jobs[{}].after", circle.first().copied().unwrap_or_default());
+    let more = if cycle.len() > CYCLE_NAMES_MAX { " …" } else { "" };
+    let field = format!("jobs[{}].after", cycle.first().copied().unwrap_or_default());
     let value = format!("a cycle: {}{more}", names.join(" after "));
     Err(Violation::new(
         Reason::GraphInvalid,
@@ -251,7 +251,7 @@ fn order(given: &[v1::WorkflowJob], parents: &[Vec<(usize, Need)>]) -> Result<Ve
 
 /// Returns a dependency cycle, with its first job repeated at the end. The search finds one because every unsorted job
 /// has an unsorted parent.
-fn circle(waits: &[usize], parents: &[Vec<(usize, Need)>]) -> Vec<usize> {
+fn find_cycle(waits: &[usize], parents: &[Vec<(usize, Need)>]) -> Vec<usize> {
     let mut seen = vec![false; waits.len()];
     let mut path = Vec::new();
     let mut at = waits.iter().position(|waits| *waits > 0);
@@ -275,7 +275,7 @@ mod tests {
 
     /// Parses one job per line. In `"c: a b?"`, `c` needs `a` to succeed and `b` to finish. A `!` suffix means that the
     /// parent must fail.
-    fn described(lines: &[&str]) -> Vec<v1::WorkflowJob> {
+    fn parse_jobs(lines: &[&str]) -> Vec<v1::WorkflowJob> {
         let parent = |text: &str| {
             let need = match text.chars().last() {
                 Some('?') => v1::ParentNeed::Ended,
@@ -304,7 +304,7 @@ mod tests {
 
     fn read(given: Vec<v1::WorkflowJob>) -> Result<Graph, Violation> {
         let mut context = Context::new(0, 0);
-        context.serve(&"acme".into(), 100);
+        context.use_tenant(&"acme".into(), 100);
         graph(
             given,
             JobId(0x0190_0000_0000_7000_8000_0000_0000_0000),
@@ -315,8 +315,8 @@ mod tests {
 
     #[test]
     fn parents_come_before_their_children() {
-        let graph = read(described(&["d: b? c", "a", "b: a", "c: a!"])).expect("a graph");
-        let told = graph.jobs.iter().map(|spec| {
+        let graph = read(parse_jobs(&["d: b? c", "a", "b: a", "c: a!"])).expect("a graph");
+        let summary = graph.jobs.iter().map(|spec| {
             let member = spec.member().expect("of a workflow");
             let parents = member.parents.iter().map(|parent| (parent.position, parent.need));
             (member.name.to_string(), parents.collect::<Vec<_>>())
@@ -328,7 +328,7 @@ mod tests {
             ("d", vec![(1, Need::Ended), (2, Need::Succeeded)]),
         ];
         assert_eq!(
-            told.collect::<Vec<_>>(),
+            summary.collect::<Vec<_>>(),
             expected.map(|(name, parents)| (name.to_owned(), parents))
         );
         assert_eq!(graph.given, [1, 2, 3, 0]);
@@ -338,7 +338,7 @@ mod tests {
 
     #[test]
     fn steps_with_ordering_key_keep_request_order() {
-        let mut given = described(&["first: setup", "second", "setup"]);
+        let mut given = parse_jobs(&["first: setup", "second", "setup"]);
         for step in &mut given[..2] {
             step.job.as_mut().unwrap().ordering_key = "k".to_owned();
         }
@@ -349,7 +349,7 @@ mod tests {
     fn conditional_step_waits_for_all_earlier_steps() {
         use v1::WorkflowCondition::{AnyFailed, Finally};
         let with = |lines: &[&str], conditions: &[v1::WorkflowCondition]| {
-            let mut given = described(lines);
+            let mut given = parse_jobs(lines);
             for (step, when) in given.iter_mut().zip(conditions) {
                 step.set_when(*when);
             }
@@ -373,8 +373,8 @@ mod tests {
 
     #[test]
     fn invalid_graph_is_rejected_with_field_and_value() {
-        let refused = |lines: &[&str]| read(described(lines)).err().expect("refused").to_string();
-        for (lines, told) in [
+        let refused = |lines: &[&str]| read(parse_jobs(lines)).err().expect("refused").to_string();
+        for (lines, summary) in [
             (
                 &["a: b", "b: c", "c: b"][..],
                 "jobs[1].after is a cycle: b after c after b",
@@ -387,7 +387,7 @@ mod tests {
             (&[], "jobs is empty"),
         ] {
             let refused = refused(lines);
-            assert!(refused.starts_with(told), "{refused}");
+            assert!(refused.starts_with(summary), "{refused}");
         }
         let many = vec!["a"; WORKFLOW_JOBS_MAX + 1];
         assert!(refused(&many).starts_with("jobs is a list of 10001"));
@@ -396,7 +396,7 @@ mod tests {
     #[test]
     fn workflow_jobs_reject_id_unique_key_and_other_tenant() {
         let with = |change: fn(&mut v1::JobSpec)| {
-            let mut given = described(&["a"]);
+            let mut given = parse_jobs(&["a"]);
             given[0].job.iter_mut().for_each(change);
             read(given).map(drop).map_err(|violation| violation.field)
         };

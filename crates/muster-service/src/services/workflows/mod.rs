@@ -39,7 +39,7 @@ impl Api {
         };
         let name = validate::text("name", &request.name, TITLE_BYTES_MAX)?;
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
-        let mut context = self.context_of(&owner, &caller.access);
+        let mut context = self.validation_context(&owner, &caller.access);
         context.large = self.large_payloads();
         let mut graph = graph(request.jobs, id, &caller.tenant, &mut context)?;
         self.prepare(&owner, &mut graph.jobs, caller.deadline).await?;
@@ -63,9 +63,9 @@ impl Api {
         applied: LogIndex,
     ) -> Result<bool, Error> {
         let (first, deadline) = (&graph.jobs[0], caller.deadline);
-        if let Some(job) = self.ended_before(tenant, id, &graph.jobs, deadline).await? {
+        if let Some(job) = self.find_in_history(tenant, id, &graph.jobs, deadline).await? {
             // A workflow that is no longer listed is recognised by its first job.
-            let known = self.known(tenant, job, deadline).await?;
+            let known = self.find_known_job(tenant, job, deadline).await?;
             if job == first.id && known.is_some_and(|known| known.fingerprint == first.fingerprint()) {
                 return Ok(true);
             }
@@ -87,12 +87,10 @@ impl Api {
                 Ok(false)
             }
             // If the proposal was resent, its first copy may have created the existing workflow.
-            Reply::WorkflowRun { existed: true } => {
-                Ok(self.linearize(deadline).await.is_err()
-                    || !self.is_own(tenant, first.id, first.seed, deadline).await)
-            }
+            Reply::WorkflowRun { existed: true } => Ok(self.linearize(deadline).await.is_err()
+                || !self.was_created_with_seed(tenant, first.id, first.seed, deadline).await),
             Reply::EnqueuedMany(items) => {
-                let (position, error) = refused(items);
+                let (position, error) = first_rejection(items);
                 let at = graph.given.get(position).copied().unwrap_or_default();
                 Err(error.within(&format!("jobs[{at}].job")))
             }
@@ -102,7 +100,7 @@ impl Api {
 
     /// Returns a job with one of these ids that exists only in the history. Returns `None` if the workflow is still
     /// listed in the core.
-    async fn ended_before(
+    async fn find_in_history(
         &self,
         tenant: TenantId,
         id: JobId,
@@ -127,7 +125,7 @@ impl Api {
             }
             Ok(None)
         };
-        self.ended(deadline, look).await
+        self.read_history(deadline, look).await
     }
 
     pub(crate) async fn get_workflow(
@@ -140,7 +138,7 @@ impl Api {
         let tenant = self.tenant_of_read(&caller.tenant)?;
         let row = self.workflow(tenant, id)?;
         let members = self.members(&row, caller.deadline).await?;
-        let mut shown = self.workflow_shown(&row);
+        let mut shown = self.workflow_to_proto(&row);
         for (position, job) in (0..).zip(&members) {
             let forgotten = || {
                 let end = self.raft().read(|core| core.parent_end(tenant, id, position).cloned());
@@ -187,7 +185,7 @@ impl Api {
             }
             Ok(members)
         };
-        self.ended(deadline, look).await
+        self.read_history(deadline, look).await
     }
 
     pub(crate) async fn list_workflows(
@@ -205,7 +203,7 @@ impl Api {
         let more = rows.len() > size;
         rows.truncate(size);
         Ok(v1::ListWorkflowsResponse {
-            workflows: rows.iter().map(|row| self.workflow_shown(row)).collect(),
+            workflows: rows.iter().map(|row| self.workflow_to_proto(row)).collect(),
             more,
         })
     }
@@ -229,7 +227,7 @@ impl Api {
         }
     }
 
-    fn workflow_shown(&self, row: &WorkflowRow) -> v1::Workflow {
+    fn workflow_to_proto(&self, row: &WorkflowRow) -> v1::Workflow {
         let time = TimeOfDay(self.raft().read(muster_core::Core::clock_offset));
         let ended = &row.ended;
         let state = match () {
@@ -278,7 +276,7 @@ fn last_run(store: &StateStore, row: &WorkflowRow, position: u32) -> muster_stor
 
 /// Returns the position and error of the first item that was rejected for its own reason, rather than because of
 /// another item.
-fn refused(items: Vec<Result<muster_core::Enqueued, Refusal>>) -> (usize, Error) {
+fn first_rejection(items: Vec<Result<muster_core::Enqueued, Refusal>>) -> (usize, Error) {
     let mut refusals = items
         .into_iter()
         .enumerate()

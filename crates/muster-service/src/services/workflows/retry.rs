@@ -11,7 +11,7 @@ use muster_core::{
 use muster_proto::v1;
 use tokio::time::Instant;
 
-use super::refused;
+use super::first_rejection;
 use crate::admission::pending::count_accepted;
 use crate::admission::search::unless_stale;
 use crate::api::{Api, unexpected};
@@ -81,9 +81,9 @@ impl Api {
             tenant: caller.tenant.clone(),
             id,
             retries: row.retries,
-            ..described(&members, &again, applied, level)
+            ..build_retry(&members, &again, applied, level)
         };
-        self.check_room(&owner, &retry.jobs)?;
+        self.check_memory_budget(&owner, &retry.jobs)?;
         for spec in &mut retry.jobs {
             if let Some(before) = spec.blob().map(|blob| blob.job)
                 && !self.copy_payload(spec, caller.deadline).await?
@@ -95,7 +95,7 @@ impl Api {
         let command = WorkflowCommand::Retry(Box::new(retry));
         match self.propose(command.into(), caller.deadline).await? {
             Reply::WorkflowRetried { jobs } => Ok(jobs),
-            Reply::EnqueuedMany(items) => Err(refused(items).1),
+            Reply::EnqueuedMany(items) => Err(first_rejection(items).1),
             other => Err(unexpected(&other)),
         }
     }
@@ -199,8 +199,8 @@ fn runs_again(members: &[Arc<JobRow>]) -> Vec<bool> {
 
 /// Builds a retry from the jobs that run again and the parent results that they need. The caller must set `tenant`,
 /// `id` and `retries`.
-fn described(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level: u32) -> WorkflowRetry {
-    let mut mint = IdGenerator::new();
+fn build_retry(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level: u32) -> WorkflowRetry {
+    let mut generator = IdGenerator::new();
     let mut retry = WorkflowRetry {
         tenant: "".into(),
         id: members[0].spec.id,
@@ -220,7 +220,7 @@ fn described(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level: 
     let mut needed = vec![false; members.len()];
     for (job, _) in members.iter().zip(again).filter(|(_, again)| **again) {
         let Some(member) = job.spec.member() else { continue };
-        let mut spec = job.revived(job.spec.id.retried(), mint.seed(), applied, level);
+        let mut spec = job.redriven(job.spec.id.retried(), generator.seed(), applied, level);
         spec.extras.get_or_insert_default().member = Some(Box::new(member.clone()));
         for parent in &member.parents {
             needed[parent.position as usize] = true;
@@ -233,7 +233,7 @@ fn described(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level: 
         let id = job.spec.id;
         retry.revives.push((job.state != JobState::Succeeded).then_some(id));
     }
-    let mut room = RESULTS_MAX;
+    let mut budget = RESULTS_MAX;
     for (position, job) in members.iter().enumerate().filter(|(position, _)| !again[*position]) {
         retry.ended.add(job.state, job.state == JobState::Cancelled);
         let Some(member) = job.spec.member().filter(|_| needed[position]) else {
@@ -248,7 +248,7 @@ fn described(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level: 
             left_out: false,
             error: job.error.clone().filter(|_| job.state != JobState::Succeeded),
         };
-        end.fit(&mut room);
+        end.fit(&mut budget);
         retry.parents.push(ParentRow {
             workflow: member.workflow,
             position: member.position,

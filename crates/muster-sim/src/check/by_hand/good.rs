@@ -144,7 +144,7 @@ pub fn good() -> Vec<Record> {
                     session: SESSION,
                     total: 4,
                 },
-                in_order_and_time(with_key(A, "k", 2)),
+                with_ordering_and_timeouts(with_key(A, "k", 2)),
             ],
         ),
         first(2, vec![entered(A, JobState::Running), granted(A, 2 << 24, 1)]),
@@ -286,7 +286,7 @@ pub fn good() -> Vec<Record> {
 }
 
 /// Gives an accepted job an ordering key, a workflow, an `on_cancel` job, and an expiry and timeouts of one second.
-fn in_order_and_time(mut effect: Effect) -> Effect {
+fn with_ordering_and_timeouts(mut effect: Effect) -> Effect {
     if let Effect::Accepted(job) = &mut effect {
         job.claims.ordering_key = Some("own".into());
         job.expires_in = 1_000;

@@ -38,7 +38,7 @@ fn header() -> Header {
 }
 
 /// Asserts that the checker accepts the valid history, and finds a violation after each change in `bad`.
-pub fn prove(check: fn(&Facts, &mut Findings), bad: &[Change<'_>]) {
+pub fn assert_detects(check: fn(&Facts, &mut Findings), bad: &[Change<'_>]) {
     assert!(bad.len() >= 3, "three bad histories at least");
     let checker = ALL
         .iter()
@@ -168,7 +168,7 @@ pub fn enqueue_at(at: Micros, process: u32, number: u32, args: JobArgs, answer: 
 }
 
 /// Returns an all-or-nothing enqueue of two jobs. `accepted` specifies which of them the response reports as accepted.
-pub fn enqueue_whole(process: u32, number: u32, jobs: [Id; 2], accepted: [bool; 2]) -> [Record; 2] {
+pub fn enqueue_atomic(process: u32, number: u32, jobs: [Id; 2], accepted: [bool; 2]) -> [Record; 2] {
     let operation = Operation::EnqueueMany {
         jobs: jobs.map(|job| args(job, None)).to_vec(),
         all_or_nothing: true,
@@ -267,19 +267,25 @@ pub fn started(at: Micros, job: Id, fence: u64, attempt: u32) -> Record {
     })
 }
 
-fn attempt([began, over, told]: [Micros; 3], job: Id, fence: u64, number: u32, how: How) -> [Record; 3] {
+fn attempt(
+    [started_at, ended_at, answered_at]: [Micros; 3],
+    job: Id,
+    fence: u64,
+    number: u32,
+    how: How,
+) -> [Record; 3] {
     let worker = || Name::from("w");
     [
-        started(began, job, fence, number),
+        started(started_at, job, fence, number),
         Record::Ended(Ended {
-            at: over,
+            at: ended_at,
             worker: worker(),
             job,
             fence,
             how,
         }),
         Record::Answered(Answered {
-            at: told,
+            at: answered_at,
             worker: worker(),
             job,
             fence,
@@ -289,7 +295,7 @@ fn attempt([began, over, told]: [Micros; 3], job: Id, fence: u64, number: u32, h
 }
 
 /// Replaces an attempt with one that starts, ends and has its report accepted at `times`.
-pub fn redo(history: &mut Vec<Record>, times: [Micros; 3], job: Id, fence: u64, how: How) {
+pub fn replace_attempt(history: &mut Vec<Record>, times: [Micros; 3], job: Id, fence: u64, how: How) {
     let other = |one: Id, under: u64| (one, under) != (job, fence);
     history.retain(|record| match record {
         Record::Started(it) => other(it.job, it.fence),

@@ -29,11 +29,11 @@ struct Amendment<'a> {
     index: LogIndex,
     /// The changes to the row's retention, in log order.
     retention: Vec<&'a Removal>,
-    revived_by: Option<JobId>,
+    redriven_by: Option<JobId>,
 }
 
 /// Returns a copy of a row that is marked as redriven by the job `by`.
-pub(super) fn revived(row: &JobRow, by: JobId) -> JobRow {
+pub(super) fn mark_redriven(row: &JobRow, by: JobId) -> JobRow {
     JobRow {
         group: 0,
         redriven_as: Some(by),
@@ -42,9 +42,9 @@ pub(super) fn revived(row: &JobRow, by: JobId) -> JobRow {
 }
 
 impl Amendment<'_> {
-    fn on(&self, row: &JobRow) -> JobRow {
-        let mut row = match self.revived_by {
-            Some(by) => revived(row, by),
+    fn apply_to(&self, row: &JobRow) -> JobRow {
+        let mut row = match self.redriven_by {
+            Some(by) => mark_redriven(row, by),
             None => row.clone(),
         };
         for removal in &self.retention {
@@ -74,7 +74,7 @@ impl<'a> Amendments<'a> {
                 Removed::Revived(revived) => {
                     for revived in revived {
                         let job = jobs.entry(revived.job).or_default();
-                        (job.index, job.revived_by) = (removal.index, Some(revived.by));
+                        (job.index, job.redriven_by) = (removal.index, Some(revived.by));
                     }
                 }
                 Removed::Next { .. } | Removed::Matching(_) => {}
@@ -92,7 +92,7 @@ impl<'a> Amendments<'a> {
 
     /// Returns the updated row of a job that finished since the last checkpoint, or `None` if it has no amendment.
     pub(super) fn fresh(&self, row: &JobRow) -> Option<JobRow> {
-        Some(self.of_row(row)?.on(row))
+        Some(self.of_row(row)?.apply_to(row))
     }
 
     /// Updates the rows that are already on disk. Rows that are added in the same batch are not visible here.
@@ -103,10 +103,10 @@ impl<'a> Amendments<'a> {
             let Some(known) = id_index::find(state, *id, 0)?.filter(|known| !known.removed) else {
                 continue;
             };
-            let Some(row) = super::row(state, known.bucket(), known.place())? else {
+            let Some(row) = super::row(state, known.bucket(), known.position())? else {
                 continue;
             };
-            let Some(next) = self.of_row(&row).map(|amendment| amendment.on(&row)) else {
+            let Some(next) = self.of_row(&row).map(|amendment| amendment.apply_to(&row)) else {
                 continue;
             };
             counts.take(known.bucket(), &row);
@@ -117,13 +117,13 @@ impl<'a> Amendments<'a> {
                     ..KnownJob::from(&next)
                 };
                 state.add_buckets([place.bucket(), place.own_bucket()]);
-                batch.delete_cf(history, row_key(known.bucket(), known.place()));
+                batch.delete_cf(history, row_key(known.bucket(), known.position()));
                 batch.delete_cf(history, known_key(known.own_bucket(), *id));
                 postings::remove(state, batch, known.bucket(), &row)?;
                 batch.put_cf(history, known_key(place.own_bucket(), *id), encode_known(&place)?);
                 postings.add(&[(place.bucket(), &next)]);
             }
-            batch.put_cf(history, row_key(place.bucket(), place.place()), encode_job(&next)?);
+            batch.put_cf(history, row_key(place.bucket(), place.position()), encode_job(&next)?);
             counts.add(place.bucket(), &next);
         }
         postings.write(state, batch)

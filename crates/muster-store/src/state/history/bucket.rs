@@ -36,8 +36,8 @@ impl Bucket {
         if leaves_at == 0 || leaves_at >> 47 != 0 {
             return Self::NEVER;
         }
-        let kept: Millis = leaves_at.saturating_sub(since).max(1);
-        let width = kept.ilog2().saturating_sub(PARTS).max(WIDTH_MIN);
+        let retention: Millis = leaves_at.saturating_sub(since).max(1);
+        let width = retention.ilog2().saturating_sub(PARTS).max(WIDTH_MIN);
         let end = ((leaves_at >> width) + 1) << width;
         Self(MARK | end << 8 | u64::from(width))
     }
@@ -63,7 +63,7 @@ impl Bucket {
     }
 
     /// Returns whether all of the bucket's jobs have expired at `time`.
-    pub fn is_over(self, time: Timestamp) -> bool {
+    pub fn is_expired(self, time: Timestamp) -> bool {
         self.end().is_some_and(|end| end <= time)
     }
 
@@ -108,18 +108,18 @@ mod tests {
 
     #[test]
     fn buckets_are_few_and_end_soon_after_their_jobs() {
-        for kept in [1, 1_000, 60_000, 24 * HOUR, 14 * 24 * HOUR, 3_650 * 24 * HOUR] {
+        for retention in [1, 1_000, 60_000, 24 * HOUR, 14 * 24 * HOUR, 3_650 * 24 * HOUR] {
             let begin = 1_700_000_000_000;
             let mut live = BTreeSet::new();
             for step in 0..1_000 {
-                let since = begin + kept * step / 1_000;
-                let bucket = Bucket::of(since + kept, since);
-                let late = bucket.end().unwrap() - since - kept;
-                assert!(late > 0 && late <= (kept / 4).max(4_096), "{kept}: {late}");
-                assert!(bucket.begin().unwrap() <= since + kept);
+                let since = begin + retention * step / 1_000;
+                let bucket = Bucket::of(since + retention, since);
+                let late = bucket.end().unwrap() - since - retention;
+                assert!(late > 0 && late <= (retention / 4).max(4_096), "{retention}: {late}");
+                assert!(bucket.begin().unwrap() <= since + retention);
                 live.insert(bucket);
             }
-            assert!(live.len() <= 9, "{kept}: {}", live.len());
+            assert!(live.len() <= 9, "{retention}: {}", live.len());
         }
     }
 

@@ -28,11 +28,11 @@ pub(in crate::state) fn record(key: &[u8], value: &[u8], counts: &mut StateCount
                 return misplaced("job in the history");
             }
         }
-        Some((bucket, ROWS, place)) => {
+        Some((bucket, ROWS, position)) => {
             counts.ended_jobs += 1;
             let row = decode_job(value)?;
             let own = Bucket::of(row.leaves_at, row.ended_at);
-            if ![own, own.late()].contains(&bucket) || HistoryPosition::of(&row).bytes() != place {
+            if ![own, own.late()].contains(&bucket) || HistoryPosition::of(&row).bytes() != position {
                 return misplaced("job in the history");
             }
         }
@@ -43,7 +43,7 @@ pub(in crate::state) fn record(key: &[u8], value: &[u8], counts: &mut StateCount
             }
         }
         Some((_, POSTINGS, rest)) => {
-            let first = decode_posting(value)?.places().next();
+            let first = decode_posting(value)?.positions().next();
             if first.is_none_or(|first| rest.get(8..) != Some(first.bytes())) {
                 return misplaced(BY_TERM);
             }
@@ -89,13 +89,13 @@ impl Recount {
         }
     }
 
-    fn compare(&mut self, bucket: Bucket, cohort: Cohort, kept: u64) -> Result<()> {
+    fn compare(&mut self, bucket: Bucket, cohort: Cohort, stored: u64) -> Result<()> {
         match self.0.remove(&(bucket, cohort)).unwrap_or_default() {
-            counted if counted == kept => Ok(()),
+            counted if counted == stored => Ok(()),
             counted => Err(Error::damaged(
                 COUNTS,
                 format!(
-                    "group {:016x} has {counted} jobs, but its stored count is {kept}",
+                    "group {:016x} has {counted} jobs, but its stored count is {stored}",
                     cohort.group
                 ),
             )),
@@ -133,26 +133,27 @@ pub(in crate::state) fn links(
             }
             row
         }
-        Some((bucket, GROUPS, rest)) if !bucket.is_over(time) => {
+        Some((bucket, GROUPS, rest)) if !bucket.is_expired(time) => {
             return recount.compare(bucket, Cohort::read(rest)?, decode_group(value)?.jobs);
         }
-        Some((bucket, ROWS, _)) if !bucket.is_over(time) => {
+        Some((bucket, ROWS, _)) if !bucket.is_expired(time) => {
             let row = decode_job(value)?;
             recount.add(bucket, &row);
             let known = id_index::find(state, row.spec.id, 0)?;
-            if known.is_none_or(|known| known.place() > HistoryPosition::of(&row)) {
+            if known.is_none_or(|known| known.position() > HistoryPosition::of(&row)) {
                 return Err(missing(BY_ID, row.spec.id));
             }
-            found_by_terms(state, &row)?;
+            check_postings(state, &row)?;
             row
         }
-        Some((bucket, KNOWN, rest)) if !bucket.is_over(time) => {
+        Some((bucket, KNOWN, rest)) if !bucket.is_expired(time) => {
             let (known, id) = (decode_known(value)?, JobId(u128::from_be_bytes(id(rest)?)));
             if known_key(bucket, id) != key {
                 return Err(Error::damaged(BY_ID, "it is stored under the wrong key"));
             }
-            let there = || super::row(state, known.bucket(), known.place());
-            let expected = known.has_row(time) && !known.bucket().is_over(time) && !removals::was_cut(state, &known)?;
+            let there = || super::row(state, known.bucket(), known.position());
+            let expected =
+                known.has_row(time) && !known.bucket().is_expired(time) && !removals::was_cut(state, &known)?;
             if expected && there()?.is_none_or(|row| row.spec.id != id) {
                 return Err(Error::damaged(
                     BY_ID,
@@ -177,11 +178,11 @@ fn id(bytes: &[u8]) -> Result<[u8; 16]> {
     id.map_err(|_| Error::damaged(BY_ID, format!("its key ends with {} bytes", bytes.len())))
 }
 
-fn found_by_terms(state: &Generation, row: &JobRow) -> Result<()> {
-    let place = HistoryPosition::of(row);
+fn check_postings(state: &Generation, row: &JobRow) -> Result<()> {
+    let position = HistoryPosition::of(row);
     for term in postings::terms(row) {
-        let found = postings::Found::open(state, term)?.go_to(place)?;
-        if found != Some(place) {
+        let found = postings::TermCursor::open(state, term)?.seek(position)?;
+        if found != Some(position) {
             return Err(missing(BY_TERM, row.spec.id));
         }
     }

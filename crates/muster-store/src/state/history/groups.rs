@@ -12,20 +12,20 @@ use serde::{Deserialize, Serialize};
 
 use super::super::generation::Generation;
 use super::bucket::Bucket;
-use super::id_index::has_left;
+use super::id_index::has_expired;
 use super::position::{GROUPS, HistoryPosition, key};
-use super::postings::{By, Found};
-use super::removals::Gone;
+use super::postings::{By, TermCursor};
+use super::removals::Hidden;
 use crate::codec::{decode_group, encode_group};
 use crate::{Error, Result};
 
 /// The maximum length of a sample's error message, in bytes.
 const MESSAGE_MAX: usize = 500;
 /// The maximum number of counters that one query reads.
-const LOOK_MAX: usize = 200_000;
+const COUNTERS_MAX: usize = 200_000;
 /// The maximum number of jobs that one query looks up individually, because the counters do not reflect their changes
 /// yet. A checkpoint occurs before more accumulate.
-const REVIVED_MAX: usize = 10_000;
+const LOOKUPS_MAX: usize = 10_000;
 
 /// A group of dead jobs that failed with the same error and have not been redriven.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,7 +143,7 @@ impl Counts {
     }
 
     fn is_cut(&self, bucket: Bucket, ended: LogIndex) -> bool {
-        let cut = |(index, until): &(LogIndex, Timestamp)| ended < *index && bucket.is_over(*until);
+        let cut = |(index, until): &(LogIndex, Timestamp)| ended < *index && bucket.is_expired(*until);
         self.cuts.iter().any(cut)
     }
 
@@ -215,7 +215,7 @@ fn written(
     gone: impl Fn(Bucket, Timestamp) -> bool,
 ) -> Result<(BTreeMap<GroupId, DeadGroup>, bool)> {
     let mut groups = BTreeMap::new();
-    let mut budget = LOOK_MAX;
+    let mut budget = COUNTERS_MAX;
     for bucket in state.buckets().iter() {
         let mut options = ReadOptions::default();
         options.set_iterate_lower_bound(key(*bucket, GROUPS, &[&tenant.0.to_be_bytes()]));
@@ -244,15 +244,15 @@ pub(in crate::state) fn all(
     state: &Generation,
     tenant: TenantId,
     unwritten: Vec<(HistoryPosition, Arc<JobRow>)>,
-    gone: &Gone,
+    gone: &Hidden,
 ) -> Result<(BTreeMap<GroupId, DeadGroup>, bool)> {
-    let has_left = |bucket, leaves_at| has_left(leaves_at, gone.time) || gone.has_all_of(bucket);
+    let has_left = |bucket, leaves_at| has_expired(leaves_at, gone.time) || gone.covers_bucket(bucket);
     let (mut groups, complete) = written(state, tenant, has_left)?;
-    take_revived(state, tenant, gone, &mut groups)?;
+    subtract_redriven(state, tenant, gone, &mut groups)?;
     for purge in gone.removals.iter() {
-        take_purged(state, tenant, purge, gone, &mut groups)?;
+        subtract_purged(state, tenant, purge, gone, &mut groups)?;
     }
-    let unwritten = unwritten.into_iter().filter_map(|(_, row)| gone.show(row));
+    let unwritten = unwritten.into_iter().filter_map(|(_, row)| gone.visible(row));
     for row in unwritten.filter(|row| row.group != 0) {
         merge(&mut groups, row.group, DeadGroup::of(&row));
     }
@@ -261,10 +261,10 @@ pub(in crate::state) fn all(
 
 /// Subtracts the jobs that were redriven since the last checkpoint, and the jobs that were deleted by id but are still
 /// on disk.
-fn take_revived(
+fn subtract_redriven(
     state: &Generation,
     tenant: TenantId,
-    gone: &Gone,
+    gone: &Hidden,
     groups: &mut BTreeMap<GroupId, DeadGroup>,
 ) -> Result<()> {
     let revived = gone.removals.iter().filter_map(|removal| match &removal.jobs {
@@ -277,7 +277,7 @@ fn take_revived(
     });
     let deleted = deleted.flat_map(|purge| purge.only.iter().filter(|job| !purge.except.contains(job)));
     let jobs = revived.flatten().map(|revived| revived.job).chain(deleted.copied());
-    let jobs: BTreeSet<JobId> = jobs.take(REVIVED_MAX).collect();
+    let jobs: BTreeSet<JobId> = jobs.take(LOOKUPS_MAX).collect();
     for job in jobs {
         let row = super::job(state, job, gone.time)?.filter(|row| row.tenant == tenant);
         let Some(group) = row.map(|row| row.group) else {
@@ -295,11 +295,11 @@ fn take_revived(
 
 /// Adjusts the groups for a purge of whole groups that is still in progress, so that only the jobs that it spares are
 /// counted.
-fn take_purged(
+fn subtract_purged(
     state: &Generation,
     tenant: TenantId,
     removal: &Removal,
-    gone: &Gone,
+    gone: &Hidden,
     groups: &mut BTreeMap<GroupId, DeadGroup>,
 ) -> Result<()> {
     let Removed::Matching(purge) = &removal.jobs else {
@@ -332,7 +332,7 @@ fn take_purged(
             .filter_map(|job| super::job(state, *job, gone.time).transpose());
         let mut left = left.collect::<Result<Vec<_>>>()?;
         left.extend(since(state, tenant, group, spared_from)?);
-        for row in left.into_iter().filter_map(|row| gone.show(Arc::new(row))) {
+        for row in left.into_iter().filter_map(|row| gone.visible(Arc::new(row))) {
             if row.group == group {
                 merge(groups, group, DeadGroup::of(&row));
             }
@@ -343,14 +343,14 @@ fn take_purged(
 
 /// Returns the stored jobs of a group that died at or after a log index.
 fn since(state: &Generation, tenant: TenantId, group: GroupId, index: LogIndex) -> Result<Vec<JobRow>> {
-    let mut list = Found::open(state, By::Group(group).term(tenant))?;
+    let mut list = TermCursor::open(state, By::Group(group).term(tenant))?;
     let (mut rows, mut from) = (Vec::new(), HistoryPosition::FIRST);
-    while rows.len() < REVIVED_MAX
-        && let Some(place) = list.go_to(from)?
-        && place.ended_index() >= index
+    while rows.len() < LOOKUPS_MAX
+        && let Some(position) = list.seek(from)?
+        && position.ended_index() >= index
     {
-        rows.extend(list.row(state, place)?);
-        from = place.next();
+        rows.extend(list.row(state, position)?);
+        from = position.next();
     }
     Ok(rows)
 }

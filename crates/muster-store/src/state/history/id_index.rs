@@ -77,7 +77,7 @@ impl KnownJob {
         }
     }
 
-    pub(super) fn place(&self) -> HistoryPosition {
+    pub(super) fn position(&self) -> HistoryPosition {
         HistoryPosition::at(self.ended_index, self.sequence)
     }
 
@@ -94,12 +94,12 @@ impl KnownJob {
 
     /// Returns whether the job's row exists at `time`.
     pub(super) fn has_row(&self, time: Timestamp) -> bool {
-        !self.removed && !has_left(self.leaves_at, time)
+        !self.removed && !has_expired(self.leaves_at, time)
     }
 }
 
 /// Returns whether the expiry time `leaves_at` has passed at `time`. 0 never passes.
-pub(super) fn has_left(leaves_at: Timestamp, time: Timestamp) -> bool {
+pub(super) fn has_expired(leaves_at: Timestamp, time: Timestamp) -> bool {
     leaves_at != 0 && leaves_at <= time
 }
 
@@ -135,7 +135,9 @@ fn find_in(state: &Generation, buckets: &BTreeSet<Bucket>, id: JobId, time: Time
             continue;
         };
         let known = decode_known(&bytes)?;
-        if !has_left(known.known_until, time) && last.as_ref().is_none_or(|last| last.ended_index < known.ended_index) {
+        if !has_expired(known.known_until, time)
+            && last.as_ref().is_none_or(|last| last.ended_index < known.ended_index)
+        {
             last = Some(known);
         }
     }

@@ -13,14 +13,14 @@ const BY_ID: &str = "history id index";
 /// The length of a key.
 pub(super) const KEY: usize = 24;
 
-pub(super) fn key(tenant: TenantId, place: HistoryPosition) -> Vec<u8> {
-    [&tenant.0.to_be_bytes()[..], place.bytes()].concat()
+pub(super) fn key(tenant: TenantId, position: HistoryPosition) -> Vec<u8> {
+    [&tenant.0.to_be_bytes()[..], position.bytes()].concat()
 }
 
 /// Decodes an entry of the index by job id into the id and the key of the job's row.
 pub(in crate::state) fn decode_id(key: &[u8], value: &[u8]) -> Result<(JobId, [u8; KEY])> {
     let parts = || Some((u128::from_be_bytes(key.try_into().ok()?), value.try_into().ok()?));
-    parts().map(|(id, place)| (JobId(id), place)).ok_or_else(|| {
+    parts().map(|(id, position)| (JobId(id), position)).ok_or_else(|| {
         let sizes = format!("an entry has {} and {} bytes", key.len(), value.len());
         Error::damaged(BY_ID, sizes)
     })
@@ -29,11 +29,11 @@ pub(in crate::state) fn decode_id(key: &[u8], value: &[u8]) -> Result<(JobId, [u
 pub(super) fn job(state: &Generation, id: JobId) -> Result<Option<JobRow>> {
     let read = Error::database("reading history");
     let key = id.0.to_be_bytes();
-    let Some(place) = state.db.get_cf(state.ids()?, key).map_err(read)? else {
+    let Some(position) = state.db.get_cf(state.ids()?, key).map_err(read)? else {
         return Ok(None);
     };
-    let (_, place) = decode_id(&key, &place)?;
-    let bytes = state.db.get_cf(state.history()?, place);
+    let (_, position) = decode_id(&key, &position)?;
+    let bytes = state.db.get_cf(state.history()?, position);
     let Some(bytes) = bytes.map_err(Error::database("reading history"))? else {
         return Err(Error::damaged(BY_ID, "it refers to a job that does not exist"));
     };
@@ -48,10 +48,10 @@ pub(super) fn job(state: &Generation, id: JobId) -> Result<Option<JobRow>> {
 pub(super) fn from(
     state: &Generation,
     tenant: TenantId,
-    place: HistoryPosition,
+    position: HistoryPosition,
 ) -> Result<impl Iterator<Item = Result<(HistoryPosition, JobRow)>>> {
     let mut options = ReadOptions::default();
-    options.set_iterate_lower_bound(key(tenant, place));
+    options.set_iterate_lower_bound(key(tenant, position));
     options.set_iterate_upper_bound(tenant.0.saturating_add(1).to_be_bytes());
     let jobs = state.db.iterator_cf_opt(state.history()?, options, IteratorMode::Start);
     Ok(jobs.map(|job| {

@@ -36,7 +36,7 @@ pub(super) use self::legacy::decode_id;
 pub(super) use self::position::HistoryPosition;
 pub(crate) use self::postings::Posting;
 pub(super) use self::purge::step as purge;
-pub(super) use self::removals::{Gone, Removals, next_purge, remove};
+pub(super) use self::removals::{Hidden, Removals, next_purge, remove};
 pub(super) use self::search::Page;
 pub(super) use self::size::Sizes;
 pub(super) use self::sweep::sweep;
@@ -109,10 +109,10 @@ pub(super) fn job(state: &Generation, id: JobId, time: Timestamp) -> Result<Opti
     if !known.has_row(time) {
         return Ok(None);
     }
-    match row(state, known.bucket(), known.place())? {
+    match row(state, known.bucket(), known.position())? {
         Some(row) if row.spec.id == id => Ok(Some(row)),
         Some(_) => Err(Error::damaged(BY_ID, "it refers to the wrong job")),
-        None if known.bucket().is_over(state.flushed_time()) || removals::was_cut(state, &known)? => Ok(None),
+        None if known.bucket().is_expired(state.flushed_time()) || removals::was_cut(state, &known)? => Ok(None),
         // A purge or a release occurred between the two reads. Each happens at most once per job, so the recursion
         // ends.
         None if id_index::find(state, id, time)?.as_ref() != Some(&known) => job(state, id, time),
@@ -120,8 +120,8 @@ pub(super) fn job(state: &Generation, id: JobId, time: Timestamp) -> Result<Opti
     }
 }
 
-fn row(state: &Generation, bucket: Bucket, place: HistoryPosition) -> Result<Option<JobRow>> {
-    let bytes = state.db.get_cf(state.history()?, position::row_key(bucket, place));
+fn row(state: &Generation, bucket: Bucket, position: HistoryPosition) -> Result<Option<JobRow>> {
+    let bytes = state.db.get_cf(state.history()?, position::row_key(bucket, position));
     let bytes = bytes.map_err(Error::database("reading history"))?;
     bytes.map(|bytes| decode_job(&bytes)).transpose()
 }

@@ -95,12 +95,12 @@ pub(super) fn known_key(bucket: Bucket, id: JobId) -> Vec<u8> {
     key(bucket, KNOWN, &[&id.0.to_be_bytes()])
 }
 
-pub(super) fn row_key(bucket: Bucket, place: HistoryPosition) -> Vec<u8> {
-    key(bucket, ROWS, &[&place.0])
+pub(super) fn row_key(bucket: Bucket, position: HistoryPosition) -> Vec<u8> {
+    key(bucket, ROWS, &[&position.0])
 }
 
-pub(super) fn posting_key(bucket: Bucket, term: u64, place: HistoryPosition) -> Vec<u8> {
-    key(bucket, POSTINGS, &[&term.to_be_bytes(), &place.0])
+pub(super) fn posting_key(bucket: Bucket, term: u64, position: HistoryPosition) -> Vec<u8> {
+    key(bucket, POSTINGS, &[&term.to_be_bytes(), &position.0])
 }
 
 pub(super) fn key(bucket: Bucket, part: u8, rest: &[&[u8]]) -> Vec<u8> {
@@ -119,13 +119,16 @@ mod tests {
 
     #[test]
     fn newest_job_sorts_first_and_cursors_round_trip() {
-        let places = [(9, 1), (7, 8), (7, 3), (0, u64::MAX), (0, 0)]
+        let positions = [(9, 1), (7, 8), (7, 3), (0, u64::MAX), (0, 0)]
             .map(|(index, sequence)| HistoryPosition::at(index, sequence));
-        assert!(places.is_sorted() && HistoryPosition::FIRST < places[0]);
-        for place in places {
-            assert_eq!(HistoryPosition::at(place.ended_index(), place.sequence()), place);
-            assert_eq!(place.cursor().after(), place);
-            assert_eq!(HistoryPosition::read(place.bytes()).unwrap(), place);
+        assert!(positions.is_sorted() && HistoryPosition::FIRST < positions[0]);
+        for position in positions {
+            assert_eq!(
+                HistoryPosition::at(position.ended_index(), position.sequence()),
+                position
+            );
+            assert_eq!(position.cursor().after(), position);
+            assert_eq!(HistoryPosition::read(position.bytes()).unwrap(), position);
         }
     }
 }

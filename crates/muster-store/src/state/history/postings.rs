@@ -116,11 +116,11 @@ pub(crate) struct Posting {
 }
 
 impl Posting {
-    fn new(ended_from: Timestamp, places: &[HistoryPosition]) -> Self {
+    fn new(ended_from: Timestamp, positions: &[HistoryPosition]) -> Self {
         let mut before = u64::MAX;
-        let jobs = places.iter().map(|place| {
-            let index = place.ended_index();
-            (std::mem::replace(&mut before, index) - index, place.sequence())
+        let jobs = positions.iter().map(|position| {
+            let index = position.ended_index();
+            (std::mem::replace(&mut before, index) - index, position.sequence())
         });
         Self {
             ended_from,
@@ -137,7 +137,7 @@ impl Posting {
         )
     }
 
-    pub(in crate::state) fn places(&self) -> impl Iterator<Item = HistoryPosition> {
+    pub(in crate::state) fn positions(&self) -> impl Iterator<Item = HistoryPosition> {
         self.jobs.iter().scan(u64::MAX, |index, (distance, sequence)| {
             *index = index.saturating_sub(*distance);
             Some(HistoryPosition::at(*index, *sequence))
@@ -155,8 +155,8 @@ impl Postings {
         for run in jobs.chunk_by(|a, b| a.0 == b.0 && has_same_terms(a.1, b.1)) {
             let (bucket, first) = run[0];
             for term in terms(first) {
-                let places = run.iter().map(|(_, row)| (HistoryPosition::of(row), row.ended_at));
-                self.0.entry((bucket, term)).or_default().extend(places);
+                let positions = run.iter().map(|(_, row)| (HistoryPosition::of(row), row.ended_at));
+                self.0.entry((bucket, term)).or_default().extend(positions);
             }
         }
     }
@@ -166,14 +166,14 @@ impl Postings {
             jobs.sort_unstable();
             // A job that is added late can fall within the range of an existing list, so late buckets use one list per
             // job.
-            let most = if bucket.is_late() { 1 } else { LIST_MAX };
-            for jobs in jobs.chunks(most) {
+            let list_max = if bucket.is_late() { 1 } else { LIST_MAX };
+            for jobs in jobs.chunks(list_max) {
                 let ended_from = jobs.iter().map(|(_, ended_at)| *ended_at).min().unwrap_or_default();
-                let places: Vec<HistoryPosition> = jobs.iter().map(|(place, _)| *place).collect();
-                let list = Posting::new(ended_from, &places);
+                let positions: Vec<HistoryPosition> = jobs.iter().map(|(position, _)| *position).collect();
+                let list = Posting::new(ended_from, &positions);
                 batch.put_cf(
                     state.history()?,
-                    posting_key(bucket, term, places[0]),
+                    posting_key(bucket, term, positions[0]),
                     encode_posting(&list)?,
                 );
             }
@@ -191,26 +191,26 @@ pub(super) fn remove(state: &Generation, batch: &mut WriteBatch, bucket: Bucket,
 }
 
 /// A cursor over the jobs that have a term, across all buckets and most recently finished first.
-pub(super) struct Found<'a> {
-    buckets: Vec<InBucket<'a>>,
+pub(super) struct TermCursor<'a> {
+    buckets: Vec<BucketCursor<'a>>,
     /// Lists and rows are read from one snapshot, because a checkpoint can move a job to another bucket during a search.
     snapshot: Snapshot<'a>,
 }
 
 /// A cursor over the jobs that have a term in one bucket.
-struct InBucket<'a> {
+struct BucketCursor<'a> {
     bucket: Bucket,
     term: u64,
     lists: DBRawIterator<'a>,
     /// The positions in the current list.
-    places: Vec<HistoryPosition>,
+    positions: Vec<HistoryPosition>,
     at: usize,
     ended_from: Timestamp,
     /// Whether the cursor has passed the last list.
-    over: bool,
+    exhausted: bool,
 }
 
-impl<'a> Found<'a> {
+impl<'a> TermCursor<'a> {
     pub fn open(state: &'a Generation, term: u64) -> Result<Self> {
         // A bucket is registered before it is written, so the set that is read afterwards covers the snapshot.
         let snapshot = state.db.snapshot();
@@ -221,14 +221,14 @@ impl<'a> Found<'a> {
             let mut end = posting_key(*bucket, term, HistoryPosition::at(0, 0));
             end.push(0);
             options.set_iterate_upper_bound(end);
-            Ok(InBucket {
+            Ok(BucketCursor {
                 bucket: *bucket,
                 term,
                 lists: state.db.raw_iterator_cf_opt(state.history()?, options),
-                places: Vec::new(),
+                positions: Vec::new(),
                 at: 0,
                 ended_from: 0,
-                over: false,
+                exhausted: false,
             })
         };
         let buckets = state.buckets().iter().map(open).collect::<Result<_>>()?;
@@ -236,18 +236,18 @@ impl<'a> Found<'a> {
     }
 
     /// Advances to the first job at or after `to`, and returns that job's position.
-    pub fn go_to(&mut self, to: HistoryPosition) -> Result<Option<HistoryPosition>> {
+    pub fn seek(&mut self, to: HistoryPosition) -> Result<Option<HistoryPosition>> {
         for part in &mut self.buckets {
-            part.go_to(to)?;
+            part.seek(to)?;
         }
-        Ok(self.buckets.iter().filter_map(InBucket::place).min())
+        Ok(self.buckets.iter().filter_map(BucketCursor::position).min())
     }
 
     /// Returns the row at the current position. A job whose retention changed may also be listed in the bucket that it
     /// was moved from.
-    pub fn row(&self, state: &Generation, place: HistoryPosition) -> Result<Option<JobRow>> {
-        for part in self.buckets.iter().filter(|part| part.place() == Some(place)) {
-            let bytes = self.snapshot.get_cf(state.history()?, row_key(part.bucket, place));
+    pub fn row(&self, state: &Generation, position: HistoryPosition) -> Result<Option<JobRow>> {
+        for part in self.buckets.iter().filter(|part| part.position() == Some(position)) {
+            let bytes = self.snapshot.get_cf(state.history()?, row_key(part.bucket, position));
             if let Some(bytes) = bytes.map_err(Error::database("reading history"))? {
                 return decode_job(&bytes).map(Some);
             }
@@ -257,67 +257,71 @@ impl<'a> Found<'a> {
 
     /// Returns the first position that can have a job that finished before `time`.
     pub fn ended_before(&mut self, time: Timestamp) -> Result<HistoryPosition> {
-        let Some(first) = self.go_to(HistoryPosition::FIRST)? else {
+        let Some(first) = self.seek(HistoryPosition::FIRST)? else {
             return Ok(HistoryPosition::FIRST);
         };
         // Binary search. All jobs that finished at or after the log index `late` are too recent.
         let (mut early, mut late) = (0, first.ended_index().saturating_add(1));
         while early + 1 < late {
             let middle = early + (late - early) / 2;
-            self.buckets.iter_mut().for_each(InBucket::rewind);
-            self.go_to(HistoryPosition::at(middle, u64::MAX))?;
-            let next = self.buckets.iter().filter(|part| part.place().is_some());
-            match next.min_by_key(|part| part.place()) {
+            self.buckets.iter_mut().for_each(BucketCursor::rewind);
+            self.seek(HistoryPosition::at(middle, u64::MAX))?;
+            let next = self.buckets.iter().filter(|part| part.position().is_some());
+            match next.min_by_key(|part| part.position()) {
                 Some(part) if part.ended_from >= time => {
-                    late = part.places.last().map_or(middle, |last| last.ended_index()).min(middle);
+                    late = part
+                        .positions
+                        .last()
+                        .map_or(middle, |last| last.ended_index())
+                        .min(middle);
                 }
                 _ => early = middle,
             }
         }
-        self.buckets.iter_mut().for_each(InBucket::rewind);
+        self.buckets.iter_mut().for_each(BucketCursor::rewind);
         Ok(HistoryPosition::at(early, u64::MAX))
     }
 }
 
-impl InBucket<'_> {
-    fn place(&self) -> Option<HistoryPosition> {
-        self.places.get(self.at).copied()
+impl BucketCursor<'_> {
+    fn position(&self) -> Option<HistoryPosition> {
+        self.positions.get(self.at).copied()
     }
 
     fn rewind(&mut self) {
-        self.places.clear();
-        self.over = false;
+        self.positions.clear();
+        self.exhausted = false;
     }
 
-    fn go_to(&mut self, to: HistoryPosition) -> Result<()> {
-        if self.over || self.place().is_some_and(|at| at >= to) {
+    fn seek(&mut self, to: HistoryPosition) -> Result<()> {
+        if self.exhausted || self.position().is_some_and(|at| at >= to) {
             return Ok(());
         }
-        if self.places.last().is_none_or(|last| *last < to) {
+        if self.positions.last().is_none_or(|last| *last < to) {
             // The list that would contain `to` starts at or before it.
             self.lists.seek_for_prev(posting_key(self.bucket, self.term, to));
             if !self.lists.valid() {
                 self.lists.seek_to_first();
             }
             self.read()?;
-            if self.places.last().is_some_and(|last| *last < to) {
+            if self.positions.last().is_some_and(|last| *last < to) {
                 self.lists.next();
                 self.read()?;
             }
         }
-        self.at = self.places.partition_point(|place| *place < to);
+        self.at = self.positions.partition_point(|position| *position < to);
         Ok(())
     }
 
     fn read(&mut self) -> Result<()> {
-        self.places.clear();
+        self.positions.clear();
         if let Some(bytes) = self.lists.value() {
             let list = decode_posting(bytes)?;
-            self.places.extend(list.places());
+            self.positions.extend(list.positions());
             self.ended_from = list.ended_from;
         } else {
             self.lists.status().map_err(Error::database("reading history"))?;
-            self.over = true;
+            self.exhausted = true;
         }
         Ok(())
     }
@@ -329,9 +333,9 @@ mod tests {
 
     #[test]
     fn posting_list_round_trips() {
-        let places = [(9, 5), (9, 3), (7, 8), (0, 0)].map(|(index, sequence)| HistoryPosition::at(index, sequence));
-        let list = Posting::new(70, &places);
-        assert_eq!(list.places().collect::<Vec<_>>(), places);
+        let positions = [(9, 5), (9, 3), (7, 8), (0, 0)].map(|(index, sequence)| HistoryPosition::at(index, sequence));
+        let list = Posting::new(70, &positions);
+        assert_eq!(list.positions().collect::<Vec<_>>(), positions);
         assert_eq!(decode_posting(&encode_posting(&list).unwrap()).unwrap(), list);
     }
 }

@@ -6,9 +6,9 @@ use rocksdb::WriteBatch;
 use super::super::generation::Generation;
 use super::super::types::HistoryCursor;
 use super::groups::Counts;
-use super::id_index::{self, KnownJob, has_left};
+use super::id_index::{self, KnownJob, has_expired};
 use super::position::{HistoryPosition, known_key, row_key};
-use super::removals::{Gone, purge_key};
+use super::removals::{Hidden, purge_key};
 use super::{Page, legacy, postings};
 use crate::codec::encode_known;
 use crate::{Error, Result};
@@ -40,7 +40,7 @@ pub(in crate::state) fn step(
         let mut page = Page {
             tenant: purge.tenant,
             filter: &purge.filter,
-            gone: Gone::default(),
+            gone: Hidden::default(),
             limit: STEP,
             budget: 10 * STEP,
             rows: Vec::new(),
@@ -70,17 +70,17 @@ fn remove(
     time: Timestamp,
 ) -> Result<()> {
     let (history, id) = (state.history()?, row.spec.id);
-    let place = HistoryPosition::of(row);
+    let position = HistoryPosition::of(row);
     let known = match id_index::find(state, id, 0)? {
-        Some(known) if known.place() == place => {
+        Some(known) if known.position() == position => {
             batch.delete_cf(history, known_key(known.own_bucket(), id));
-            batch.delete_cf(history, row_key(known.bucket(), place));
+            batch.delete_cf(history, row_key(known.bucket(), position));
             counts.take(known.bucket(), row);
             postings::remove(state, batch, known.bucket(), row)?;
             known
         }
         _ => {
-            batch.delete_cf(history, legacy::key(row.tenant, place));
+            batch.delete_cf(history, legacy::key(row.tenant, position));
             batch.delete_cf(state.ids()?, id.0.to_be_bytes());
             KnownJob::from(row)
         }
@@ -98,7 +98,7 @@ fn remove(
         removed: true,
         ..known
     };
-    if !has_left(known.known_until, time) {
+    if !has_expired(known.known_until, time) {
         state.add_buckets([known.own_bucket(); 2]);
         batch.put_cf(history, known_key(known.own_bucket(), id), encode_known(&known)?);
     }

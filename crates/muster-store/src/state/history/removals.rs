@@ -8,7 +8,7 @@ use rocksdb::{Direction, IteratorMode, WriteBatch};
 use super::super::generation::Generation;
 use super::bucket::Bucket;
 use super::groups;
-use super::id_index::{KnownJob, has_left};
+use super::id_index::{KnownJob, has_expired};
 use super::position::{CUT, HistoryPosition, POSTINGS, ROWS, key, row_key};
 use crate::codec::{decode_removal, encode_removal};
 use crate::{Error, Result};
@@ -75,16 +75,16 @@ impl Removals {
 
 /// Determines which jobs of the history are hidden, whether or not they are still on disk.
 #[derive(Clone, Debug, Default)]
-pub(in crate::state) struct Gone {
+pub(in crate::state) struct Hidden {
     /// Jobs that expire at or before this time are hidden.
     pub time: Timestamp,
     pub removals: Removals,
 }
 
-impl Gone {
+impl Hidden {
     /// Returns a row as readers should see it, or `None` if it is hidden.
-    pub fn show(&self, mut row: Arc<JobRow>) -> Option<Arc<JobRow>> {
-        if row.merged_into.is_some() || has_left(row.leaves_at, self.time) {
+    pub fn visible(&self, mut row: Arc<JobRow>) -> Option<Arc<JobRow>> {
+        if row.merged_into.is_some() || has_expired(row.leaves_at, self.time) {
             return None;
         }
         // Apply removals in log order, because a job that was redriven before its group was purged no longer belongs to
@@ -97,15 +97,15 @@ impl Gone {
                 && row.changed_index <= removal.index
                 && let Ok(at) = revived.binary_search_by_key(&row.spec.id, |revived| revived.job)
             {
-                row = Arc::new(super::amend::revived(&row, revived[at].by));
+                row = Arc::new(super::amend::mark_redriven(&row, revived[at].by));
             }
         }
         Some(row)
     }
 
     /// Returns whether a pending removal covers everything that the bucket has on disk.
-    pub(super) fn has_all_of(&self, bucket: Bucket) -> bool {
-        let over = |removal: &Arc<Removal>| matches!(removal.jobs, Removed::Next { until } if bucket.is_over(until));
+    pub(super) fn covers_bucket(&self, bucket: Bucket) -> bool {
+        let over = |removal: &Arc<Removal>| matches!(removal.jobs, Removed::Next { until } if bucket.is_expired(until));
         self.removals.0.iter().any(over)
     }
 }
@@ -113,7 +113,7 @@ impl Gone {
 fn takes(removal: &Removal, row: &JobRow) -> bool {
     row.changed_index < removal.index
         && match &removal.jobs {
-            Removed::Next { until } => Bucket::of(row.leaves_at, row.ended_at).is_over(*until),
+            Removed::Next { until } => Bucket::of(row.leaves_at, row.ended_at).is_expired(*until),
             Removed::Matching(purge) => purge.takes(row),
             Removed::Released(_) | Removed::Revived(_) | Removed::Retained(_) => false,
         }
@@ -139,7 +139,7 @@ pub(in crate::state) fn remove(state: &Generation, batch: &mut WriteBatch, remov
         // A purge is only recorded here and runs incrementally later, so that it does not delay other writes.
         Removed::Matching(_) => batch.put(purge_key(removal)?, encode_removal(removal)?),
         Removed::Next { until } => {
-            for bucket in state.buckets().iter().filter(|bucket| bucket.is_over(*until)) {
+            for bucket in state.buckets().iter().filter(|bucket| bucket.is_expired(*until)) {
                 for (from, to) in [cut_range(*bucket, removal.index), groups::range(*bucket)] {
                     batch.delete_range_cf(state.history()?, from, to);
                 }

@@ -11,8 +11,8 @@ use super::super::generation::Generation;
 use super::super::types::HistoryCursor;
 use super::legacy;
 use super::position::HistoryPosition;
-use super::postings::{By, Found};
-use super::removals::Gone;
+use super::postings::{By, TermCursor};
+use super::removals::Hidden;
 use crate::Result;
 
 /// The parameters and results of a search.
@@ -20,7 +20,7 @@ pub(in crate::state) struct Page<'a> {
     pub tenant: TenantId,
     pub filter: &'a JobFilter,
     /// The jobs to hide.
-    pub gone: Gone,
+    pub gone: Hidden,
     /// The maximum number of jobs to return.
     pub limit: usize,
     /// The maximum number of jobs to examine.
@@ -33,7 +33,7 @@ enum SearchItem {
     Job(HistoryPosition),
     /// The budget ran out before this position.
     Paused(HistoryPosition),
-    Over,
+    Exhausted,
 }
 
 impl Page<'_> {
@@ -45,12 +45,12 @@ impl Page<'_> {
         unwritten: Vec<(HistoryPosition, Arc<JobRow>)>,
         mut from: HistoryPosition,
     ) -> Result<Option<HistoryCursor>> {
-        for (place, row) in unwritten {
+        for (position, row) in unwritten {
             if self.is_full() {
-                return Ok(Some(place.cursor()));
+                return Ok(Some(position.cursor()));
             }
-            from = place.next();
-            self.look_at(row);
+            from = position.next();
+            self.examine(row);
         }
         let mut lists = self.lists(state)?;
         if self.filter.ended_before != 0 {
@@ -58,14 +58,14 @@ impl Page<'_> {
         }
         loop {
             match self.next(&mut lists, from)? {
-                SearchItem::Over => break,
-                SearchItem::Paused(place) => return Ok(Some(place.cursor())),
-                SearchItem::Job(place) if self.is_full() => return Ok(Some(place.cursor())),
-                SearchItem::Job(place) => {
-                    from = place.next();
-                    match lists[0].row(state, place)? {
+                SearchItem::Exhausted => break,
+                SearchItem::Paused(position) => return Ok(Some(position.cursor())),
+                SearchItem::Job(position) if self.is_full() => return Ok(Some(position.cursor())),
+                SearchItem::Job(position) => {
+                    from = position.next();
+                    match lists[0].row(state, position)? {
                         Some(row) if row.ended_at < self.filter.ended_from => return Ok(None),
-                        Some(row) => self.look_at(Arc::new(row)),
+                        Some(row) => self.examine(Arc::new(row)),
                         // The row was removed before it expired, and the posting lists do not record that.
                         None => self.budget = self.budget.saturating_sub(1),
                     }
@@ -73,11 +73,11 @@ impl Page<'_> {
             }
         }
         for job in legacy::from(state, self.tenant, from)? {
-            let (place, row) = job?;
+            let (position, row) = job?;
             if self.is_full() {
-                return Ok(Some(place.cursor()));
+                return Ok(Some(position.cursor()));
             }
-            self.look_at(Arc::new(row));
+            self.examine(Arc::new(row));
         }
         Ok(None)
     }
@@ -86,15 +86,15 @@ impl Page<'_> {
         self.rows.len() >= self.limit || self.budget == 0
     }
 
-    fn look_at(&mut self, row: Arc<JobRow>) {
+    fn examine(&mut self, row: Arc<JobRow>) {
         self.budget = self.budget.saturating_sub(1);
-        if let Some(row) = self.gone.show(row).filter(|row| self.filter.fits_ended(row)) {
+        if let Some(row) = self.gone.visible(row).filter(|row| self.filter.fits_ended(row)) {
             self.rows.push(row);
         }
     }
 
     /// Opens a posting list for each condition of the filter. The state is used only if the filter has exactly one.
-    fn lists<'s>(&self, state: &'s Generation) -> Result<Vec<Found<'s>>> {
+    fn lists<'s>(&self, state: &'s Generation) -> Result<Vec<TermCursor<'s>>> {
         let filter = self.filter;
         let mut parts = Vec::new();
         parts.extend(filter.queue.as_deref().map(By::Queue));
@@ -114,21 +114,21 @@ impl Page<'_> {
             parts.push(By::Tenant);
         }
         let terms = parts.into_iter().map(|by| by.term(self.tenant));
-        terms.map(|term| Found::open(state, term)).collect()
+        terms.map(|term| TermCursor::open(state, term)).collect()
     }
 
     /// Advances to the next job that is in all lists.
-    fn next(&mut self, lists: &mut [Found<'_>], mut to: HistoryPosition) -> Result<SearchItem> {
+    fn next(&mut self, lists: &mut [TermCursor<'_>], mut to: HistoryPosition) -> Result<SearchItem> {
         let (all, mut agreed) = (lists.len(), 0);
         loop {
             for list in &mut *lists {
-                let Some(place) = list.go_to(to)? else {
-                    return Ok(SearchItem::Over);
+                let Some(position) = list.seek(to)? else {
+                    return Ok(SearchItem::Exhausted);
                 };
-                agreed = if place == to { agreed + 1 } else { 1 };
-                to = place;
+                agreed = if position == to { agreed + 1 } else { 1 };
+                to = position;
                 if agreed == all {
-                    return Ok(SearchItem::Job(place));
+                    return Ok(SearchItem::Job(position));
                 }
             }
             if self.budget == 0 {

@@ -9,7 +9,7 @@ use super::removals::{cut, cut_range, rows_begin};
 use crate::Result;
 
 /// In addition to the data that cannot be removed, expiring rows may always use the limit divided by this.
-const LEAST_PART: u64 = 16;
+const MIN_SHARE_DIVISOR: u64 = 16;
 
 /// The approximate disk usage of the history, in bytes.
 pub(in crate::state) struct Sizes {
@@ -52,7 +52,7 @@ impl Sizes {
         let mut left = self.total();
         let leaving = self.rows.iter().filter(|(bucket, _)| bucket.end().is_some());
         let stays = left - leaving.map(|(_, bytes)| bytes).sum::<u64>();
-        let limit = limit.max(stays + limit / LEAST_PART);
+        let limit = limit.max(stays + limit / MIN_SHARE_DIVISOR);
         let mut until = None;
         for (bucket, bytes) in self.rows.iter().filter(|(_, bytes)| *bytes > 0) {
             if left <= limit {

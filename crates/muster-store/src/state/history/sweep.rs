@@ -15,7 +15,7 @@ use crate::{Error, Result};
 /// Readers hide expired jobs, so neither the timing of a sweep nor a crash during it affects what they see.
 pub(in crate::state) fn sweep(state: &Generation, durable: LogIndex) -> Result<usize> {
     let time = state.flushed_time();
-    let (over, others): (Vec<Bucket>, Vec<Bucket>) = state.buckets().iter().partition(|bucket| bucket.is_over(time));
+    let (over, others): (Vec<Bucket>, Vec<Bucket>) = state.buckets().iter().partition(|bucket| bucket.is_expired(time));
     for bucket in others {
         let index = cut(state, bucket)?;
         if index != 0 && index <= durable && state.begin_freeing(bucket, index) {

@@ -9,7 +9,7 @@ use muster_core::{
 
 use super::super::StateStore;
 use super::super::tests::{checkpoint, open, with_ended};
-use super::postings::{By, Found};
+use super::postings::{By, TermCursor};
 use super::{HistoryPosition, id_index, legacy};
 use crate::codec::encode_job;
 use crate::samples;
@@ -30,7 +30,7 @@ fn ended(number: u64, kept: Millis) -> JobRow {
 }
 
 /// Writes and flushes a checkpoint with the time `now`.
-fn go_to(store: &StateStore, index: u64, now: Timestamp) {
+fn advance_to(store: &StateStore, index: u64, now: Timestamp) {
     let mut checkpoint = checkpoint(index);
     checkpoint.changes.put.push(Row::Meta(MetaRow {
         now,
@@ -76,7 +76,7 @@ fn jobs_expire_on_time_and_ids_after_one_day() {
     // A sweep does not change what readers see.
     let buckets = |store: &StateStore| store.state().buckets().len();
     assert_eq!(buckets(&store), 4, "that of its id, and one for each row");
-    go_to(&store, 4, BEGIN + HOUR);
+    advance_to(&store, 4, BEGIN + HOUR);
     assert_eq!((store.sweep().unwrap(), buckets(&store)), (1, 3));
     assert_eq!(seen(), ([false, true, true], [true; 3], vec![3, 2]));
     store.verify().unwrap();
@@ -87,7 +87,7 @@ fn jobs_expire_on_time_and_ids_after_one_day() {
     assert!(store.known_job(ids[0]).unwrap().is_some());
     store.note_time(rows[0].ended_at + KEPT_IDS);
     assert_eq!(seen(), ([false, true, true], [false, true, true], vec![3, 2]));
-    go_to(&store, 5, BEGIN + 100 * HOUR);
+    advance_to(&store, 5, BEGIN + 100 * HOUR);
     assert_eq!((store.sweep().unwrap(), buckets(&store)), (2, 1));
     assert_eq!(seen(), ([false, true, false], [false, true, false], vec![2]));
     drop(store);
@@ -111,7 +111,7 @@ fn posting_list_contains_each_job_once() {
     let key = super::position::posting_key(super::Bucket::NEVER, By::Tenant.term(TENANT), place);
     let list = state.db.get_cf(state.history().unwrap(), key).unwrap().unwrap();
     let list = crate::codec::decode_posting(&list).unwrap();
-    assert_eq!(list.places().collect::<Vec<_>>(), [place]);
+    assert_eq!(list.positions().collect::<Vec<_>>(), [place]);
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn sweep_keeps_jobs_that_restart_could_show() {
     store.flush().unwrap();
     store.note_time(BEGIN + 100 * HOUR);
     assert_eq!(store.sweep().unwrap(), 0, "the state on disk is older");
-    go_to(&store, 2, BEGIN + 100 * HOUR);
+    advance_to(&store, 2, BEGIN + 100 * HOUR);
     assert_eq!(store.sweep().unwrap(), 2);
 }
 
@@ -130,16 +130,16 @@ fn sweep_keeps_jobs_that_restart_could_show() {
 fn redrive_id_is_known_while_dead_job_is_retained() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
-    let (dead, mut revived, mut again) = (ended(1, 400 * HOUR), ended(2, HOUR), ended(3, HOUR));
-    revived.redriven_from = Some(dead.spec.id);
+    let (dead, mut redriven, mut again) = (ended(1, 400 * HOUR), ended(2, HOUR), ended(3, HOUR));
+    redriven.redriven_from = Some(dead.spec.id);
     again.redriven_from = Some(JobId(1));
     let until = dead.leaves_at;
     store.write(with_ended(1, vec![Arc::new(dead)])).unwrap();
     store
-        .write(with_ended(3, vec![Arc::new(revived.clone()), Arc::new(again.clone())]))
+        .write(with_ended(3, vec![Arc::new(redriven.clone()), Arc::new(again.clone())]))
         .unwrap();
     let known_until = |row: &JobRow| store.known_job(row.spec.id).unwrap().unwrap().known_until;
-    assert_eq!(known_until(&revived), until);
+    assert_eq!(known_until(&redriven), until);
     assert_eq!(known_until(&again), again.ended_at + KEPT_IDS, "that one is gone");
 }
 
@@ -341,9 +341,9 @@ fn search_finds_job_moved_by_concurrent_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let (state, step) = (store.state(), store_held_step(&store));
-    let mut search = Found::open(&state, By::Tenant.term(TENANT)).unwrap();
+    let mut search = TermCursor::open(&state, By::Tenant.term(TENANT)).unwrap();
     finish_workflow(&store, &step);
-    let place = search.go_to(HistoryPosition::FIRST).unwrap().unwrap();
+    let place = search.seek(HistoryPosition::FIRST).unwrap().unwrap();
     let found = search.row(&state, place).unwrap();
     assert_eq!(found.map(|row| row.spec.id), Some(step.spec.id));
 }
@@ -415,13 +415,13 @@ fn group_counts_match_visible_dead_jobs() {
     );
 
     // Redrive one job that is on disk and one that is still in the overlay.
-    let revived = [3, 10].map(|at: usize| Revived {
+    let redriven = [3, 10].map(|at: usize| Revived {
         job: rows[at].spec.id,
         by: JobId(at as u128),
     });
     let revive = Arc::new(Removal {
         index: 12,
-        jobs: Removed::Revived(revived.to_vec()),
+        jobs: Removed::Revived(redriven.to_vec()),
     });
     store.note_removal(revive.clone());
     let shown = |at: usize| store.history_job(rows[at].spec.id).unwrap().unwrap();
@@ -613,7 +613,7 @@ fn deleting_swept_job_reports_no_corruption() {
     let row = Arc::new(ended(1, 2_000));
     store.write(with_ended(1, vec![row.clone()])).unwrap();
     remove(&store, 2, deletion(vec![row.spec.id]));
-    go_to(&store, 3, row.ended_at + HOUR);
+    advance_to(&store, 3, row.ended_at + HOUR);
     assert_eq!(super::sweep(&store.state(), 0).unwrap(), 1);
     while store.purge(&store.state(), 3).unwrap() {}
     assert!(store.known_job(row.spec.id).unwrap().is_some());
@@ -649,7 +649,7 @@ fn reused_id_refers_to_latest_job() {
     let (id, index, now) = (first.spec.id, second.changed_index, second.ended_at);
     store.write(with_ended(1, vec![Arc::new(first)])).unwrap();
     store.write(with_ended(index, vec![Arc::new(second)])).unwrap();
-    go_to(&store, index + 1, now);
+    advance_to(&store, index + 1, now);
     store.verify().unwrap();
     remove(&store, index + 2, deletion(vec![id]));
     while store.purge(&store.state(), index + 2).unwrap() {}
@@ -661,16 +661,16 @@ fn purged_id_expires_unless_it_redrove_retained_job() {
     for all in [true, false] {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
-        let (dead, mut revived) = (ended(1, 400 * HOUR), ended(2, 400 * HOUR));
-        revived.redriven_from = Some(dead.spec.id);
-        let id = revived.spec.id;
+        let (dead, mut redriven) = (ended(1, 400 * HOUR), ended(2, 400 * HOUR));
+        redriven.redriven_from = Some(dead.spec.id);
+        let id = redriven.spec.id;
         let until = if all {
-            revived.ended_at + KEPT_IDS
+            redriven.ended_at + KEPT_IDS
         } else {
-            revived.leaves_at
+            redriven.leaves_at
         };
         store.write(with_ended(1, vec![Arc::new(dead)])).unwrap();
-        store.write(with_ended(2, vec![Arc::new(revived)])).unwrap();
+        store.write(with_ended(2, vec![Arc::new(redriven)])).unwrap();
         remove(&store, 3, deletion(if all { vec![] } else { vec![id] }));
         while store.purge(&store.state(), 3).unwrap() {}
         assert_eq!(store.known_job(id).unwrap().unwrap().known_until, until, "all: {all}");

@@ -174,7 +174,7 @@ fn each_wait_reason_includes_remedy() {
 fn names_first_unmet_worker_requirement() {
     let job = dead_job();
     let mut workers = WorkerMatch::default();
-    assert!(missing(&job, workers).ends_with("no workers are connected"));
+    assert!(missing_worker(&job, workers).ends_with("no workers are connected"));
     workers.open = 3;
     type Count = fn(&mut WorkerMatch) -> &mut u64;
     let steps: [(Count, &str); 6] = [
@@ -186,7 +186,7 @@ fn names_first_unmet_worker_requirement() {
         (|workers| &mut workers.accept, "jobs that use 4 slots"),
     ];
     for (step, words) in steps {
-        let line = missing(&job, workers);
+        let line = missing_worker(&job, workers);
         assert!(line.starts_with(&format!("a worker that accepts {words}:")), "{line}");
         *step(&mut workers) = 2;
     }
@@ -208,13 +208,13 @@ fn describes_running_unroutable_and_finished_jobs() {
     );
     assert!(!text.contains("expected"), "{text}");
     assert_eq!(
-        standing(&running, None, at(165)).unwrap(),
+        status_phrase(&running, None, at(165)).unwrap(),
         "is running on worker w, started 5s ago"
     );
     let mut lost = explained(vec![WaitReason::NoWorker]);
     lost.workers = Some(WorkerMatch::default());
     assert_eq!(
-        standing(&lost, None, at(165)).unwrap(),
+        status_phrase(&lost, None, at(165)).unwrap(),
         "is waiting for a worker: no workers are connected"
     );
     let mut ended = explained(Vec::new());

@@ -15,8 +15,8 @@ pub(crate) struct LiveScan {
 pub(crate) struct LiveScans(Vec<LiveScan>);
 
 impl From<Vec<LiveScan>> for LiveScans {
-    fn from(looks: Vec<LiveScan>) -> Self {
-        Self(looks)
+    fn from(scans: Vec<LiveScan>) -> Self {
+        Self(scans)
     }
 }
 
@@ -36,15 +36,15 @@ impl LiveScans {
 
     /// Returns whether a finished job was already listed while it was live, that is, whether it finished after the scan
     /// of its position.
-    pub(super) fn met(&self, ended: &JobRow) -> bool {
+    pub(super) fn was_listed_live(&self, ended: &JobRow) -> bool {
         let accepted = ended.accepted();
-        let look = self.0.partition_point(|look| look.down_to > accepted);
-        self.0.get(look).is_some_and(|look| look.at < ended.changed_index)
+        let scan = self.0.partition_point(|scan| scan.down_to > accepted);
+        self.0.get(scan).is_some_and(|scan| scan.at < ended.changed_index)
     }
 
     /// Clears the scans if no job that finished at or before the index `ended` can have been listed while it was live.
     pub(super) fn forget(&mut self, ended: LogIndex) {
-        if self.0.iter().all(|look| look.at >= ended) {
+        if self.0.iter().all(|scan| scan.at >= ended) {
             self.0.clear();
         }
     }
@@ -83,7 +83,7 @@ mod tests {
 
         fn enqueue(&mut self, id: u128) {
             let mut context = validate::Context::new(1_000, u64::MAX);
-            context.serve(&DEFAULT_TENANT.into(), 1);
+            context.use_tenant(&DEFAULT_TENANT.into(), 1);
             let job = muster_proto::v1::JobSpec {
                 id: JobId(id).to_string(),
                 kind: "mail".into(),
@@ -112,14 +112,14 @@ mod tests {
             jobs.enqueue(id);
         }
         jobs.end(5);
-        let mut looks = LiveScans::default();
+        let mut scans = LiveScans::default();
         let mut listed = Vec::new();
         let mut before = None;
         // Between pages, both listed and unlisted jobs finish, and new jobs arrive.
         for ends in [[9, 4], [8, 2], [3, 10]] {
             let tenant = TenantId(1);
             let (rows, next) = jobs.core.jobs(tenant, &JobFilter::default(), before, 2, 2);
-            looks.add(next, jobs.core.meta().applied);
+            scans.add(next, jobs.core.meta().applied);
             listed.extend(rows.iter().map(|row| row.spec.id.0));
             jobs.enqueue(listed.len() as u128 + 8);
             for id in ends {
@@ -128,7 +128,7 @@ mod tests {
             before = next;
         }
         assert_eq!((before, listed.len()), (None, 6));
-        let ended = jobs.ended.iter().filter(|row| !looks.met(row));
+        let ended = jobs.ended.iter().filter(|row| !scans.was_listed_live(row));
         listed.extend(ended.map(|row| row.spec.id.0));
         listed.sort_unstable();
         assert_eq!(listed, (1..=9).collect::<Vec<_>>());

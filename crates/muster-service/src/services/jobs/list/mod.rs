@@ -25,7 +25,7 @@ use token::{PageCursor, PageToken};
 /// The maximum number of live jobs examined per acquisition of the state lock.
 const LIVE_BUDGET: usize = 2_000;
 /// The maximum number of lock acquisitions per page. A page may therefore be short or empty if few jobs match.
-const LIVE_LOOKS: usize = 50;
+const LIVE_SCANS_MAX: usize = 50;
 /// The maximum number of finished jobs examined per page.
 pub(crate) const HISTORY_BUDGET: usize = 10_000;
 
@@ -97,7 +97,7 @@ impl Api {
             filter.states = vec![JobState::Dead];
         }
         if filter.ended_from != 0 || filter.ended_before != 0 {
-            filter.states = ended(filter.states);
+            filter.states = final_states(filter.states);
             if filter.states.is_empty() {
                 let allowed = "at least one final state, because the request filters by finish time";
                 return Err(
@@ -114,11 +114,11 @@ impl Api {
             // Set this after hashing the query, because each page uses a later time.
             filter.stuck_at = now;
         }
-        let mark = match request.page_token.as_str() {
+        let page_token = match request.page_token.as_str() {
             "" => PageCursor::Live(None).into(),
             text => token::parse(text, query)?,
         };
-        let (rows, next) = self.page(tenant, filter, mark, size, caller.deadline).await?;
+        let (rows, next) = self.page(tenant, filter, page_token, size, caller.deadline).await?;
         let mut jobs: Vec<_> = rows.iter().map(|row| convert::job_without_data(row)).collect();
         let stuck = self.raft().read(|core| {
             rows.iter()
@@ -128,10 +128,12 @@ impl Api {
         for (job, stuck) in jobs.iter_mut().zip(stuck) {
             job.suspected_stuck = stuck;
         }
-        self.tell_revived(&rows, &mut jobs, caller.deadline).await?;
+        self.fill_legacy_redrives(&rows, &mut jobs, caller.deadline).await?;
         Ok(v1::ListJobsResponse {
             jobs,
-            next_page_token: next.map(|mark| token::text(query, &mark)).unwrap_or_default(),
+            next_page_token: next
+                .map(|page_token| token::text(query, &page_token))
+                .unwrap_or_default(),
             freshness: read.freshness(),
         })
     }
@@ -140,17 +142,26 @@ impl Api {
         &self,
         tenant: TenantId,
         filter: JobFilter,
-        mark: PageToken,
+        page_token: PageToken,
         size: usize,
         deadline: Instant,
     ) -> Result<(Vec<Arc<JobRow>>, Option<PageToken>), Error> {
-        let PageToken { place, mut looks } = mark;
+        let PageToken {
+            cursor: page_cursor,
+            mut scans,
+        } = page_token;
         let mut rows = Vec::new();
-        let cursor = match place {
+        let cursor = match page_cursor {
             PageCursor::Live(before) => {
-                if let Some(next) = self.live(tenant, &filter, before, size, &mut rows, &mut looks) {
-                    let place = PageCursor::Live(Some(next));
-                    return Ok((rows, Some(PageToken { place, looks })));
+                if let Some(next) = self.list_live(tenant, &filter, before, size, &mut rows, &mut scans) {
+                    let page_cursor = PageCursor::Live(Some(next));
+                    return Ok((
+                        rows,
+                        Some(PageToken {
+                            cursor: page_cursor,
+                            scans,
+                        }),
+                    ));
                 }
                 token::BEGIN
             }
@@ -162,48 +173,57 @@ impl Api {
         }
         if rows.len() >= size {
             // The page is full, so the next page starts with the history.
-            let place = PageCursor::Ended(cursor);
-            return Ok((rows, Some(PageToken { place, looks })));
+            let page_cursor = PageCursor::Ended(cursor);
+            return Ok((
+                rows,
+                Some(PageToken {
+                    cursor: page_cursor,
+                    scans,
+                }),
+            ));
         }
         let (store, left) = (self.history().clone(), size - rows.len());
         let cursor = Some(cursor).filter(|cursor| *cursor != token::BEGIN);
-        let look = blocking(move || store.history_list(tenant, &filter, cursor, left, HISTORY_BUDGET));
-        let (ended, next) = match tokio::time::timeout_at(deadline, look).await {
+        let read = blocking(move || store.history_list(tenant, &filter, cursor, left, HISTORY_BUDGET));
+        let (ended, next) = match tokio::time::timeout_at(deadline, read).await {
             Ok(Ok(found)) => found?,
             Ok(Err(error)) => return Err(Error::Internal(format!("reading the history: {error}"))),
             Err(_) => return Err(Error::DeadlinePassed("timed out reading the history")),
         };
-        rows.extend(ended.into_iter().filter(|row| !looks.met(row)));
+        rows.extend(ended.into_iter().filter(|row| !scans.was_listed_live(row)));
         let next = next.map(|cursor| {
-            looks.forget(cursor.ended_index);
-            let place = PageCursor::Ended(cursor);
-            PageToken { place, looks }
+            scans.forget(cursor.ended_index);
+            let page_cursor = PageCursor::Ended(cursor);
+            PageToken {
+                cursor: page_cursor,
+                scans,
+            }
         });
         Ok((rows, next))
     }
 
     /// Fills the page with live jobs, holding the state lock only briefly so that applying entries is not delayed.
     /// Returns the position to continue from, or `None` if no live jobs remain.
-    fn live(
+    fn list_live(
         &self,
         tenant: TenantId,
         filter: &JobFilter,
         mut before: Option<Acceptance>,
         size: usize,
         rows: &mut Vec<Arc<JobRow>>,
-        looks: &mut LiveScans,
+        scans: &mut LiveScans,
     ) -> Option<Acceptance> {
         if !filter.states.is_empty() && filter.states.iter().all(|state| state.is_terminal()) {
             return None;
         }
-        for _ in 0..LIVE_LOOKS {
+        for _ in 0..LIVE_SCANS_MAX {
             let left = size - rows.len();
             let ((found, next), at) = self.raft().read(|core| {
                 let found = core.jobs(tenant, filter, before, left, LIVE_BUDGET);
                 (found, core.meta().applied)
             });
             rows.extend(found);
-            looks.add(next, at);
+            scans.add(next, at);
             before = Some(next?);
             if rows.len() >= size {
                 break;
@@ -214,7 +234,7 @@ impl Api {
 }
 
 /// Returns the final states among `states`, or all final states if `states` is empty.
-pub(crate) fn ended(mut states: Vec<JobState>) -> Vec<JobState> {
+pub(crate) fn final_states(mut states: Vec<JobState>) -> Vec<JobState> {
     const ALL: [JobState; 4] = [
         JobState::Succeeded,
         JobState::Dead,
@@ -230,10 +250,10 @@ pub(crate) fn ended(mut states: Vec<JobState>) -> Vec<JobState> {
 
 /// Asserts, for the fuzzer, that an accepted token is formatted back to the same text, apart from letter case.
 #[cfg(any(test, fuzzing))]
-pub(crate) fn token_again(text: &str) {
+pub(crate) fn assert_token_round_trips(text: &str) {
     const QUERY: u64 = 7;
-    if let Ok(mark) = token::parse(text, QUERY) {
-        assert_eq!(token::text(QUERY, &mark), text.to_ascii_lowercase());
+    if let Ok(page_token) = token::parse(text, QUERY) {
+        assert_eq!(token::text(QUERY, &page_token), text.to_ascii_lowercase());
     }
 }
 

@@ -15,14 +15,14 @@ use crate::errors::Violation;
 const VERSION: u8 = 2;
 /// The number of hexadecimal digits in the fixed part of a token, and in each scan.
 const LENGTH: usize = 52;
-const LOOK: usize = 48;
+const SCAN_LENGTH: usize = 48;
 
 /// The position at which the next page starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PageToken {
-    pub(crate) place: PageCursor,
+    pub(crate) cursor: PageCursor,
     /// The scans of the live jobs so far.
-    pub(crate) looks: LiveScans,
+    pub(crate) scans: LiveScans,
 }
 
 /// The position in a [`PageToken`].
@@ -36,8 +36,8 @@ pub(crate) enum PageCursor {
 
 impl From<PageCursor> for PageToken {
     fn from(place: PageCursor) -> Self {
-        let looks = LiveScans::default();
-        Self { place, looks }
+        let scans = LiveScans::default();
+        Self { cursor: place, scans }
     }
 }
 
@@ -74,19 +74,19 @@ pub(crate) fn query(tenant: TenantId, filter: &JobFilter) -> u64 {
     hasher.finish()
 }
 
-pub(crate) fn text(query: u64, mark: &PageToken) -> String {
+pub(crate) fn text(query: u64, token: &PageToken) -> String {
     use std::fmt::Write as _;
-    let (part, high, low) = match mark.place {
+    let (part, high, low) = match token.cursor {
         PageCursor::Live(before) => {
             let Acceptance { at, sequence } = before.unwrap_or(FIRST);
             (1, at, sequence)
         }
         PageCursor::Ended(cursor) => (2, cursor.ended_index, cursor.sequence),
     };
-    let mut text = String::with_capacity(LENGTH + LOOK * mark.looks.all().len());
+    let mut text = String::with_capacity(LENGTH + SCAN_LENGTH * token.scans.all().len());
     // Writing to a string cannot fail.
     let _ = write!(text, "{VERSION:02x}{part:02x}{query:016x}{high:016x}{low:016x}");
-    for LiveScan { down_to, at } in mark.looks.all() {
+    for LiveScan { down_to, at } in token.scans.all() {
         let _ = write!(text, "{:016x}{:016x}{at:016x}", down_to.at, down_to.sequence);
     }
     text
@@ -103,7 +103,7 @@ pub(crate) fn parse(text: &str, query: u64) -> Result<PageToken, Violation> {
         )
     };
     let digits = text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    if !digits || text.len() < LENGTH || !(text.len() - LENGTH).is_multiple_of(LOOK) {
+    if !digits || text.len() < LENGTH || !(text.len() - LENGTH).is_multiple_of(SCAN_LENGTH) {
         return Err(invalid());
     }
     let number =
@@ -124,14 +124,14 @@ pub(crate) fn parse(text: &str, query: u64) -> Result<PageToken, Violation> {
         }),
         _ => return Err(invalid()),
     };
-    let looks = (LENGTH..text.len()).step_by(LOOK).map(|from| {
+    let scans = (LENGTH..text.len()).step_by(SCAN_LENGTH).map(|from| {
         Ok::<_, Violation>(LiveScan {
             down_to: accepted(from)?,
             at: number(from + 32, 16)?,
         })
     });
-    let looks = looks.collect::<Result<Vec<_>, _>>()?.into();
-    Ok(PageToken { place, looks })
+    let scans = scans.collect::<Result<Vec<_>, _>>()?.into();
+    Ok(PageToken { cursor: place, scans })
 }
 
 #[cfg(test)]
@@ -154,22 +154,22 @@ mod tests {
             ended_index: 5,
             sequence: 6,
         };
-        let look = |at| LiveScan {
+        let scan = |at| LiveScan {
             down_to: accepted(at),
             at,
         };
-        for (place, looks) in [
+        for (place, scans) in [
             (PageCursor::Live(None), vec![]),
-            (PageCursor::Live(Some(accepted(5))), vec![look(9)]),
-            (PageCursor::Ended(BEGIN), vec![look(9), look(8)]),
+            (PageCursor::Live(Some(accepted(5))), vec![scan(9)]),
+            (PageCursor::Ended(BEGIN), vec![scan(9), scan(8)]),
             (PageCursor::Ended(cursor), vec![]),
         ] {
-            let mark = PageToken {
-                place,
-                looks: looks.into(),
+            let token = PageToken {
+                cursor: place,
+                scans: scans.into(),
             };
-            let text = text(mine, &mark);
-            assert_eq!(parse(&text, mine), Ok(mark));
+            let text = text(mine, &token);
+            assert_eq!(parse(&text, mine), Ok(token));
             assert!(parse(&text, other).is_err());
             assert!(parse(&text[1..], mine).is_err());
         }
