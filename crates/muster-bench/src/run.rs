@@ -11,9 +11,9 @@ use crate::cluster::{Cluster, Setup};
 use crate::probe;
 use crate::process;
 use crate::report::Report;
-use crate::scenario::others::make_tenants;
+use crate::scenario::background_tenants::make_tenants;
 use crate::scenario::{
-    Bench, batch, deep, drain, enqueue, history, idle, leader_kill, life, neighbour, outbox, read, start, upkeep,
+    Bench, batch, deep, drain, end_to_end, enqueue, history, idle, leader_kill, neighbour, outbox, read, start, upkeep,
     worker_kill,
 };
 
@@ -147,7 +147,7 @@ async fn scenarios(
             Scenario::Batch => figures.push(batch::run(bench).await?),
             Scenario::Drain => figures.push(drain::run(bench).await?),
             Scenario::Deep => figures.extend(deep::run(bench).await?),
-            Scenario::Life => figures.push(life::run(bench).await?),
+            Scenario::Life => figures.push(end_to_end::run(bench).await?),
             Scenario::Read => {
                 for callers in &args.callers {
                     for stale in [false, true] {

@@ -22,8 +22,8 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use crate::connection::Connection;
 use crate::files;
-use crate::greeting::{ServerTls, handshake};
-use crate::refusal::reject;
+use crate::rejection::reject;
+use crate::tls_handshake::{ServerTls, handshake};
 
 /// Maximum number of calls on one connection that the client has cancelled before the server accepted them. Exceeding
 /// it closes the connection with all its calls, so the limit is well above the number of calls that a legitimate client

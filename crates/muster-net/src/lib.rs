@@ -9,11 +9,11 @@ mod accept;
 mod connection;
 mod dial;
 pub mod files;
-mod greeting;
-mod refusal;
+mod rejection;
+mod tls_handshake;
 
 pub use accept::{CANCELLED_MAX, Port, incoming};
 pub use connection::Connection;
 pub use dial::{ClientTls, connect_lazy, connect_lazy_with, connect_tls_lazy};
-pub use greeting::ServerTls;
 pub use muster_link::{NEVER, Watched};
+pub use tls_handshake::ServerTls;

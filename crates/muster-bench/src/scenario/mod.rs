@@ -1,16 +1,16 @@
 //! The benchmark scenarios. Each uses its own queue and leaves it empty.
 
+pub(crate) mod background_tenants;
 pub(crate) mod batch;
 pub(crate) mod deep;
 pub(crate) mod drain;
+pub(crate) mod end_to_end;
 pub(crate) mod enqueue;
 pub(crate) mod history;
 pub(crate) mod idle;
 pub(crate) mod leader_kill;
 mod leftover;
-pub(crate) mod life;
 pub(crate) mod neighbour;
-pub(crate) mod others;
 pub(crate) mod outbox;
 mod pace;
 pub(crate) mod read;

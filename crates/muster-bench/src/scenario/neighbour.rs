@@ -9,7 +9,7 @@ use muster_client::Client;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::others::{BackgroundLoad, make_tenant};
+use super::background_tenants::{BackgroundLoad, make_tenant};
 use super::pace::pace;
 use super::target::Target;
 use super::{Bench, Runner, StartLatencies, bar, payload, to};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use muster_client::Enqueue;
 
-use super::others::name;
+use super::background_tenants::name;
 use super::to;
 
 /// The destination of jobs: a queue of the client's tenant, or the queue of that name in each background tenant in

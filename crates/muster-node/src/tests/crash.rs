@@ -6,7 +6,7 @@ use std::time::Duration;
 use muster_core::{JobState, ReportReply};
 use ractor::{ActorCell, ActorStatus, Message};
 
-use super::life::succeed;
+use super::lifecycle::succeed;
 use crate::Node;
 use crate::checkpointer::CheckpointerMsg;
 use crate::local::LocalWorkersMsg;

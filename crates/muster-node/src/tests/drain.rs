@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use muster_core::{JobState, ReportReply};
 
-use super::life::succeed;
+use super::lifecycle::succeed;
 use super::local::run;
 use crate::testing::{class, eventually, open, options, output, spec, start_with};
 use crate::{EmbeddedWorker, Error, HandlerRegistry, NodeOptions, SessionEnd, SessionHello};

@@ -5,7 +5,7 @@ mod crash;
 mod drain;
 mod http;
 mod https;
-mod life;
+mod lifecycle;
 mod local;
 mod outage;
 mod real;

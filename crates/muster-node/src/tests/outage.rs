@@ -6,7 +6,7 @@ use std::time::Duration;
 use muster_core::{AttemptOutcome, AttemptReport, Command, JobSpec, JobState, LEVEL_MAX, ReportReply, Start};
 use muster_raft::{ApplySink, Role};
 
-use super::life::succeed;
+use super::lifecycle::succeed;
 use crate::scheduler::DECISION_TIMEOUT;
 use crate::sessions::SessionsMsg;
 use crate::testing::{eventually, open, output, spec, start};

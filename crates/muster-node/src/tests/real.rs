@@ -8,7 +8,7 @@ use muster_raft::{MemberConfig, Raft, RaftOptions};
 use muster_store::{Store, StoreOptions};
 use tokio::time::Instant;
 
-use super::life::succeed;
+use super::lifecycle::succeed;
 use crate::testing::{TEST_TIMEOUT, open, options, output, spec};
 use crate::{HandlerRegistry, Node, NodeHub, SessionEnd};
 

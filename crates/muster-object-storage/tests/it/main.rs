@@ -7,5 +7,5 @@ mod create;
 mod encryption;
 mod harness;
 mod large_payloads;
-mod refusals;
+mod rejections;
 mod restore;

@@ -1,8 +1,8 @@
 //! The workers of a chaos run: client library workers, polling workers and faulty workers.
 
+mod faulty;
 mod fetcher;
 mod handler;
-mod liar;
 mod library;
 mod session;
 
@@ -13,7 +13,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::time::Instant;
 
-pub(crate) use liar::{FaultyWorker, Instruction};
+pub(crate) use faulty::{FaultyWorker, Instruction};
 use library::LibraryWorker;
 
 use crate::chaos::load::TENANTS;

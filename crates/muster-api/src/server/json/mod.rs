@@ -3,19 +3,19 @@
 //! It implements the Connect protocol: a call is a POST to a path such as `/muster.v1.JobService/Enqueue`. Each request
 //! is translated to gRPC, so both protocols use the same handlers, checks and limits.
 
-mod answer;
-mod ask;
 mod calls;
+mod error_response;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzz;
 mod host;
 mod openapi;
 mod parse;
 mod payload;
-mod refusal;
+mod request;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod unary;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -30,8 +30,8 @@ use tonic::Status;
 use tonic::codegen::http::{Request, Response, header};
 use tower::{Layer, Service, ServiceExt};
 
-use self::ask::ResponseFormat;
 use self::calls::{Call, Calls};
+use self::request::ResponseFormat;
 use crate::server::status::to_status;
 
 /// The path of the OpenAPI description.
@@ -84,7 +84,7 @@ impl JsonLayer {
 
     /// Builds the JSON error response for a rejected request.
     pub(crate) fn error_response(&self, status: &Status) -> Response<Body> {
-        refusal::from_status(&self.0.calls, status)
+        error_response::from_status(&self.0.calls, status)
     }
 }
 
@@ -132,7 +132,7 @@ where
             && !self.gateway.any_host
             && let Err(error) = host::check(&request)
         {
-            return respond_immediately(refusal::from_status(&self.gateway.calls, &to_status(error)));
+            return respond_immediately(error_response::from_status(&self.gateway.calls, &to_status(error)));
         }
         let kind = request.headers().get(header::CONTENT_TYPE);
         if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
@@ -142,12 +142,12 @@ where
             return respond_immediately(self.gateway.calls.openapi());
         }
         let Some(call) = self.gateway.calls.get(request.uri().path()).cloned() else {
-            return respond_immediately(refusal::not_found(&self.gateway.calls, request.uri().path()));
+            return respond_immediately(error_response::not_found(&self.gateway.calls, request.uri().path()));
         };
         let (gateway, inner) = (Arc::clone(&self.gateway), self.inner.clone());
         Either::Right(Box::pin(async move {
             let response = gateway.serve(call, request, inner).await;
-            Ok(response.unwrap_or_else(|status| refusal::from_status(&gateway.calls, &status)))
+            Ok(response.unwrap_or_else(|status| error_response::from_status(&gateway.calls, &status)))
         }))
     }
 }
@@ -163,15 +163,15 @@ impl JsonGateway {
     {
         let form = ResponseFormat::of(&call, request.method(), request.headers()).map_err(to_status)?;
         if self.read_only && !call.reads {
-            ask::reject_browsers(request.headers()).map_err(to_status)?;
+            request::reject_browsers(request.headers()).map_err(to_status)?;
         }
         let (parts, text, permit) = self.receive(&call, form, request).await.map_err(to_status)?;
         let message = self.calls.read(&call.input, &text).map_err(to_status)?;
         drop((text, permit));
-        let request = ask::grpc(parts, &message).map_err(to_status)?;
+        let request = request::grpc(parts, &message).map_err(to_status)?;
         let Ok(response) = inner.oneshot(request).await;
         match form {
-            ResponseFormat::One => answer::to_json(&self.calls, &call, response).await,
+            ResponseFormat::One => unary::to_json(&self.calls, &call, response).await,
             _ => Ok(stream::to_json_stream(Arc::clone(self), call, form, response)),
         }
     }

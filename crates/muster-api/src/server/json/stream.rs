@@ -11,10 +11,10 @@ use tokio::time::interval;
 use tonic::Status;
 use tonic::codegen::http::header::{self, HeaderValue};
 
-use super::answer::{failure, remove_grpc_headers};
-use super::ask::{HEADER, ResponseFormat};
 use super::calls::Call;
-use super::{HttpResponse, JsonGateway, refusal};
+use super::request::{HEADER, ResponseFormat};
+use super::unary::{failure, remove_grpc_headers};
+use super::{HttpResponse, JsonGateway, error_response};
 use crate::server::status::to_status;
 
 /// The keepalive interval of an idle stream, so that neither this node nor a proxy closes the connection.
@@ -30,7 +30,7 @@ pub(super) fn to_json_stream(
     let mut end = failure(&parts.headers);
     // Connect clients and `EventSource` read errors from the body. Other clients check the HTTP status.
     if let (ResponseFormat::Lines, Some(status)) = (form, &end) {
-        return refusal::from_status(&gateway.calls, status);
+        return error_response::from_status(&gateway.calls, status);
     }
     remove_grpc_headers(&mut parts.headers);
     let kind = match form {
@@ -72,7 +72,7 @@ pub(super) fn to_json_stream(
                 }
             }
         }
-        let error = end.map(|status| refusal::body(&gateway.calls, &status));
+        let error = end.map(|status| error_response::body(&gateway.calls, &status));
         if let Some(last) = encode_end(form, error) {
             yield Ok(last);
         }

@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 
 use crate::commands::offline::ConfigFile;
 use crate::output::human;
-use crate::output::json as scripts;
 
 pub(super) const LIST: [&str; 8] = [
     "BACKUP",
@@ -61,7 +60,7 @@ pub(super) fn status_json(status: &BackupStatus) -> Value {
         "encrypted_to": status.encrypted_to,
         "running": status.running,
         "last_id": status.last_id,
-        "last_finished": status.last_finished.and_then(scripts::rfc3339),
+        "last_finished": status.last_finished.and_then(crate::output::json::rfc3339),
         "last_log_index": status.last_log_index,
         "last_bytes": status.last_bytes,
         "last_new_bytes": status.last_new_bytes,
@@ -73,7 +72,7 @@ pub(super) fn status_json(status: &BackupStatus) -> Value {
             "archived_index": archive.archived_index,
             "lag_entries": archive.lag_entries,
             "lag_ms": millis(Some(archive.lag)),
-            "last_sent": archive.last_sent.and_then(scripts::rfc3339),
+            "last_sent": archive.last_sent.and_then(crate::output::json::rfc3339),
             "gaps": archive.gaps,
             "error": archive.error,
         })),
@@ -155,7 +154,7 @@ pub(super) fn listed_row(listed: &Listed) -> Vec<String> {
 }
 
 fn timestamp(ms: u64) -> String {
-    scripts::rfc3339(SystemTime::UNIX_EPOCH + Duration::from_millis(ms)).unwrap_or_default()
+    crate::output::json::rfc3339(SystemTime::UNIX_EPOCH + Duration::from_millis(ms)).unwrap_or_default()
 }
 
 pub(super) fn archive_text(catalog: &Catalog) -> String {

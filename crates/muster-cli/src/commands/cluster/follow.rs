@@ -244,7 +244,7 @@ fn show(run: &Run, change: &MembershipChange) {
         .map(|took| format!(" in {}", human::duration(took)))
         .unwrap_or_default();
     run.output.text(
-        cluster::scripts::change(change),
+        cluster::json_output::change(change),
         &format!("{}: {}{took}", change.change, change.outcome),
     );
 }

@@ -197,10 +197,10 @@ async fn status(run: &Run) -> Result<(), Failure> {
     }
     if run.output.format == Format::Table {
         run.output
-            .text(cluster::scripts::status(&status), &cluster::status(&status));
+            .text(cluster::json_output::status(&status), &cluster::status(&status));
     }
     run.output.rows(
-        cluster::scripts::status(&status),
+        cluster::json_output::status(&status),
         &cluster::MEMBERS,
         cluster::members(&status),
     );

@@ -12,7 +12,6 @@ use crate::commands::offline::ConfigFile;
 use crate::exit;
 use crate::failure::Failure;
 use crate::output::human;
-use crate::output::json as scripts;
 
 /// Creates a single-node cluster from a surviving node, which must be stopped. Its old data directory is kept under another name.
 #[derive(Args, Debug)]
@@ -90,7 +89,7 @@ pub(super) async fn run(run: &Run, args: &RecoverArgs) -> Result<(), Failure> {
 }
 
 fn timestamp(ms: u64) -> String {
-    scripts::rfc3339(SystemTime::UNIX_EPOCH + Duration::from_millis(ms)).unwrap_or_default()
+    crate::output::json::rfc3339(SystemTime::UNIX_EPOCH + Duration::from_millis(ms)).unwrap_or_default()
 }
 
 fn position(LogPosition { term, node, index }: LogPosition) -> String {

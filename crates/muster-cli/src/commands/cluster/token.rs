@@ -62,7 +62,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             let tokens = tokens.map_err(|error| Failure::new("list the join tokens", error))?;
             let now = SystemTime::now();
             let rows = tokens.iter().map(|token| cluster::token(token, now)).collect();
-            let value = tokens.iter().map(cluster::scripts::token).collect::<Value>();
+            let value = tokens.iter().map(cluster::json_output::token).collect::<Value>();
             run.output.rows(value, &cluster::TOKENS, rows);
         }
         Verb::Revoke { node } => {

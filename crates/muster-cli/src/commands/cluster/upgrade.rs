@@ -24,7 +24,7 @@ pub(super) async fn run(run: &Run, args: UpgradeArgs) -> Result<(), Failure> {
     let before = run.client.upgrade_info().await.map_err(failed)?;
     if args.check || run.output.format == Format::Table {
         run.output.rows(
-            cluster::scripts::upgrade(&before),
+            cluster::json_output::upgrade(&before),
             &cluster::LEVELS,
             cluster::levels(&before),
         );
@@ -38,6 +38,6 @@ pub(super) async fn run(run: &Run, args: UpgradeArgs) -> Result<(), Failure> {
     } else {
         format!("feature level {level} is now active (previously {was})\n")
     };
-    run.output.text(cluster::scripts::upgraded(was, level), &text);
+    run.output.text(cluster::json_output::upgraded(was, level), &text);
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Formats the cluster's status, members, join tokens and feature levels as text.
 
-pub(crate) mod scripts;
+pub(crate) mod json_output;
 
 use std::fmt::Write as _;
 use std::time::{Duration, SystemTime};

@@ -1,7 +1,7 @@
 //! Formats jobs as list rows, detail pages and change lines.
 
 pub(crate) mod explain;
-mod scripts;
+mod json_output;
 pub(crate) mod timeline;
 
 use std::fmt::Write as _;
@@ -9,7 +9,7 @@ use std::time::SystemTime;
 
 use muster_client::{JobDetails, JobInfo, JobState, NextJob, OrderingPolicy, Origin};
 
-pub(crate) use self::scripts::{details_json, enqueued, json};
+pub(crate) use self::json_output::{details_json, enqueued, json};
 use crate::input::backoff;
 use crate::input::unique;
 use crate::output::human;

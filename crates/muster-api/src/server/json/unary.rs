@@ -6,8 +6,8 @@ use tonic::Status;
 use tonic::codegen::http::header::{self, HeaderMap, HeaderName, HeaderValue};
 
 use super::HttpResponse;
-use super::ask::HEADER;
 use super::calls::{Call, Calls};
+use super::request::HEADER;
 use crate::server::status::to_status;
 
 pub(super) async fn to_json(calls: &Calls, call: &Call, response: HttpResponse) -> Result<HttpResponse, Status> {

@@ -11,7 +11,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::accept::Incoming;
 use crate::connection::Connection;
-use crate::refusal::reject_plaintext;
+use crate::rejection::reject_plaintext;
 
 /// Returns the current TLS server configuration, which can change between connections.
 pub type ServerTls = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
