@@ -4,7 +4,7 @@
 //! Two tenants saturate every limit on three nodes and three workers while the leader is killed repeatedly. Every
 //! window of the recorded log is then checked in replicated time. The exit status is 1 if a limit was exceeded.
 
-#![allow(clippy::expect_used, reason = "a measurement that cannot go on ends")]
+#![allow(clippy::expect_used, reason = "a measurement stops at its first error")]
 
 use std::process::ExitCode;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Measures how long it takes to add and replace a node, and the effect on enqueues:
 //! `cargo run --release -p muster-tests --example membership_times -- --jobs 100000 --runs 5`. It makes no assertions.
 
-#![allow(clippy::expect_used, reason = "a measurement that cannot go on ends")]
+#![allow(clippy::expect_used, reason = "a measurement stops at its first error")]
 
 use std::time::{Duration, Instant};
 

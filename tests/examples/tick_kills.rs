@@ -4,7 +4,7 @@
 //! Schedules tick every second on three nodes, and the leader is repeatedly killed within milliseconds of a tick. The
 //! exit status is 1 unless every schedule has exactly one job per second.
 
-#![allow(clippy::expect_used, reason = "a measurement that cannot go on ends")]
+#![allow(clippy::expect_used, reason = "a measurement stops at its first error")]
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;

@@ -1,6 +1,6 @@
 //! The test harness for real clusters: `muster server` processes on loopback that tests can kill, pause and restart.
 
-#![allow(clippy::expect_used, reason = "a test that cannot go on ends")]
+#![allow(clippy::expect_used, reason = "a test stops at its first error")]
 
 pub mod chaos;
 mod cli;

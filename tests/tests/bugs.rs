@@ -1,6 +1,6 @@
 //! Checks that the text replaced by each bug in `tests/mutants/bugs.toml` occurs exactly once in the core.
 
-#[allow(dead_code, reason = "what scripts/mutants needs besides")]
+#[allow(dead_code, reason = "scripts/mutants uses the rest")]
 #[path = "../mutants/src/bugs.rs"]
 mod bugs;
 

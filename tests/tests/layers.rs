@@ -2,7 +2,7 @@
 //!
 //! A new dependency needs a decision record and an entry in the table below.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;

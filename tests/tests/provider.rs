@@ -1,6 +1,6 @@
 //! Tests identity provider tokens during key rotation and provider outages.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::time::Duration;
 

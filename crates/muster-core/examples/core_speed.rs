@@ -225,7 +225,7 @@ fn thread_time() -> Duration {
 }
 
 /// Times the entries that add and remove the first worker of a class, and returns the longer duration.
-#[expect(clippy::disallowed_methods, reason = "the core has no clock, its stopwatch has")]
+#[expect(clippy::disallowed_methods, reason = "this measures the core and is not part of it")]
 fn new_class(load: &mut Load) -> Duration {
     let session = SessionId(8);
     let both = [load.open(session.0, 9_999), Command::CloseSession { session }];
@@ -237,7 +237,7 @@ fn new_class(load: &mut Load) -> Duration {
     times[0].max(times[1])
 }
 
-#[expect(clippy::disallowed_methods, reason = "the core has no clock, its stopwatch has")]
+#[expect(clippy::disallowed_methods, reason = "this measures the core and is not part of it")]
 fn measure(backlog: usize, tenants: usize, keys: usize, named: usize) {
     let mut load = Load::new(tenants, keys, named == 1);
     let before = resident();

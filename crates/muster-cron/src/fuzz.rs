@@ -1,6 +1,6 @@
 //! Fuzz target for cron patterns.
 
-#![allow(clippy::expect_used, reason = "a failure is what the fuzzer looks for")]
+#![allow(clippy::expect_used, reason = "the fuzzer detects panics")]
 
 use jiff::civil::date;
 

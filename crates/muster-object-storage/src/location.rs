@@ -304,7 +304,7 @@ fn with_checksums(builder: object_store::aws::AmazonS3Builder) -> object_store::
     builder.with_checksum_algorithm(Checksum::SHA256)
 }
 
-#[allow(unused_variables, reason = "without any provider nothing is looked at")]
+#[allow(unused_variables, reason = "unused without a provider")]
 fn cloud(
     scheme: &str,
     url: &Url,

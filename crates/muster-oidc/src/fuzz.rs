@@ -1,6 +1,6 @@
 //! Fuzz targets for tokens, which any caller can send, and for key sets, which a provider sends.
 
-#![allow(clippy::expect_used, reason = "a failure is what the fuzzer looks for")]
+#![allow(clippy::expect_used, reason = "the fuzzer detects panics")]
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

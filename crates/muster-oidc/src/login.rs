@@ -35,7 +35,7 @@ pub struct Login {
 }
 
 #[derive(Deserialize)]
-#[expect(clippy::struct_field_names, reason = "as the answer has them")]
+#[expect(clippy::struct_field_names, reason = "the types of the response")]
 struct Code {
     device_code: String,
     user_code: String,
@@ -62,7 +62,7 @@ pub struct Session {
 }
 
 #[derive(Deserialize)]
-#[expect(clippy::struct_field_names, reason = "as the answer has them")]
+#[expect(clippy::struct_field_names, reason = "the types of the response")]
 pub(crate) struct Given {
     id_token: Option<String>,
     access_token: String,

@@ -1,7 +1,7 @@
 //! Fuzz targets for peer messages. Any input must produce a value or an error, and an accepted entry must survive a
 //! round trip to disk.
 
-#![allow(clippy::expect_used, reason = "a failure is what the fuzzer looks for")]
+#![allow(clippy::expect_used, reason = "the fuzzer detects panics")]
 
 use bytes::Bytes;
 use muster_proto::peer as wire;

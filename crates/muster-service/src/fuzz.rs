@@ -1,7 +1,7 @@
 //! Fuzz targets for requests. Any input must produce a value or an error that names the field, and the core must never
 //! reject an accepted value as out of range.
 
-#![allow(clippy::expect_used, reason = "a failure is what the fuzzer looks for")]
+#![allow(clippy::expect_used, reason = "the fuzzer detects panics")]
 
 use std::time::Duration;
 

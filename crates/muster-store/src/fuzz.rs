@@ -1,6 +1,6 @@
 //! Fuzz targets for the codec. Any input must produce a value or an error, and a value must survive a round trip.
 
-#![allow(clippy::expect_used, reason = "a failure is what the fuzzer looks for")]
+#![allow(clippy::expect_used, reason = "the fuzzer detects panics")]
 
 use std::fmt::Debug;
 

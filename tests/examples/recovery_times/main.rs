@@ -1,7 +1,7 @@
 //! Measures lost jobs, unavailability and recovery time for each fault:
 //! `cargo run --release -p muster-tests --example recovery_times -- --times 20`. It asserts only that no job is lost.
 
-#![allow(clippy::expect_used, reason = "a measurement that cannot go on ends")]
+#![allow(clippy::expect_used, reason = "a measurement stops at its first error")]
 
 mod fault;
 

@@ -1,6 +1,6 @@
 //! Tests statistics, usage, alerts, rollouts and replays through the JSON API of real nodes.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 mod alerts;
 mod jobs;

@@ -1,6 +1,6 @@
 //! Tests the transactional outbox with a real PostgreSQL server, relay processes and a three-node cluster.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 mod certificates;
 mod encodings;

@@ -1,6 +1,6 @@
 //! Tests that duplicate administrative commands take effect once.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use muster_proto::v1;
 use muster_proto::v1::queue_service_client::QueueServiceClient;

@@ -1,6 +1,6 @@
 //! Tests that a replica with a divergent state is detected and stopped.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Tests attempt histories, cancellation outcomes and durable steps.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

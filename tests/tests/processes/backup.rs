@@ -1,6 +1,6 @@
 //! Tests backups under load and node failures, and restores into new clusters.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::collections::BTreeSet;
 use std::path::Path;

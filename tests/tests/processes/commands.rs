@@ -1,6 +1,6 @@
 //! Tests the output and exit codes of commands.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 mod output;
 

@@ -1,6 +1,6 @@
 //! Tests that corrupt data directories are detected and refilled without data loss.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
 //! Tests grouping and bulk redrives of dead jobs across leader changes.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

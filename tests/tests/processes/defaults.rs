@@ -1,6 +1,6 @@
 //! Tests queue and kind defaults across a leader failure.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! No request crashes a node, exceeds its memory limit or breaks other requests.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use muster_client::{Enqueue, RawJob};
 use muster_proto::v1;

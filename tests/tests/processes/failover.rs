@@ -1,6 +1,6 @@
 //! Tests that killing nodes loses no acknowledged job and causes no unnecessary reruns.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

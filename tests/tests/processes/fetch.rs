@@ -1,6 +1,6 @@
 //! Tests polling workers that fetch and report jobs over plain HTTP.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::process::Stdio;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Tests that a full disk causes clear write errors, that reads continue, and that the cluster recovers when space is
 //! freed.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,6 @@
 //! Tests adding, removing and draining nodes under load.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

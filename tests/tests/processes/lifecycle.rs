@@ -1,6 +1,6 @@
 //! Tests the job lifecycle through each node of a cluster.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::time::Duration;
 

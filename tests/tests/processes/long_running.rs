@@ -1,6 +1,6 @@
 //! Tests long-running jobs and their heartbeats, progress and checkpoints.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Tests a cluster whose nodes are in separate network namespaces, set up as described in `docs/operations/README.md`.
 
-#![allow(clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::expect_used, reason = "test helpers")]
 
 use std::fs::{self, File};
 use std::path::PathBuf;

@@ -1,6 +1,6 @@
 //! Runs the commands in the manual. `docs/internals/testing.md` explains how to mark a block that cannot be run.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

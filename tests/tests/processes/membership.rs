@@ -1,6 +1,6 @@
 //! Tests the procedures in `docs/operations/membership.md` with the documented commands.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Tests permanent one-way link failures.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Tests ordering keys.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -1,6 +1,6 @@
 //! Tests that a cluster outage is not charged to jobs or workers.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,6 @@
 //! Tests payloads that are too large for the log.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Tests setting quotas, their exactness across leader failures, and the client's waiting behaviour.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

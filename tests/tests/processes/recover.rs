@@ -1,6 +1,6 @@
 //! Tests `muster cluster recover` as described in `docs/operations/lost-majority.md`.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -3,7 +3,7 @@
 //!
 //! The data is in `tests/released`, where `make.py` generated it with each release's binary.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! Tests the expiry, purging and searching of finished jobs.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::time::Duration;
 

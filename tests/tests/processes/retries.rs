@@ -1,6 +1,6 @@
 //! Tests that redrives and workflow retries preserve the guarantees of the original enqueue.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};

@@ -1,6 +1,6 @@
 //! Tests that each tick fires once, even if the leader fails at that moment.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 mod files;
 

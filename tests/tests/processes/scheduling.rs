@@ -1,6 +1,6 @@
 //! Tests paused kinds, priority changes, labels, slots, queue weights and guarantees.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::time::Duration;
 

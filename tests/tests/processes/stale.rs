@@ -1,6 +1,6 @@
 //! Tests that stale reads work on any node without a leader, and are never older than their reported age.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::time::{Duration, Instant};
 

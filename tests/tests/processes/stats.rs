@@ -1,6 +1,6 @@
 //! Tests job statistics and the live terminal view.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::process::Stdio;
 use std::time::Duration;

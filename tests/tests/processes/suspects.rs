@@ -1,6 +1,6 @@
 //! Tests how the cluster charges crashes to suspects, through the JSON API.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use muster_tests::{Cluster, call_json};
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! Tests the data that nodes send to monitoring systems: webhooks, Prometheus metrics and spans.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 mod metrics_tls;
 mod prometheus;

@@ -1,6 +1,6 @@
 //! Tests suspending, exporting, purging and recreating a tenant.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use muster_client::{Client, Enqueue, JobId, RawJob};
 use muster_tests::Cluster;

@@ -1,6 +1,6 @@
 //! Tests `muster test-server` through the Rust helper.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 mod faults;
 mod process;

@@ -3,7 +3,7 @@
 //! The older version is the current binary restricted by `--level-max`. All level-dependent behaviour checks the
 //! replicated level, so it runs the same code paths as its predecessor.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

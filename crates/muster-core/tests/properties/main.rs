@@ -6,7 +6,7 @@
 //! `MUSTER_CASES` sets the number of histories. A failure prints a minimised script and saves its seed next to this
 //! file, and later runs try that seed first.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 mod audit;
 mod effort;

@@ -1,6 +1,6 @@
 //! Starts in-process clusters on loopback, with real stores in a temporary directory.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;

@@ -1,6 +1,6 @@
 //! Tests that payload paging is transparent, including after a restart.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::path::Path;
 

@@ -1,6 +1,6 @@
 //! Tests linearizable reads on a leader that has been cut off from its followers.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::collections::BTreeMap;
 use std::time::Duration;

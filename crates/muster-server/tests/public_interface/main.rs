@@ -4,7 +4,7 @@
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::result_large_err,
-    reason = "helpers of tests"
+    reason = "test helpers"
 )]
 
 mod cluster;

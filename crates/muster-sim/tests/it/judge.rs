@@ -1,6 +1,6 @@
 //! Tests the output and exit status of `muster-sim judge`.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::path::Path;
 use std::process::{Command, Output};

@@ -45,7 +45,7 @@ fn open(dir: &Path, scratch: &Path) -> Result<DB> {
 /// prevent the log from opening.
 #[expect(
     deprecated,
-    reason = "it costs time when ranges were deleted, and to read those is what it is for"
+    reason = "the deprecation concerns reading deleted ranges, which is the purpose here"
 )]
 fn read_all(db: &DB) -> Result<()> {
     let mut options = ReadOptions::default();

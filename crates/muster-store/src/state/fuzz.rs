@@ -1,6 +1,6 @@
 //! Fuzz targets for the state store.
 
-#![allow(clippy::expect_used, reason = "a failure is what the fuzzer looks for")]
+#![allow(clippy::expect_used, reason = "the fuzzer detects panics")]
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,6 +1,6 @@
 //! Tests `muster bench` with its own cluster and report.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use muster_tests::muster;
 

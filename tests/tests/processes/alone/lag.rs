@@ -1,6 +1,6 @@
 //! Tests that a lagging leader rejects new jobs, and accepts them again when replication catches up.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! Tests overload: memory stays within its limit, only the flooding tenant is rejected, workers keep reporting, and the
 //! cluster recovers.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,6 +1,6 @@
 //! Tests that jobs start at their scheduled time and in proportion to their weights.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

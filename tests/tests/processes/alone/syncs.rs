@@ -1,7 +1,7 @@
 //! Fails each kind of sync once. The node must exit within a second, acknowledge nothing more, and restart with all
 //! acknowledged data.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

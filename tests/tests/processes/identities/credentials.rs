@@ -1,7 +1,7 @@
 //! Tests credentials in the forms that proxies and identity providers send, and how the audit log records their
 //! callers.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers")]
 
 use std::time::Duration;
 

@@ -20,7 +20,7 @@ use crate::errors::Error;
 const DURABILITY: &str = "synced to disk on a majority of nodes and applied on the leader";
 
 impl Api {
-    #[expect(clippy::unused_async, reason = "like every call")]
+    #[expect(clippy::unused_async, reason = "all handlers have the same signature")]
     pub(crate) async fn get_status(
         &self,
         caller: Caller,
@@ -106,7 +106,7 @@ impl Api {
         })
     }
 
-    #[expect(clippy::unused_async, reason = "like every call")]
+    #[expect(clippy::unused_async, reason = "all handlers have the same signature")]
     pub(crate) async fn get_leader(&self, _: Caller, _: v1::GetLeaderRequest) -> Result<v1::GetLeaderResponse, Error> {
         let leader = self
             .raft()

@@ -9,7 +9,7 @@ use crate::caller::Caller;
 use crate::errors::Error;
 
 impl Api {
-    #[expect(clippy::unused_async, reason = "like every call")]
+    #[expect(clippy::unused_async, reason = "all handlers have the same signature")]
     pub(crate) async fn get_upgrade(
         &self,
         _: Caller,

@@ -19,7 +19,7 @@ impl Api {
     /// Reading pauses while [`STREAM_FRAMES_MAX`] frames are in flight.
     ///
     /// All work runs in the task that sends the responses, so there is no task per frame and no future per job.
-    #[expect(clippy::unused_async, reason = "like every call")]
+    #[expect(clippy::unused_async, reason = "all handlers have the same signature")]
     pub(crate) async fn enqueue_stream(
         &self,
         context: CallContext,

@@ -27,7 +27,7 @@ const FOREIGN_ACKS_MAX: usize = 1_000;
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Api {
-    #[expect(clippy::unused_async, reason = "like every call")]
+    #[expect(clippy::unused_async, reason = "all handlers have the same signature")]
     pub(crate) async fn work(
         &self,
         context: CallContext,

@@ -1,6 +1,6 @@
 //! Builds packed streams with valid checksums for the fuzzer.
 
-#![allow(clippy::expect_used, reason = "a failure is what the fuzzer looks for")]
+#![allow(clippy::expect_used, reason = "the fuzzer detects panics")]
 
 use std::io::{BufWriter, Write};
 
