@@ -5,7 +5,7 @@ import json
 import random
 from collections import OrderedDict
 from collections.abc import MutableSequence
-from dataclasses import dataclass, field, make_dataclass
+from dataclasses import dataclass, field, is_dataclass, make_dataclass
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from typing import Annotated, Any, Generic, Literal, NamedTuple, NewType, TypeVar
@@ -311,6 +311,17 @@ class Generator:
         return rng.choice(choices)()
 
 
+def set_fields(value):
+    """Returns the `model_fields_set` of every model in a value."""
+    if isinstance(value, BaseModel):
+        return [value.model_fields_set, set_fields(vars(value))]
+    if isinstance(value, dict):
+        return {key: set_fields(item) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return list(map(set_fields, value))
+    return set_fields(vars(value)) if is_dataclass(value) else None
+
+
 @pytest.mark.parametrize("first_seed", range(0, 400, 100))
 def test_generated_values_arrive_unchanged(first_seed):
     for seed in range(first_seed, first_seed + 100):
@@ -318,6 +329,7 @@ def test_generated_values_arrive_unchanged(first_seed):
         value = make()
         received = deliver(annotation, value)[0]
         assert received == value, seed
+        assert set_fields(received) == set_fields(value), seed
 
         def handler(annotation=annotation, value=value):
             job = muster.current()

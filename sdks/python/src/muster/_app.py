@@ -9,7 +9,7 @@ from typing import Any, Generic, ParamSpec, Protocol, TypeAlias, TypeVar, overlo
 
 from typing_extensions import Unpack
 
-from . import _json
+from . import _json, _unset
 from ._client import Client
 from ._context import Context, current
 from ._errors import InvalidArgument
@@ -69,9 +69,12 @@ class Job(Generic[P, R]):
 
     def prepare(self, /, *args: P.args, **kwargs: P.kwargs) -> NewJob[R]:
         """Validates and encodes the arguments, for a bulk enqueue, workflow, batch or schedule."""
-        data = self._handler.encode(args, kwargs)
+        data, unset = self._handler.encode(args, kwargs)
         payload = build_payload(data, _json.CONTENT_TYPE, bool(self._options.get("compress")))
-        return NewJob._from_template(self._template, payload, self._handler.result_type)
+        job: NewJob[R] = NewJob._from_template(self._template, payload, self._handler.result_type)
+        if unset:
+            job._spec.metadata[_unset.KEY] = unset
+        return job
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[R]:
         """Enqueues the job. When this returns, a majority of the nodes has synced the job to disk."""

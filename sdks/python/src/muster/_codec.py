@@ -79,6 +79,10 @@ class Codec:
         limit = _PLAIN_DETAILS_BYTES_MAX if self.keyring else _DETAILS_BYTES_MAX
         return self._encrypt_text(truncate_middle(text, limit))
 
+    def encrypt_metadata(self, text: str, distinction: str) -> str:
+        """Encrypts a metadata value that is derived from the payload. `decrypt_text` reads it."""
+        return self._encrypt_text(text, distinction)
+
     def decrypt_text(self, text: str) -> str:
         """Returns the text unchanged if it cannot be decrypted."""
         if text.startswith(_TEXT):
@@ -87,11 +91,11 @@ class Codec:
                 return self._decrypt("error", key, base64.b64decode(content)).decode(errors="replace")
         return text
 
-    def _encrypt_text(self, text: str) -> str:
+    def _encrypt_text(self, text: str, distinction: str = "") -> str:
         if not self.keyring or not text:
             return text
-        # Equal messages have equal ciphertexts, so that the cluster can group dead jobs.
-        content = self._encrypt(self.keyring, "error", "", text.encode())[0]
+        # Without a distinction, equal messages have equal ciphertexts, so that the cluster can group dead jobs.
+        content = self._encrypt(self.keyring, "error", distinction, text.encode())[0]
         return f"{_TEXT}{self.keyring.current};{base64.b64encode(content).decode()}"
 
     def _encrypt(self, keyring: Keyring, purpose: str, distinction: str, plain: bytes) -> tuple[bytes, int]:

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 import grpc
 from google.protobuf.message import Message
 
-from . import _status
+from . import _status, _unset
 from . import _values as check
 from ._codec import Codec
 from ._errors import InvalidArgument
@@ -94,6 +94,7 @@ class Connection:
             spec.nonce = int.from_bytes(os.urandom(8), "little") or 1
         tenant = spec.tenant or tenant
         for part in (spec, spec.on_cancel) if spec.HasField("on_cancel") else (spec,):
+            unset = part.metadata.pop(_unset.KEY) if _unset.KEY in part.metadata else ""
             if self.enqueue_hooks:
                 metadata = dict(part.metadata)
                 for hook in self.enqueue_hooks:
@@ -101,7 +102,12 @@ class Connection:
                 part.metadata.clear()
                 part.metadata.update(check.pairs("metadata", metadata))
             if self.config.keyring:
-                self.codec(tenant, part.kind).encrypt_payload(part.payload, part.idempotency_key or distinction)
+                codec, call = self.codec(tenant, part.kind), part.idempotency_key or distinction
+                codec.encrypt_payload(part.payload, call)
+                # The entry contains field names and a checksum of the plain payload.
+                unset = codec.encrypt_metadata(unset, call)
+            if unset:
+                _unset.attach(part, unset)
         return spec
 
     def call(self, request: Message, response: type[M], tenant: str | None = None, wait: float = 0) -> Op[M]:

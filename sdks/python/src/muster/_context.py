@@ -14,7 +14,7 @@ from decimal import Decimal
 from functools import cached_property
 from typing import Any, Literal, Protocol, TypeAlias, TypeVar, cast
 
-from . import _json, _producer, _roundtrip, _tracing
+from . import _json, _producer, _roundtrip, _tracing, _unset
 from . import _values as check
 from ._codec import Codec
 from ._connection import Connection
@@ -111,7 +111,8 @@ class Context:
 
     @property
     def metadata(self) -> dict[str, str]:
-        return dict(self._job.metadata)
+        # The entry describes this payload, so a handler must not copy it to other jobs.
+        return {name: value for name, value in self._job.metadata.items() if name != _unset.KEY}
 
     @property
     def debug(self) -> bool:

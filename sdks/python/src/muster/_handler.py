@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from functools import cached_property
 from typing import Any
 
-from . import _json, _roundtrip
+from . import _json, _models, _roundtrip, _unset
 from . import _values as check
 from ._annotations import annotations_of
 from ._context import Context
@@ -53,6 +53,10 @@ class Handler:
         # Resolved on first use, because annotations can refer to classes that the module defines later.
         return annotations_of(self.function)
 
+    @cached_property
+    def _model_parameters(self) -> set[str]:
+        return {name for name, hint in self._annotations.items() if name != "return" and _models.models_in(hint)}
+
     def _parameter(self, argument: str) -> str:
         return argument if argument in self._names else self._rest or ""
 
@@ -60,8 +64,8 @@ class Handler:
     def result_type(self) -> Any:
         return Any if self.raw else self._annotations.get("return", Any)
 
-    def encode(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
-        """Encodes the arguments of a call, and verifies that a worker receives them unchanged."""
+    def encode(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[bytes, str]:
+        """Returns the payload of a call and its unset fields, and verifies that a worker receives them unchanged."""
         if args:
             try:
                 kwargs = self._signature.bind(*args, **kwargs).arguments
@@ -80,7 +84,10 @@ class Handler:
             raise InvalidArgument("arguments", str(error)) from None
         for name, value in kwargs.items():
             _roundtrip.verify(name, value, data, received[name])
-        return data
+        if not self._model_parameters:
+            return data, ""
+        models = {name: value for name, value in received.items() if self._parameter(name) in self._model_parameters}
+        return data, _unset.describe(data, kwargs, models)
 
     def decode(self, data: bytes) -> dict[str, Any]:
         values = _json.decode("payload", data)
@@ -100,6 +107,8 @@ class Handler:
             # Read even for a raw handler, so that it never runs with an unreadable payload.
             payload = context.payload
             arguments = {} if self.raw else self.decode(payload)
+            if arguments and self._model_parameters and (unset := context._job.metadata.get(_unset.KEY)):
+                _unset.restore(payload, arguments, context._codec.decrypt_text(unset))
         except DecodeError as error:
             raise InvalidPayload(str(error)) from None
         except DecryptionError as error:

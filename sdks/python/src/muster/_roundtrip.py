@@ -73,7 +73,7 @@ def _equal(first: object, second: object) -> bool:
         return False
 
 
-def _fields(value: Any) -> dict[str, Any] | None:
+def fields_of(value: Any) -> dict[str, Any] | None:
     """Returns the state of a model or dataclass, or `None` for other values."""
     if _models.is_model(value):
         public = {name: item for name, item in vars(value).items() if name in type(value).model_fields}
@@ -94,7 +94,7 @@ def _find_secret(path: str, value: Any) -> str | None:
     children: Iterable[tuple[str, Any]] = ()
     if hasattr(value, "get_secret_value"):
         return f"{path} is a secret, which Pydantic masks; give it a field_serializer that reveals it"
-    if (fields := _fields(value)) is not None:
+    if (fields := fields_of(value)) is not None:
         children = ((f"{path}.{name}", item) for name, item in fields.items() if _is_sent(value, name))
     elif isinstance(value, dict):
         children = ((f"{path}.{key}", item) for key, item in value.items())
@@ -107,7 +107,7 @@ def _find_change(path: str, sent: Any, received: Any, complete: bool) -> str | N
     if _equal(sent, received):
         return None
     children: Iterable[tuple[str, Any, Any]] = ()
-    if (fields := _fields(sent)) is not None:
+    if (fields := fields_of(sent)) is not None:
         if type(received) not in _JSON_TYPES:
             return _find_changed_field(path, sent, fields, received, complete)
         if isinstance(received, dict) and not _models.is_model(sent):
@@ -137,7 +137,7 @@ def _find_changed_field(path: str, sent: Any, fields: dict[str, Any], received: 
     origin = getattr(received, "__pydantic_generic_metadata__", {}).get("origin") or type(received)
     if not isinstance(sent, origin):
         return _changed_type(path, sent, received)
-    arrived = _fields(received) or {}
+    arrived = fields_of(received) or {}
     for name, item in fields.items():
         if name in arrived and _is_sent(sent, name):
             if problem := _find_change(f"{path}.{name}", item, arrived[name], complete):

@@ -1,0 +1,127 @@
+"""Preserves `model_fields_set` for the Pydantic models in a job's arguments.
+
+The payload contains every field, because workers in other languages rely on the defaults. A metadata entry therefore
+describes how the decoded models differ from those that were sent. Its value is the payload's CRC-32 in eight hex
+digits, followed by a tree in JSON, deflated and in base64. Each node of the tree is one of these:
+
+- For a model, a dataclass or the arguments, an object. `-` and `+` list the fields to remove from and add to
+  `model_fields_set`, and `.NAME` is the node of a field.
+- For a collection or the values of a dictionary, a list of `[count, node]` for each run of equal nodes.
+- `null` for a value without differences.
+"""
+
+from __future__ import annotations
+
+import base64
+import itertools
+import zlib
+from collections import deque
+from collections.abc import Iterable
+from typing import Any
+
+from . import _json
+from ._errors import DecodeError, InvalidArgument
+from ._models import is_model
+from ._proto import jobs_pb2 as pb
+from ._roundtrip import fields_of
+from ._values import PAIRS_BYTES_MAX, PAIRS_MAX
+
+KEY = "muster-unset"
+
+_SCALARS = (str, int, float, type(None))
+
+
+def describe(payload: bytes, sent: dict[str, Any], received: dict[str, Any]) -> str:
+    """Returns the metadata value for arguments and their decoded copies, or an empty string if none is needed."""
+    try:
+        tree = _compare_fields(sent, received)
+    except RecursionError:
+        raise InvalidArgument("arguments", "are nested too deeply") from None
+    if not tree:
+        return ""
+    return _checksum(payload) + base64.b64encode(zlib.compress(_json.encode("arguments", tree))).decode()
+
+
+def attach(spec: pb.JobSpec, value: str) -> None:
+    """Adds the metadata entry, or raises `InvalidArgument` if the cluster would reject it."""
+    spec.metadata[KEY] = value
+    stored = dict(spec.metadata)
+    if spec.tags:
+        stored["tags"] = ",".join(filter(None, [stored.get("tags"), *spec.tags]))
+    size = sum(len(name.encode()) + len(item.encode()) for name, item in stored.items())
+    if len(stored) > PAIRS_MAX or size > PAIRS_BYTES_MAX:
+        raise InvalidArgument(
+            "metadata",
+            f"with the unset fields of the arguments, it has {len(stored)} entries and {size} bytes; the limits are "
+            f'{PAIRS_MAX} and {PAIRS_BYTES_MAX}. To send every field as set, pass model.model_dump(mode="json")',
+        )
+
+
+def restore(payload: bytes, arguments: dict[str, Any], value: str) -> None:
+    """Corrects the decoded models in place. Does nothing if a redrive has replaced the payload."""
+    checksum = _checksum(payload)
+    if value.startswith(checksum):
+        try:
+            _apply_to_fields(arguments, _json.parse(zlib.decompress(base64.b64decode(value[len(checksum) :]))))
+        except (zlib.error, ValueError, TypeError, AttributeError, RecursionError) as error:
+            raise DecodeError(f"metadata.{KEY}: not a valid description of unset fields: {error}") from None
+
+
+def _checksum(payload: bytes) -> str:
+    return f"{zlib.crc32(payload):08x}"
+
+
+def _sort_key(item: Any) -> str:
+    return repr(fields_of(item) or item)
+
+
+def _items(value: Any) -> Iterable[Any]:
+    """Returns the items of a collection, in an order that is the same in every process."""
+    if isinstance(value, set | frozenset):
+        return sorted(value, key=_sort_key)
+    if isinstance(value, dict):
+        return value.values()
+    return value if isinstance(value, list | tuple | deque) else ()
+
+
+def _compare(sent: Any, received: Any) -> Any:
+    if isinstance(received, _SCALARS):
+        return None
+    if (fields := fields_of(received)) is not None:
+        node = _compare_fields(sent if isinstance(sent, dict) else fields_of(sent) or {}, fields)
+        if is_model(sent) and is_model(received):
+            wanted, actual = sent.model_fields_set & fields.keys(), received.model_fields_set
+            node |= {sign: sorted(names) for sign, names in (("-", actual - wanted), ("+", wanted - actual)) if names}
+        return node or None
+    originals = _items(sent)
+    if isinstance(sent, dict) and isinstance(received, dict) and received.keys() <= sent.keys():
+        # Validation can reorder the keys.
+        originals = map(sent.get, received)
+    elif isinstance(received, set | frozenset) and isinstance(sent, list | tuple):
+        originals = sorted(sent, key=_sort_key)
+    nodes = map(_compare, originals, _items(received))
+    runs = [[len(list(run)), node] for node, run in itertools.groupby(nodes)]
+    return runs if any(node for _, node in runs) else None
+
+
+def _compare_fields(sent: dict[str, Any], received: dict[str, Any]) -> dict[str, Any]:
+    return {f".{name}": node for name, item in received.items() if (node := _compare(sent.get(name), item))}
+
+
+def _apply(value: Any, node: Any) -> None:
+    """Skips the parts of the tree that the value lacks, because the worker's classes may be older or newer."""
+    if isinstance(node, list):
+        items = iter(_items(value))
+        for count, child in node:
+            for item in itertools.islice(items, count):
+                _apply(item, child)
+    elif node and (fields := fields_of(value)) is not None:
+        if is_model(value):
+            value.__pydantic_fields_set__.difference_update(node.get("-", ()))
+            value.__pydantic_fields_set__.update(fields.keys() & node.get("+", ()))
+        _apply_to_fields(fields, node)
+
+
+def _apply_to_fields(fields: dict[str, Any], node: dict[str, Any]) -> None:
+    for name, item in fields.items():
+        _apply(item, node.get(f".{name}"))
