@@ -149,3 +149,12 @@ def kill(victim, path):
 @app.task
 def leave():
     raise SystemExit(3)
+
+
+def hold(directory, name):
+    append(Path(directory, "runs"), name)
+    eventually(Path(directory, "release").exists)
+
+
+hourly = app.task(hold, name="hourly", rate_limit="1/h")
+frequent = app.task(hold, name="frequent", rate_limit="4/s")

@@ -41,6 +41,22 @@ def test_tasks_that_never_started_keep_their_crash_budget(site, tmp_path):
         assert outcomes(handle).count("crashed") == 1 + runs(tmp_path / "runs")[1:].count(str(number))
 
 
+@pytest.mark.parametrize("countdown", [None, 0.01])
+def test_task_that_waits_for_its_rate_limit_keeps_its_crash_budget(site, tmp_path, countdown):
+    tasks = [site.hourly] * 2 + [site.frequent] * 2
+    handles = [site.handle(task.apply_async((str(tmp_path), task.name), countdown=countdown)) for task in tasks]
+    for kills in (1, 2):
+        with site.worker("--pool=threads", "--concurrency=5"):
+            expected = sorted(["hourly", "frequent", "frequent"] * kills)
+            eventually(lambda expected=expected: sorted(runs(tmp_path / "runs")) == expected)
+            eventually(lambda: all(handle.get().state == "running" for handle in handles))
+            # The waiting task does not delay tasks of other kinds.
+            added = site.add.delay(1, 2)
+            assert added.get(**WAIT) == 3
+        eventually(lambda: all(handle.get().state != "running" for handle in handles))
+    assert sorted(outcomes(handle).count("crashed") for handle in handles) == [1, 2, 2, 2]
+
+
 @pytest.mark.parametrize(("pool", "victim"), [("prefork", "parent"), ("threads", "self")])
 def test_only_the_task_that_kills_its_worker_dies(site, tmp_path, pool, victim):
     # The neighbours run until the culprit's last attempt is due, so they lose two workers as well.

@@ -1,29 +1,39 @@
 """Decides when a leased job is passed to Celery, so that a lost worker is charged only to the jobs that it had started.
 
 Celery receives a healthy job immediately. A *suspect*, whose earlier attempt was lost with its worker or process, waits
-for a free slot in the pool, and its start is confirmed to the cluster before Celery decodes it.
+for a free slot in the pool and for its task's rate limit, and its start is confirmed to the cluster before Celery
+decodes it.
 """
 
 from __future__ import annotations
 
 import collections
 from collections.abc import Callable
+from typing import Any
 
+from .._frameworks import kind_of
 from ._leases import Fetcher, Lease
+
+# Celery does not signal that a task has received its rate-limit token.
+_TOKEN_POLL_SECONDS = 0.1
 
 
 class Admission:
-    """Runs in the worker's main loop. Other threads reach it through `post`."""
+    """Runs in the main loop of `worker`, which is Celery's consumer. Other threads reach it through `post`."""
 
     def __init__(
         self,
         fetcher: Fetcher,
-        slots: Callable[[], int],
+        worker: Any,
         post: Callable[[Callable[[], None]], None],
         deliver: Callable[[Lease], None],
     ) -> None:
         self._fetcher = fetcher
-        self._slots = slots
+        self._worker = worker
+        buckets = {} if worker.disable_rate_limits else worker.task_buckets
+        #: Celery's token bucket for each kind that has a rate limit.
+        self._buckets = {kind_of(name): bucket for name, bucket in buckets.items() if bucket}
+        self._timer_is_set = False
         self._post = post
         self._deliver = deliver
         self._waiting: collections.deque[Lease] = collections.deque()
@@ -41,15 +51,48 @@ class Admission:
             self._post(self._advance)
 
     def _advance(self) -> None:
-        while self._waiting and (self._waiting[0].report.done() or self._has_room(self._waiting[0])):
-            lease = self._waiting.popleft()
-            self._admitted.add(lease)
+        """Admits jobs in order. A job that waits for its rate limit delays only the later jobs of its kind."""
+        deferred: list[Lease] = []
+        limited: set[str] = set()
+        while self._waiting:
+            lease = self._waiting[0]
             if lease.report.done():
-                self._admitted.discard(lease)
-            elif lease.job.suspect:
-                self._confirm(lease)
+                self._waiting.popleft()
+            elif lease.job.kind in limited or self._must_wait_for_token(lease):
+                limited.add(lease.job.kind)
+                deferred.append(self._waiting.popleft())
+            elif self._has_room(lease):
+                self._admit(self._waiting.popleft())
             else:
-                self._deliver(lease)
+                break
+        self._waiting.extendleft(reversed(deferred))
+        if limited and not self._timer_is_set:
+            self._timer_is_set = True
+            delay = min(self._buckets[kind].expected_time() or _TOKEN_POLL_SECONDS for kind in limited)
+            self._worker.hub.call_later(min(delay, _TOKEN_POLL_SECONDS), self._on_timer)
+
+    def _on_timer(self) -> None:
+        self._timer_is_set = False
+        self._advance()
+
+    def _admit(self, lease: Lease) -> None:
+        self._admitted.add(lease)
+        if lease.report.done():
+            self._admitted.discard(lease)
+        elif lease.job.suspect:
+            self._confirm(lease)
+        else:
+            self._deliver(lease)
+
+    def _must_wait_for_token(self, lease: Lease) -> bool:
+        """A suspect is admitted only when a token is available, and no other job may take that token from it."""
+        bucket = self._buckets.get(lease.job.kind)
+        if bucket is None:
+            return False
+        rivals = [other for other in list(self._admitted) if other.job.kind == lease.job.kind and not other.started]
+        if lease.job.suspect:
+            return bool(rivals or bucket.contents or bucket.expected_time())
+        return any(other.job.suspect for other in rivals)
 
     def _has_room(self, lease: Lease) -> bool:
         if lease.exclusive:
@@ -57,7 +100,8 @@ class Admission:
         # A healthy job may queue inside Celery, unless it could take the slot of a suspect that is being confirmed.
         if not lease.job.suspect and not self._confirming:
             return True
-        return sum(not other.custom_strategy for other in list(self._admitted)) < self._slots()
+        slots: int = self._worker.pool.num_processes
+        return sum(not other.custom_strategy for other in list(self._admitted)) < slots
 
     def _confirm(self, lease: Lease) -> None:
         def confirmed() -> None:

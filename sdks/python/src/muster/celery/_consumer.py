@@ -44,7 +44,7 @@ class Consumer:
             deliver=lambda item: self._post(lambda: self._receive(item)),
             separate_processes=isinstance(worker.pool, prefork.TaskPool),
         )
-        self._admission = Admission(self.fetcher, lambda: worker.pool.num_processes, self._post, self._deliver)
+        self._admission = Admission(self.fetcher, worker, self._post, self._deliver)
         pollers: list[Poller] = [Reconciler(config, queues, self.fetcher)]
         if worker.app.conf.worker_enable_remote_control:
             pollers.append(_ping.Responder(config, worker, self._round_trip))
