@@ -72,8 +72,8 @@ def run_cli(directory, *arguments, **variables):
 
 
 class Cluster:
-    def __init__(self, directory, size, settings="", scheme="http"):
-        self.directory = directory
+    def __init__(self, directory, size, settings="", scheme="http", arguments=()):
+        self.directory, self.arguments = directory, arguments
         ports = iter(free_ports(3 * size))
         self.addresses, self.nodes = {}, {}
         config = f'cluster = "python"\n{settings}\n'
@@ -97,7 +97,7 @@ class Cluster:
 
     def start(self, node):
         with (self.directory / f"node-{node}.log").open("a") as log:
-            command = [os.environ["MUSTER_BIN"], "server", "--node", str(node)]
+            command = [os.environ["MUSTER_BIN"], "server", "--node", str(node), *self.arguments]
             self.nodes[node] = subprocess.Popen(command, cwd=self.directory, env=environment(), stdout=log, stderr=log)
 
         def listening():

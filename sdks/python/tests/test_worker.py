@@ -2,7 +2,7 @@
 
 import jobs
 import pytest
-from harness import TIMEOUT, WorkerProcess, eventually, is_alive, outcomes, started
+from harness import TIMEOUT, Cluster, WorkerProcess, eventually, is_alive, outcomes, started
 
 import muster
 
@@ -65,7 +65,29 @@ def test_process_crash_fails_only_the_job_that_caused_it(start_worker, queue, tm
     assert str(crashed.error) == "ProcessCrashed: the handler's process exited with status 7"
     (tmp_path / "release").touch()
     assert bystander.wait(TIMEOUT).state == "succeeded"
-    assert outcomes(bystander) == ["handed_back", "succeeded"]
+    assert outcomes(bystander) == ["crashed", "succeeded"]
+
+
+def test_last_attempt_with_one_permitted_crash_does_not_run_again(start_worker, queue, tmp_path):
+    start_worker()
+    jobs.block.using(queue=queue).enqueue(str(tmp_path))
+    started(tmp_path)
+    once = jobs.crash.using(queue=queue, max_attempts=1, max_crashes=1).enqueue()
+    assert once.wait(TIMEOUT).state == "dead"
+    assert outcomes(once) == ["crashed"]
+
+
+def test_last_attempt_survives_a_neighbour_before_the_cluster_is_upgraded(app, start_worker, queue, tmp_path):
+    with Cluster(tmp_path, 1, arguments=["--level-max=3"]) as cluster:
+        app.configure(address=cluster.address)
+        start_worker(MUSTER_ADDRESS=cluster.address)
+        bystander = jobs.block.using(queue=queue, max_attempts=1).enqueue(str(tmp_path))
+        started(tmp_path)
+        crashed = jobs.crash.using(queue=queue, max_attempts=1).enqueue()
+        assert crashed.wait(TIMEOUT).state == "dead"
+        (tmp_path / "release").touch()
+        bystander.wait(TIMEOUT)
+        assert outcomes(bystander) == ["handed_back", "succeeded"]
 
 
 def test_handler_processes_share_jobs_and_exit_with_a_killed_supervisor(start_worker, queue, tmp_path):

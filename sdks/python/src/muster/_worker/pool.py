@@ -51,6 +51,7 @@ class Pool:
         self._running: dict[int, Attempt] = {}
         self._running_jobs: set[str] = set()
         self._unsent: OrderedDict[int, Attempt] = OrderedDict()
+        self._withheld: set[int] = set()
         self._noted: OrderedDict[int, Attempt] = OrderedDict()
         self._notes_at = 0.0
         # Ids of jobs that were running in a shared process when it crashed.
@@ -93,7 +94,7 @@ class Pool:
     def resend(self) -> None:
         """Marks unacknowledged reports and notes as unsent, because their session may not have delivered them."""
         for fence, attempt in self._leases.items():
-            if attempt.report is not None:
+            if attempt.report is not None and fence not in self._withheld:
                 self._unsent[fence] = attempt
             if attempt.notes:
                 attempt.notes.rewind()
@@ -279,10 +280,7 @@ class Pool:
             log.error("Handler process %d %s while running %d jobs", process.pid, cause, len(started))
         for attempt in attempts:
             job, report = attempt.job, pb.AttemptReport(job_id=attempt.id, fence=attempt.fence)
-            # A cluster that has not been upgraded counts a crash as a failure, which would kill a job on its last
-            # attempt even if another job caused it. The job is handed back instead, and then runs in isolation.
-            spared = len(started) > 1 and not job.suspect and job.attempt >= job.max_attempts > 0
-            if attempt in started and not spared:
+            if attempt in started:
                 message = self._app._connection.codec(job.tenant, job.kind).encrypt_text(
                     f"the handler's process {cause}"
                 )
@@ -294,6 +292,28 @@ class Pool:
                 if len(self._suspects) > _SUSPECTS_MAX:
                     self._suspects.popitem(last=False)
             self._finish(attempt, report)
+            may_be_bystander = len(started) > 1 and attempt.report is report and report.failed.crashed
+            if may_be_bystander and not job.suspect and job.attempt >= job.max_attempts > 0:
+                self._withhold_crash(attempt)
+
+    def _withhold_crash(self, attempt: Attempt) -> None:
+        """Delays the report of a last attempt until it is known whether the cluster counts crashes separately.
+
+        A cluster that has not been upgraded counts a crash as a failure, which would make the job dead even if another
+        job caused it. Only such a cluster rejects `ConfirmStart`, which otherwise has no effect on this job.
+        """
+
+        def release(confirmation: Confirmation) -> None:
+            assert attempt.report is not None
+            self._withheld.discard(attempt.fence)
+            if isinstance(confirmation, Exception):
+                attempt.report.preempted.SetInParent()
+            if attempt.fence in self._leases:
+                self._unsent[attempt.fence] = attempt
+
+        del self._unsent[attempt.fence]
+        self._withheld.add(attempt.fence)
+        self._confirmer.confirm(attempt.job, release)
 
     def _finish(self, attempt: Attempt, report: pb.AttemptReport) -> None:
         """Frees the slots of an attempt whose handler has stopped, or will never start."""
