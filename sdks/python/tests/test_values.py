@@ -3,6 +3,7 @@
 import enum
 import json
 import random
+import sys
 from collections import OrderedDict
 from collections.abc import MutableSequence
 from dataclasses import dataclass, field, is_dataclass, make_dataclass
@@ -161,6 +162,15 @@ def test_argument_arrives_equal(annotation, value, text):
 )
 def test_documented_conversion(annotation, value, expected):
     assert deliver(annotation, value)[0] == expected
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="the type statement needs Python 3.12")
+def test_alias_of_a_name_that_is_imported_only_for_type_checking():
+    names = {}
+    exec("type Orders = list[Order]", names)
+    alias = names["Orders"]
+    assert deliver(list[alias], [])[0] == []
+    assert deliver(alias, [1])[0] == [1]
 
 
 def modified_cart():

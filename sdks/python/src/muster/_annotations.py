@@ -60,7 +60,11 @@ def unwrap(annotation: Any) -> Any:
         elif isinstance(annotation, typing.NewType):
             annotation = annotation.__supertype__
         elif type(origin).__name__ == "TypeAliasType":
-            annotation = _substitute(origin.__value__, origin.__type_params__, typing.get_args(annotation))
+            try:
+                annotation = _substitute(origin.__value__, origin.__type_params__, typing.get_args(annotation))
+            except NameError:
+                # The alias refers to a name that is imported only for type checking.
+                return Any
         else:
             break
     return annotation
