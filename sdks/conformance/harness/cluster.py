@@ -1,16 +1,18 @@
 """Three real nodes on loopback ports."""
 
 import contextlib
+import http.client
 import json
 import os
 import random
 import socket
 import subprocess
+from base64 import b64decode
 from pathlib import Path
 from typing import Any
 
 from .program import environment
-from .waiting import TIMEOUT
+from .waiting import TIMEOUT, eventually
 
 _NODES = (1, 2, 3)
 
@@ -24,6 +26,11 @@ def free_ports(count: int) -> list[int]:
         if len(ports) == count:
             break
     return ports
+
+
+def result_of(job: dict[str, Any]) -> Any:
+    """Returns the result of a job from the JSON API, which sends it either inline or in base64."""
+    return job["resultJson"] if "resultJson" in job else json.loads(b64decode(job.get("result", "")) or "null")
 
 
 class Cluster:
@@ -55,6 +62,19 @@ class Cluster:
     def close(self) -> None:
         for node in self._processes:
             self.kill(node)
+
+    def finished(self, job_id: str) -> dict[str, Any]:
+        """Waits until a job has finished, and returns it as the JSON API does. No client library reads it."""
+
+        def poll() -> dict[str, Any] | None:
+            with contextlib.closing(http.client.HTTPConnection(self.addresses[1], timeout=TIMEOUT)) as connection:
+                connection.request("POST", "/muster.v1.JobService/GetJob", json.dumps({"id": job_id}))
+                response = connection.getresponse()
+                body = json.load(response)
+            assert response.status in (200, 503), f"job {job_id}: {body}"
+            return body["job"] if response.status == 200 and "endedAt" in body["job"] else None
+
+        return eventually(f"job {job_id} has finished", poll)
 
     def cli(self, *arguments: str) -> Any:
         """Runs a command of the `muster` binary, and returns its JSON output."""

@@ -75,11 +75,24 @@ class Program:
             f"enqueue {number} returns", lambda: next((item for item in self.events if item["number"] == number), None)
         )
 
+    def result(self, number: int) -> Event:
+        """Waits until the producer has read the result of a job that it enqueued with the flag `result`."""
+
+        def find() -> Event | None:
+            events = self.printed("result") + self.printed("failed")
+            return next((event for event in events if event["number"] == number), None)
+
+        return eventually(f"the result of job {number} arrives", find)
+
     def enqueue(self, **request: object) -> Event:
         return self.outcome(self.submit(**request))
 
     def exit_status(self) -> int:
         return self.process.wait(TIMEOUT)
+
+    def wait_for_end_of_output(self) -> None:
+        """Waits until the program and all processes that it started have exited."""
+        eventually("no process of the program is left", lambda: not self._reader.is_alive())
 
     def close(self) -> None:
         """Kills the program, and prints its last output for the report of a failed test."""

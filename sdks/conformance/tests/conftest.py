@@ -1,5 +1,8 @@
 import contextlib
+import functools
+import itertools
 import json
+import os
 import shlex
 
 import pytest
@@ -14,6 +17,7 @@ from harness.waiting import TIMEOUT
 
 def pytest_addoption(parser):
     parser.addoption("--program", action="append", default=[], metavar="NAME=COMMAND", help="a client's test program")
+    parser.addoption("--outage", type=float, default=60, metavar="SECONDS", help="the soak test's cluster outage")
 
 
 def configured_programs(config):
@@ -25,13 +29,21 @@ def pytest_generate_tests(metafunc):
     programs = configured_programs(metafunc.config)
     if not programs:
         raise pytest.UsageError("no test program; run scripts/conformance, or pass --program NAME=COMMAND")
-    metafunc.parametrize("command", list(programs.values()), ids=list(programs))
+    if "command" in metafunc.fixturenames:
+        metafunc.parametrize("command", list(programs.values()), ids=list(programs))
 
 
 @pytest.fixture
 def programs(pytestconfig):
     """The commands of all test programs, by name."""
     return configured_programs(pytestconfig)
+
+
+@pytest.fixture
+def seed():
+    seed = os.environ.get("MUSTER_SEED", "1")
+    print(f"MUSTER_SEED={seed}")
+    return seed
 
 
 @pytest.fixture
@@ -65,14 +77,15 @@ def peer(node):
 
 
 @pytest.fixture
-def launch(command, tmp_path, request):
-    """Starts the test program in one of its modes. By default it connects to the scripted node."""
+def start_program(tmp_path, request):
+    """Starts a test program in one of its modes. By default it connects to the scripted node."""
+    numbers = itertools.count(1)
 
-    def launch(
+    def start(
         mode,
         address=None,
         *,
-        command=command,
+        command,
         tenant=TENANT,
         keyring=None,
         slots=4,
@@ -80,6 +93,7 @@ def launch(command, tmp_path, request):
         drain=600,
         grace=600,
         health=None,
+        echo=False,
         timeout=TIMEOUT,
     ):
         variables = {
@@ -95,11 +109,19 @@ def launch(command, tmp_path, request):
             variables["MUSTER_KEYRING"] = str(keyring)
         if health:
             variables["CONFORMANCE_HEALTH"] = health
-        program = Program([*command, mode], variables, tmp_path / f"{mode}.log")
+        if echo:
+            variables["CONFORMANCE_ECHO"] = "1"
+        program = Program([*command, mode], variables, tmp_path / f"{mode}-{next(numbers)}.log")
         request.addfinalizer(program.close)
         return program
 
-    return launch
+    return start
+
+
+@pytest.fixture
+def launch(start_program, command):
+    """Like `start_program`, for the client under test."""
+    return functools.partial(start_program, command=command)
 
 
 @pytest.fixture

@@ -106,6 +106,14 @@ def handle(job: muster.Context) -> object:
         emit("ended", fence=str(job.fence), stop="cancel" if job.stop_reason == "cancelled" else job.stop_reason)
 
 
+if os.environ.get("CONFORMANCE_ECHO"):
+
+    @app.job("echo")
+    def echo(instructions: list[dict[str, Any]]) -> Any:
+        """Unlike the raw handler, this one receives a value that the SDK has decoded."""
+        return instructions[0]["value"]
+
+
 def work() -> None:
     worker = muster.Worker(
         "conformance:app",
@@ -128,11 +136,18 @@ def enqueue(request: dict[str, Any]) -> None:
     options: muster.Options = {"id": request.get("id"), "key": request.get("key"), "compress": request.get("compress")}
     try:
         job = app.enqueue(muster.NewJob(request["kind"], payload, **options))
+    except muster.InvalidArgument:
+        emit("invalid", number=request["number"])
     except muster.ClusterError as error:
         event = "unknown" if isinstance(error, muster.OutcomeUnknown) else "not_done"
         emit(event, number=request["number"], reason=error.reason)
     else:
         emit("enqueued", number=request["number"], id=job.id, existed=job.existed)
+        if request.get("result"):
+            try:
+                emit("result", number=request["number"], value=job.result("10m"))
+            except muster.JobFailed:
+                emit("failed", number=request["number"])
 
 
 def produce() -> None:
