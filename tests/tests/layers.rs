@@ -289,6 +289,20 @@ fn workspace_dependencies_match_layer_table() {
 }
 
 #[test]
+fn source_roots_have_few_files() {
+    const FILES_MAX: usize = 25;
+    for (name, _) in LAYERS {
+        let root = format!("{}/../crates/{name}/src", env!("CARGO_MANIFEST_DIR"));
+        let entries = std::fs::read_dir(&root).unwrap();
+        let files = entries.filter(|entry| entry.as_ref().unwrap().path().is_file()).count();
+        assert!(
+            files <= FILES_MAX,
+            "{name}/src has {files} files, more than {FILES_MAX}; group them in folders"
+        );
+    }
+}
+
+#[test]
 fn core_has_no_io_dependencies() {
     let (_, edges) = workspace();
     let allowed = [
@@ -334,23 +348,23 @@ fn forbidden_dependencies_are_rejected() {
         .collect();
     let rejected = |edge: Edge| !violations(&packages, &[edge]).is_empty();
 
-    assert!(rejected(edge("muster-core", "muster-store")), "upwards");
+    assert!(rejected(edge("muster-core", "muster-store")), "upward dependency");
     assert!(
         rejected(edge("muster-client", "muster-core")),
-        "past the public interface"
+        "bypasses the public API"
     );
-    assert!(rejected(edge("muster-cli", "muster-raft")), "past the public interface");
-    assert!(rejected(edge("muster-node", "muster-tests")), "on the tests");
-    assert!(rejected(edge("muster-raft", "rocksdb")), "past the fence of RocksDB");
-    assert!(rejected(edge("muster-node", "openraft")), "past the fence of openraft");
-    assert!(rejected(edge("muster-server", "ractor")), "past the fence of ractor");
-    assert!(rejected(edge("muster-store", "fail")), "past the fence of failpoints");
+    assert!(rejected(edge("muster-cli", "muster-raft")), "bypasses the public API");
+    assert!(rejected(edge("muster-node", "muster-tests")), "depends on the tests");
+    assert!(rejected(edge("muster-raft", "rocksdb")), "exclusive dependency");
+    assert!(rejected(edge("muster-node", "openraft")), "exclusive dependency");
+    assert!(rejected(edge("muster-server", "ractor")), "exclusive dependency");
+    assert!(rejected(edge("muster-store", "fail")), "exclusive dependency");
     let dev = |from, to| Edge {
         dev: true,
         ..edge(from, to)
     };
-    assert!(rejected(dev("muster-client", "muster-server")), "tests that look up");
-    assert!(!rejected(dev("muster-api", "muster-store")), "tests may look down");
+    assert!(rejected(dev("muster-client", "muster-server")), "upward dev-dependency");
+    assert!(!rejected(dev("muster-api", "muster-store")), "downward dev-dependency");
     assert!(!rejected(edge("muster-tests", "muster-core")));
     assert!(!rejected(edge("muster-store", "rocksdb")));
 
