@@ -20,7 +20,7 @@ pub const TARGETS: &[Target] = &[
     ("store-row", |bytes| round_trip(bytes, decode_row, encode_row)),
     ("store-job", |bytes| round_trip(bytes, decode_job, encode_job)),
     ("store-key", |bytes| {
-        round_trip(bytes, decode_key, |key| Ok(encode_key(key)))
+        round_trip(bytes, decode_key, |key| Ok(encode_key(key)));
     }),
     ("store-replies", |bytes| {
         round_trip(bytes, decode_replies, |replies| encode_replies(replies));
@@ -30,7 +30,7 @@ pub const TARGETS: &[Target] = &[
         round_trip(bytes, identity::decode, identity::encode);
     }),
     ("store-members", |bytes| {
-        round_trip(bytes, members::decode, members::encode)
+        round_trip(bytes, members::decode, members::encode);
     }),
     ("store-note", |bytes| {
         alarm::reason("note", bytes);

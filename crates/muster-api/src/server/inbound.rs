@@ -116,7 +116,7 @@ impl HttpBody for MeteredBody {
                         this.partial = Some(PartialMessage {
                             _permit: permit,
                             end: None,
-                        })
+                        });
                     }
                     Err(error) => {
                         count_overload_rejections("arriving", 1);

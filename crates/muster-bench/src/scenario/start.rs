@@ -15,7 +15,7 @@ pub(crate) async fn run(bench: &mut Bench, rate: u32) -> Result<Figures> {
     let starts = StartLatencies::new(epoch)?;
     let seen = starts.clone();
     let runner = Runner::start(bench, &queue, bench.args.workers, move |payload, _| {
-        seen.record(&payload)
+        seen.record(&payload);
     })
     .await?;
     let budget = bench.budget();

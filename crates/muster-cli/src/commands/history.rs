@@ -38,7 +38,7 @@ pub enum Verb {
 }))]
 pub struct Filter {
     #[command(flatten)]
-    filter: JobFilter,
+    jobs: JobFilter,
     /// Select jobs that finished before this time: a timestamp such as 2026-01-31T08:00:00Z, or an age such as 7d
     #[arg(long, value_parser = parse::past)]
     ended_before: Option<SystemTime>,
@@ -48,7 +48,7 @@ pub struct Filter {
 }
 
 fn search(which: Filter) -> JobSearch {
-    let mut jobs = which.filter.search();
+    let mut jobs = which.jobs.search();
     jobs.ended_before = which.ended_before;
     jobs
 }

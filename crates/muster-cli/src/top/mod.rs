@@ -90,7 +90,7 @@ async fn show(
                 Action::Nothing => {}
                 Action::Quit => return Ok(()),
                 Action::Fetch { queue, job } => {
-                    query_sender.send_modify(|query| (query.queue, query.job) = (queue, job))
+                    query_sender.send_modify(|query| (query.queue, query.job) = (queue, job));
                 }
                 Action::SwitchTenant(tenant) => {
                     if let Some(client) = client_of(&tenant) {

@@ -152,10 +152,10 @@ impl Core {
     }
 
     fn attempt_reported(&mut self, report: AttemptReport) -> ReportReply {
-        let digest = if !self.has(Feature::ReportDigests) {
-            0
-        } else {
+        let digest = if self.has(Feature::ReportDigests) {
             hash::report(&report.outcome)
+        } else {
+            0
         };
         // Release 0.1 did not record the report's digest, so a digest of 0 matches any report.
         let is_duplicate = |(lease, stored_digest): (LeaseId, u64)| {

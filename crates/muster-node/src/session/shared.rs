@@ -77,7 +77,7 @@ impl SharedSession {
             outbox: Mutex::new(Outbox::new(message_bytes_max)),
             ready: Notify::new(),
             report_permits: Semaphore::new(reports_max),
-            reports_max: reports_max,
+            reports_max,
             waiting: AtomicUsize::new(0),
             poked: AtomicBool::new(false),
             created_at: Instant::now(),

@@ -228,7 +228,7 @@ impl Notes {
         match error.map(Error::reason) {
             None => self.add_of(access, call, ""),
             Some(reason @ (Reason::NotPermitted | Reason::OutcomeUnknown)) => {
-                self.add_of(access, call, reason.as_str())
+                self.add_of(access, call, reason.as_str());
             }
             Some(_) => {}
         }

@@ -146,7 +146,7 @@ impl World<'_> {
             WorkerEvent::Connect(of) if of == incarnation => self.connect(number),
             WorkerEvent::Opened(session, open) if worker.session == Some(session) => self.opened(number, open),
             WorkerEvent::Start(assignment) if worker.session == Some(assignment.session) => {
-                self.receive(number, assignment)
+                self.receive(number, assignment);
             }
             WorkerEvent::Confirm(fence) => self.confirm(number, fence),
             WorkerEvent::Confirmed(fence, accepted) => self.confirmed(number, fence, accepted),

@@ -139,7 +139,7 @@ impl Core {
         let of_tenants = self.tenants.values().filter(|tenant| tenant.gate.is_some()).count();
         same(
             "limiters of tenants",
-            self.dispatch.gates.tenant_gates as usize,
+            self.dispatch.gates.tenant_count as usize,
             of_tenants,
         )?;
         same("timers of limiters", &self.dispatch.gates.timers, &timers)?;

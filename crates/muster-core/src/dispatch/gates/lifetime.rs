@@ -69,7 +69,7 @@ impl Core {
             LimitLevel::Kind => tenant.kinds[owner.kind()].gate = Some(number),
             _ => {
                 tenant.gate = Some(number);
-                self.dispatch.gates.tenant_gates += 1;
+                self.dispatch.gates.tenant_count += 1;
             }
         }
         self.dispatch.gates[number].owner = owner;

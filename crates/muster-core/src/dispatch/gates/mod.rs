@@ -38,7 +38,7 @@ pub(crate) struct Gates {
     slab: Slab<GateRef, Gate>,
     by_key: Table<GateKey, GateRef>,
     /// The number of tenant gates.
-    tenant_gates: u32,
+    tenant_count: u32,
     timers: BTreeSet<(Timestamp, GateKey)>,
     /// The gates that are shut because their rate rejected a job.
     shut: BTreeSet<GateRef>,
@@ -77,7 +77,7 @@ impl Gates {
 
     /// Returns the number of gates, excluding those of the cluster and of tenants, which exist even without jobs.
     pub(crate) fn of_jobs(&self) -> usize {
-        self.len().saturating_sub(1 + self.tenant_gates as usize)
+        self.len().saturating_sub(1 + self.tenant_count as usize)
     }
 
     /// Returns the gates whose number is at least `from`.
