@@ -12,7 +12,7 @@ from harness import TESTS, TIMEOUT, WorkerProcess
 from pydantic import BaseModel, ConfigDict, Field, RootModel, create_model
 
 import muster
-from muster import testing
+from muster import _unset, testing
 
 
 class Patch(BaseModel):
@@ -90,9 +90,30 @@ def test_models_in_containers_keep_their_unset_fields(annotation, value, models)
 
 
 def test_payload_includes_the_defaults_and_metadata_is_added_only_if_needed():
-    partial = sent(update.prepare(NAMED))
-    assert (partial.payload, list(partial.metadata)) == (b'{"patch":{"name":"Ada","Email":null}}', ["muster-unset"])
-    assert sent(update.prepare(Patch(name="Ada", Email=None))).metadata == {}
+    assert sent(update.prepare(NAMED)).payload == b'{"patch":{"name":"Ada","Email":null}}'
+    assert list(update.prepare(NAMED)._spec.metadata) == ["muster-unset"]
+    assert not update.prepare(Patch(name="Ada", Email=None))._spec.metadata
+
+
+def test_recorded_jobs_do_not_show_the_entry():
+    assert sent(update.using(metadata={"user": "1"}).prepare(NAMED)).metadata == {"user": "1"}
+
+
+def test_cycle_in_a_private_attribute_is_not_followed():
+    class Node(BaseModel):
+        name: str = ""
+        _owner: Any = None
+
+        def model_post_init(self, _):
+            self._owner = self
+
+    assert deliver(Node, {"name": "root"}).name == "root"
+
+
+def test_duplicates_in_a_set_do_not_unset_fields_of_other_models():
+    second = Patch(name="Zoe", Email="z@example.com")
+    received = {patch.name: patch for patch in deliver(frozenset[Patch], [NAMED, NAMED, second])}
+    assert received["Zoe"].model_fields_set == {"name", "email"}
 
 
 def test_hooks_and_handlers_do_not_see_the_entry():
@@ -123,26 +144,31 @@ def test_long_list_of_similar_models_fits():
     ("count", "options"),
     [(5_000, {}), (1, {"metadata": {str(key): "" for key in range(16)}}), (1, {"tags": ["x" * 1_000]})],
 )
-def test_unset_fields_that_exceed_the_metadata_limits_are_rejected(count, options):
+def test_unset_fields_that_exceed_the_metadata_limits_count_as_set(count, options, caplog):
+    _unset._warn.cache_clear()
     patches = random.Random(1).choices([NAMED, CLEARED], k=count)
-    with pytest.raises(muster.InvalidArgument, match=r"^metadata: with the unset fields .* limits are 16 and 1024"):
-        deliver(list[Patch], patches, **options)
-    assert deliver(list[Patch], [patch.model_dump(mode="json") for patch in patches], **options)
+    for _ in range(2):
+        received = deliver(list[Patch], patches, **options)
+    assert (received, received[0].model_fields_set) == (patches, {"name", "email"})
+    assert caplog.text.count("limits of 16 entries and 1024 bytes") == 1
 
 
 def test_corrupt_entry_fails_the_job():
-    job = sent(update.prepare(NAMED))
-    corrupt = muster.NewJob("update", job.payload, metadata={"muster-unset": job.metadata["muster-unset"][:-8]})
+    job = update.prepare(NAMED)
+    entry = job._spec.metadata["muster-unset"]
+    corrupt = muster.NewJob("update", sent(job).payload, metadata={"muster-unset": entry[:-8]})
     assert type(testing.run(app, corrupt, check=False).exception).__name__ == "InvalidPayload"
 
 
-def test_entry_is_encrypted_with_the_payload():
+def test_entry_is_encrypted_with_the_payload(monkeypatch):
     vectors = json.loads((TESTS.parents[1] / "conformance/encryption-vectors.json").read_text(encoding="utf-8"))
     app, job, received = define(Patch)
     app.configure(keyring=muster.Keyring(json.dumps(vectors["keyring"])), tenant="shop")
-    with testing.record(app) as recorder:
+    entries = []
+    with monkeypatch.context() as patch, testing.record(app):
+        patch.setattr(_unset, "attach", lambda _, entry: entries.append(entry))
         app.enqueue_many([job.prepare(NAMED)] * 2)
-    first, second = (job.metadata["muster-unset"] for job in recorder.jobs)
+    first, second = entries
     assert first.startswith("encrypted;") and first != second
     testing.run(app, job.prepare(NAMED))
     assert received[0].model_fields_set == {"name"}

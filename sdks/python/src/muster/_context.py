@@ -111,8 +111,7 @@ class Context:
 
     @property
     def metadata(self) -> dict[str, str]:
-        # The entry describes this payload, so a handler must not copy it to other jobs.
-        return {name: value for name, value in self._job.metadata.items() if name != _unset.KEY}
+        return _unset.hide(self._job.metadata)
 
     @property
     def debug(self) -> bool:

@@ -13,10 +13,12 @@ digits, followed by a tree in JSON, deflated and in base64. Each node of the tre
 from __future__ import annotations
 
 import base64
+import functools
 import itertools
+import logging
 import zlib
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from . import _json
@@ -43,18 +45,31 @@ def describe(payload: bytes, sent: dict[str, Any], received: dict[str, Any]) -> 
 
 
 def attach(spec: pb.JobSpec, value: str) -> None:
-    """Adds the metadata entry, or raises `InvalidArgument` if the cluster would reject it."""
-    spec.metadata[KEY] = value
-    stored = dict(spec.metadata)
+    """Adds the metadata entry, unless the cluster would then reject the job."""
+    stored = {**spec.metadata, KEY: value}
     if spec.tags:
         stored["tags"] = ",".join(filter(None, [stored.get("tags"), *spec.tags]))
     size = sum(len(name.encode()) + len(item.encode()) for name, item in stored.items())
     if len(stored) > PAIRS_MAX or size > PAIRS_BYTES_MAX:
-        raise InvalidArgument(
-            "metadata",
-            f"with the unset fields of the arguments, it has {len(stored)} entries and {size} bytes; the limits are "
-            f'{PAIRS_MAX} and {PAIRS_BYTES_MAX}. To send every field as set, pass model.model_dump(mode="json")',
-        )
+        _warn(spec.kind)
+    else:
+        spec.metadata[KEY] = value
+
+
+@functools.lru_cache(maxsize=1024)
+def _warn(kind: str) -> None:
+    logging.getLogger("muster").warning(
+        "The handler of %r will see every field of its models as set, because the list of unset fields exceeds the "
+        "metadata limits of %d entries and %d bytes",
+        kind,
+        PAIRS_MAX,
+        PAIRS_BYTES_MAX,
+    )
+
+
+def hide(metadata: Mapping[str, str]) -> dict[str, str]:
+    """Returns the metadata without the entry, which describes one payload and must not be copied to other jobs."""
+    return {name: value for name, value in metadata.items() if name != KEY}
 
 
 def restore(payload: bytes, arguments: dict[str, Any], value: str) -> None:
@@ -72,7 +87,18 @@ def _checksum(payload: bytes) -> str:
 
 
 def _sort_key(item: Any) -> str:
-    return repr(fields_of(item) or item)
+    """Like `repr`, but independent of the hash seed, which orders nested sets."""
+    if (fields := _public_fields(item)) is not None:
+        item = fields
+    return repr([_sort_key(part) for part in _items(item)] or item)
+
+
+def _public_fields(value: Any) -> dict[str, Any] | None:
+    """Like `fields_of`, but without private attributes, which are not sent and may form cycles."""
+    fields = fields_of(value)
+    if fields and is_model(value):
+        return {name: item for name, item in fields.items() if name not in (value.__pydantic_private__ or ())}
+    return fields
 
 
 def _items(value: Any) -> Iterable[Any]:
@@ -85,9 +111,9 @@ def _items(value: Any) -> Iterable[Any]:
 
 
 def _compare(sent: Any, received: Any) -> Any:
-    if isinstance(received, _SCALARS):
+    if sent is None or sent is received or isinstance(received, _SCALARS):
         return None
-    if (fields := fields_of(received)) is not None:
+    if (fields := _public_fields(received)) is not None:
         node = _compare_fields(sent if isinstance(sent, dict) else fields_of(sent) or {}, fields)
         if is_model(sent) and is_model(received):
             wanted, actual = sent.model_fields_set & fields.keys(), received.model_fields_set
@@ -98,7 +124,10 @@ def _compare(sent: Any, received: Any) -> Any:
         # Validation can reorder the keys.
         originals = map(sent.get, received)
     elif isinstance(received, set | frozenset) and isinstance(sent, list | tuple):
-        originals = sorted(sent, key=_sort_key)
+        # The set has dropped duplicates.
+        originals = [item for _, item in sorted({_sort_key(item): item for item in sent}.items())]
+        if len(originals) != len(received):
+            return None
     nodes = map(_compare, originals, _items(received))
     runs = [[len(list(run)), node] for node, run in itertools.groupby(nodes)]
     return runs if any(node for _, node in runs) else None
@@ -115,7 +144,7 @@ def _apply(value: Any, node: Any) -> None:
         for count, child in node:
             for item in itertools.islice(items, count):
                 _apply(item, child)
-    elif node and (fields := fields_of(value)) is not None:
+    elif node and (fields := _public_fields(value)) is not None:
         if is_model(value):
             value.__pydantic_fields_set__.difference_update(node.get("-", ()))
             value.__pydantic_fields_set__.update(fields.keys() & node.get("+", ()))

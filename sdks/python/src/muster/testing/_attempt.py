@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from typing import Any, Generic, Literal
 
-from .. import _json
+from .. import _json, _unset
 from .._app import App
 from .._codec import Codec
 from .._context import Context, StopReason
@@ -59,7 +59,7 @@ def recorded_job(spec: jobs_pb2.JobSpec, codec: Codec) -> RecordedJob:
         ordering_key=spec.ordering_key,
         delay=to_seconds(spec.delay) if spec.HasField("delay") else None,
         run_at=spec.run_at.ToDatetime(timezone.utc) if spec.HasField("run_at") else None,
-        metadata=dict(spec.metadata),
+        metadata=_unset.hide(spec.metadata),
         tags=list(spec.tags),
         payload=codec.read_payload(spec.payload)[0],
     )
