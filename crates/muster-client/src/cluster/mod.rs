@@ -445,18 +445,17 @@ impl Client {
     }
 
     /// Returns the cluster status as seen by the node at `address`, without redirecting to the leader. Use this to
-    /// inspect nodes individually.
+    /// inspect nodes individually. The call uses this client's credentials, and its scheme if `address` has none.
     pub async fn node_status(&self, address: &str) -> Result<ClusterStatus> {
-        let attempt = self.members().timing().attempt;
-        let client = Self::builder()
-            .addresses([address])
-            .attempt_timeout(attempt)
-            .connect_lazy()?;
-        let address = client.members().pick().address;
-        let deadline = Instant::now() + attempt;
+        let node = self.members().only(address).map_err(|why| Error::Invalid {
+            field: "addresses",
+            message: format!("{address:?}: {why}"),
+        })?;
+        let address = node.pick().address;
+        let deadline = Instant::now() + node.timing().attempt;
         loop {
             // Query the node directly, because a normal call would go to the leader once the leader is known.
-            match client.members().refresh(&address).await {
+            match node.refresh(&address).await {
                 Ok(status) => return Ok(status.into()),
                 Err(reason) if Instant::now() + RETRY_DELAY >= deadline => {
                     return Err(Error::NotDone(Box::new(reason)));

@@ -136,6 +136,22 @@ async fn client_uses_tls_and_sends_key_with_every_call_and_stream() {
 }
 
 #[tokio::test]
+async fn node_status_uses_tls_settings_and_key_of_client() {
+    let cluster = Cluster::default();
+    "mst_1_good".clone_into(&mut cluster.key.lock().unwrap());
+    let node = Fake::start(&cluster, |_| Act::Accept).await;
+    let authority = Authority::new();
+    let address = authority
+        .tls_proxy(&node, authority.issue("127.0.0.1", |_| ()), false)
+        .await;
+    let builder = builder(&address, &authority.file()).key("mst_1_good");
+    let client = builder.connect_lazy().unwrap();
+    for address in [address.as_str(), address.trim_start_matches("https://")] {
+        within(client.node_status(address)).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn unknown_key_fails_immediately_as_not_done() {
     let cluster = Cluster::default();
     "mst_1_good".clone_into(&mut cluster.key.lock().unwrap());

@@ -196,6 +196,22 @@ impl Members {
         }
     }
 
+    /// Returns a separate list with only the node at `given`, and the same connection settings and key. Fails with the
+    /// reason if the address is invalid.
+    pub(crate) fn only(&self, given: &str) -> Result<Self, &'static str> {
+        let seed = if given.contains("://") {
+            address::parse(given)?
+        } else {
+            address::parse_reported(&self.pick().address, given)?
+        };
+        Ok(Self::new(
+            vec![seed],
+            self.timing,
+            self.connector.clone(),
+            self.key.clone(),
+        ))
+    }
+
     /// Enables or disables discovery. Without discovery, the client connects only to its seeds.
     pub(crate) fn with_discovery(self, discovery: bool) -> Self {
         Self { discovery, ..self }
