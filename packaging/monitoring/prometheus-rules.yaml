@@ -19,15 +19,30 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the attempts of the kind {{ $labels.kind }} are failing (tenant {{ $labels.tenant }}, queue {{ $labels.queue }})"
           description: Run `muster stats --by kind` in that tenant to see since when, and the latest error.
 
+      # Only the first scraper sees a new series at 0, and increase() ignores the value with which a series appears. The
+      # second half of this rule and the next one finds that value. `muster_workers` shows that the leader was already
+      # being scraped, which excludes old counts that appear because Prometheus has just started.
       - alert: MusterJobsDead
-        expr: sum by (job, tenant, queue, kind) (increase(muster_kind_jobs_finished_total{outcome="dead"}[15m])) > 0
+        expr: |
+          sum by (job, tenant, queue, kind) (increase(muster_kind_jobs_finished_total{outcome="dead"}[15m])) > 0
+          or sum by (job, tenant, queue, kind) (max_over_time((
+            muster_kind_jobs_finished_total{outcome="dead"}
+            unless muster_kind_jobs_finished_total{outcome="dead"} offset 15s
+            and on (job) muster_workers offset 15s
+          )[15m:15s])) > 0
         labels: {severity: warning}
         annotations:
           summary: Jobs of the kind {{ $labels.kind }} have failed permanently (tenant {{ $labels.tenant }}, queue {{ $labels.queue }})
           description: Run `muster dead list` in that tenant. Fix the cause, then redrive the jobs.
 
       - alert: MusterJobsExpiring
-        expr: sum by (job, tenant, queue, kind) (increase(muster_kind_jobs_finished_total{outcome="expired"}[15m])) > 0
+        expr: |
+          sum by (job, tenant, queue, kind) (increase(muster_kind_jobs_finished_total{outcome="expired"}[15m])) > 0
+          or sum by (job, tenant, queue, kind) (max_over_time((
+            muster_kind_jobs_finished_total{outcome="expired"}
+            unless muster_kind_jobs_finished_total{outcome="expired"} offset 15s
+            and on (job) muster_workers offset 15s
+          )[15m:15s])) > 0
         labels: {severity: warning}
         annotations:
           summary: Jobs of the kind {{ $labels.kind }} have expired (tenant {{ $labels.tenant }}, queue {{ $labels.queue }})

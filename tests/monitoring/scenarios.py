@@ -68,17 +68,28 @@ HARMLESS = {
         CERTIFICATE: "0x30",
     },
     "brief restart": {"up{}": "1x19 0 1x9", DEAD: "3x19 stale 0x9", "muster_raft_is_leader{}": "1x19 stale 0 1x8"},
+    "a new kind without dead or expired jobs": {DEAD: "_x25 0x4", EXPIRED: "_x25 0x4"},
+    "the first scrape finds old counts": {
+        DEAD: "_x20 3x9",
+        EXPIRED: "_x20 3x9",
+        'muster_workers{state="connected"}': "_x20 3x9",
+        "muster_raft_is_leader{}": "_x20 1x9",
+    },
     "workers start from zero": {UNROUTABLE: "0x19 40 40 0x8"},
 }
 
 ONCE = "3x25 4x4"
+#: A new series whose initial 0 was returned to another Prometheus server.
+APPEARS_AT_ONE = "_x25 1x4"
 
 #: Each entry is an alert, and changes to `HEALTHY` that must fire that alert and no other.
 PROBLEMS = [
     ("MusterJobsFailing", {FAILED: "0+50x30"}),
     ("MusterJobsFailing", {SUCCEEDED: "0x30"}),
     ("MusterJobsDead", {DEAD: ONCE}),
+    ("MusterJobsDead", {DEAD: APPEARS_AT_ONE}),
     ("MusterJobsExpiring", {EXPIRED: ONCE}),
+    ("MusterJobsExpiring", {EXPIRED: APPEARS_AT_ONE}),
     ("MusterQueueLatencyHigh", {OLDEST_WAIT: "0+60x30"}),
     ("MusterNoWorkers", {UNROUTABLE: "7x30"}),
     ("MusterScheduleMissed", {'muster_schedule_ticks_total{outcome="missed"}': ONCE}),
