@@ -111,6 +111,15 @@ groups:
           summary: Prometheus cannot scrape the node {{ $labels.instance }}
           description: Run `muster cluster status`. A three-node cluster does not survive the loss of a second node.
 
+      # A pod without an address is not a scrape target, so it has no `up` series for MusterNodeDown to match.
+      - alert: MusterNodeMissing
+        expr: max by (job) (muster_raft_voters + muster_raft_learners) - count by (job) (up) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Prometheus has no scrape target for {{ $value }} of the cluster's nodes
+          description: Run `muster cluster status`. Look for a pod that is pending or was deleted, or add the node to the scrape configuration.
+
       - alert: MusterNoLeader
         expr: sum by (job) (muster_raft_is_leader) == 0
         for: 1m
