@@ -9,6 +9,8 @@ use super::timeline::{Activity, Period, periods};
 const SPAN_KIND_INTERNAL: u8 = 1;
 const STATUS_ERROR: u8 = 2;
 const FLAG_SAMPLED: u128 = 1;
+/// The length of `tracestate` that W3C Trace Context asks every system to propagate. Each span repeats the value.
+const TRACE_STATE_BYTES_MAX: usize = 512;
 
 /// The trace to which a job's spans belong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,10 +48,18 @@ impl TraceContext {
     }
 }
 
+/// Returns the job's `tracestate`, unless it is too long or contains characters that the header does not allow.
+fn trace_state(spec: &JobSpec) -> Option<Name> {
+    let (_, state) = spec.metadata.iter().find(|(key, _)| &**key == "tracestate")?;
+    let is_printable = state.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~'));
+    (is_printable && state.len() <= TRACE_STATE_BYTES_MAX).then(|| state.clone())
+}
+
 /// The parts of a finished job that its spans need. It holds no payload, result or error message.
 #[derive(Debug)]
 pub(super) struct JobTrace {
     context: TraceContext,
+    trace_state: Option<Name>,
     id: JobId,
     tenant: Name,
     queue: Name,
@@ -65,6 +75,8 @@ impl JobTrace {
     pub(super) fn new(context: TraceContext, row: &JobRow) -> Self {
         Self {
             context,
+            // `tracestate` has no meaning without a valid `traceparent`.
+            trace_state: context.parent.and_then(|_| trace_state(&row.spec)),
             id: row.spec.id,
             tenant: row.spec.tenant.clone(),
             queue: row.spec.queue.clone(),
@@ -117,6 +129,7 @@ impl JobTrace {
         json!({
             "traceId": format!("{:032x}", self.context.trace),
             "spanId": format!("{:016x}", self.span_id(position)),
+            "traceState": self.trace_state.as_deref().unwrap_or_default(),
             "parentSpanId": parent.map(|id| format!("{id:016x}")).unwrap_or_default(),
             "name": description.name,
             "kind": SPAN_KIND_INTERNAL,

@@ -132,6 +132,26 @@ async fn the_leader_exports_the_waits_and_attempts_of_sampled_and_debug_jobs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn spans_inherit_a_valid_tracestate() {
+    let receiver = Receiver::start(Behavior::Respond(200)).await;
+    let cluster = Cluster::start_with(&format!("[tracing]\nendpoint = \"{}\"", receiver.url)).await;
+    let client = cluster.client().await;
+    let worker = mail_worker(&client);
+    let state = "ot=th:8,shop=1";
+    for (options, stored, expected) in [
+        (traced("01"), state, state),
+        (traced("01"), "shop=é", ""),
+        (Enqueue::new().metadata("muster-debug", "true"), state, ""),
+    ] {
+        let job = run(&client, "", options.metadata("tracestate", stored)).await;
+        for span in spans(&receiver, job).await {
+            assert_eq!(span["traceState"], expected, "{stored}");
+        }
+    }
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jobs_run_while_the_receiver_hangs_or_is_down() {
     let receiver = Receiver::start(Behavior::Hang).await;
     let cluster = Cluster::start_with(&format!("[tracing]\nendpoint = \"{}\"\ntimeout = \"1s\"", receiver.url)).await;
