@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use metrics::counter;
 use muster_core::{Event, NodeId};
-use reqwest::{Client, Url};
+use reqwest::{Client, Response, Url};
 use tokio::sync::mpsc;
 
 pub use self::options::TracingOptions;
@@ -26,6 +26,8 @@ const BATCH_MAX: usize = 128;
 const BATCH_PAUSE: Duration = Duration::from_millis(100);
 /// The delay before each retry of a request.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(2)];
+/// The maximum size of a response body that is examined for rejected spans.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 /// The queue of the export task, which exits when this is dropped.
 #[derive(Debug)]
@@ -110,9 +112,17 @@ impl Exporter {
 
     async fn send_once(&self, body: Bytes) -> Result<(), Failure> {
         let response = self.client.post(self.url.clone()).body(body).send().await;
-        let status = response.map_err(unreachable_receiver)?.status();
+        let response = response.map_err(unreachable_receiver)?;
+        let status = response.status();
         if status.is_success() {
-            return Ok(());
+            let rejection = read_body(response).await.and_then(|body| otlp::rejection(&body));
+            // The OTLP specification forbids retrying a request that was partially accepted.
+            return rejection.map_or(Ok(()), |reason| {
+                Err(Failure {
+                    reason,
+                    is_retryable: false,
+                })
+            });
         }
         Err(Failure {
             reason: format!("the receiver returned {status}"),
@@ -120,6 +130,18 @@ impl Exporter {
             is_retryable: matches!(status.as_u16(), 429 | 502..=504),
         })
     }
+}
+
+/// Returns `None` if the body is incomplete or too large.
+async fn read_body(mut response: Response) -> Option<Vec<u8>> {
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.ok()? {
+        if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
+            return None;
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Some(body)
 }
 
 fn unreachable_receiver(error: reqwest::Error) -> Failure {

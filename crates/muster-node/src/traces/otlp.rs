@@ -8,6 +8,8 @@ use super::timeline::{Activity, Period, periods};
 
 const SPAN_KIND_INTERNAL: u8 = 1;
 const STATUS_ERROR: u8 = 2;
+/// The maximum length of a receiver's error message in the log.
+const MESSAGE_CHARS_MAX: usize = 200;
 const FLAG_SAMPLED: u128 = 1;
 /// The length of `tracestate` that W3C Trace Context asks every system to propagate. Each span repeats the value.
 const TRACE_STATE_BYTES_MAX: usize = 512;
@@ -222,9 +224,40 @@ pub(super) fn request(service: &str, node: NodeId, jobs: &[JobTrace]) -> Value {
     request
 }
 
+/// Describes the `partialSuccess` of an `ExportTraceServiceResponse`. Returns `None` unless it reports rejected spans.
+pub(super) fn rejection(body: &[u8]) -> Option<String> {
+    let response: Value = serde_json::from_slice(body).ok()?;
+    let partial = response.get("partialSuccess")?;
+    // A 64-bit integer can be encoded as a string or a number.
+    let rejected = match partial.get("rejectedSpans")? {
+        Value::String(digits) => digits.parse::<u64>().ok()?,
+        number => number.as_u64()?,
+    };
+    let message = partial["errorMessage"].as_str().unwrap_or_default();
+    let message: String = message.chars().take(MESSAGE_CHARS_MAX).collect();
+    (rejected > 0).then(|| format!("the receiver rejected {rejected} of the request's spans: {message:?}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_positive_count_of_rejected_spans_is_a_rejection() {
+        for (body, expected) in [
+            (r#"{"partialSuccess":{"rejectedSpans":"2"}}"#, true),
+            (r#"{"partialSuccess":{"rejectedSpans":2}}"#, true),
+            (
+                r#"{"partialSuccess":{"rejectedSpans":"0","errorMessage":"a warning"}}"#,
+                false,
+            ),
+            (r#"{"partialSuccess":{}}"#, false),
+            ("[]", false),
+            ("", false),
+        ] {
+            assert_eq!(rejection(body.as_bytes()).is_some(), expected, "{body}");
+        }
+    }
 
     #[test]
     fn only_well_formed_traceparent_is_accepted() {

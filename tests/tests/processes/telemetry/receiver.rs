@@ -16,6 +16,8 @@ use super::LONG;
 pub enum Behavior {
     /// Responds with this status. The body of an error repeats the request's path.
     Respond(u16),
+    /// Responds with exactly this text.
+    Raw(&'static str),
     /// Closes the connection without a response.
     Close,
     /// Never responds.
@@ -109,6 +111,7 @@ async fn serve(stream: TcpStream, state: State) -> io::Result<()> {
             );
             stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await
         }
+        Behavior::Raw(response) => stream.write_all(response.as_bytes()).await,
         Behavior::Close => Ok(()),
         Behavior::Hang => std::future::pending().await,
     }

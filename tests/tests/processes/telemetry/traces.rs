@@ -178,3 +178,25 @@ async fn jobs_run_while_the_receiver_hangs_or_is_down() {
     until_failed(2.0).await;
     worker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partial_success_is_reported_and_not_retried() {
+    let response = concat!(
+        "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n",
+        r#"{"partialSuccess":{"rejectedSpans":"2","errorMessage":"spans are too old"}}"#
+    );
+    let receiver = Receiver::start(Behavior::Raw(response)).await;
+    let cluster = Cluster::start_with(&format!("[tracing]\nendpoint = \"{}\"", receiver.url)).await;
+    let client = cluster.client().await;
+    let worker = mail_worker(&client);
+    run(&client, "", traced("01")).await;
+    let leader = cluster.leader().await;
+    eventually("the rejection is counted and logged", LONG, || async {
+        let scrape = cluster.metrics(leader).await?;
+        let failed = value(&scrape, r#"muster_traced_jobs_total{outcome="failed"}"#)?;
+        (failed > 0.0 && cluster.log(leader).contains("spans are too old")).then_some(())
+    })
+    .await;
+    assert_eq!(receiver.requests().len(), 1);
+    worker.stop().await;
+}
