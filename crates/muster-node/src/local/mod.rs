@@ -17,6 +17,7 @@ pub use http::{HttpWorkerOptions, Secret};
 pub use signature::signature;
 pub use webhook::{WebhookBody, WebhookOptions};
 
+pub(crate) use outcome::retry_after;
 pub(crate) use supervisor::LocalWorkers;
 #[cfg(test)]
 pub(crate) use supervisor::LocalWorkersMsg;

@@ -108,7 +108,7 @@ fn describe(status: StatusCode, body: Option<&[u8]>) -> String {
 
 /// Parses `Retry-After`, which holds either seconds or an HTTP date on the endpoint's clock. Returns `None` unless the
 /// time is in the future, so that an endpoint that always requests an immediate retry is not called in a tight loop.
-fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
+pub(crate) fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     let date = |text: &str| httpdate::parse_http_date(text).ok();
     let text = |name| headers.get(name)?.to_str().ok().map(str::trim);
     let value = text(RETRY_AFTER)?;

@@ -7,7 +7,7 @@ mod options;
 mod otlp;
 mod timeline;
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use metrics::counter;
@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 
 pub use self::options::TracingOptions;
 use self::otlp::{JobTrace, TraceContext};
+use crate::local::retry_after;
 
 /// Maximum number of finished jobs waiting to be exported.
 const QUEUE_MAX: usize = 4_096;
@@ -26,6 +27,8 @@ const BATCH_MAX: usize = 128;
 const BATCH_PAUSE: Duration = Duration::from_millis(100);
 /// The delay before each retry of a request.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(2)];
+/// The longest `Retry-After` that is honoured, so that one response cannot suspend the export for hours.
+const RETRY_AFTER_MAX: Duration = Duration::from_mins(1);
 /// The maximum size of a response body that is examined for rejected spans.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
@@ -76,6 +79,8 @@ struct Exporter {
 struct Failure {
     reason: String,
     is_retryable: bool,
+    /// The delay that the receiver requested before the next request, or zero.
+    retry_after: Duration,
 }
 
 impl Exporter {
@@ -93,6 +98,9 @@ impl Exporter {
                 _ => {}
             }
             is_failing = sent.is_err();
+            if let Err(failure) = sent {
+                tokio::time::sleep(failure.retry_after).await;
+            }
             if batch.len() < BATCH_MAX {
                 tokio::time::sleep(BATCH_PAUSE).await;
             }
@@ -103,7 +111,7 @@ impl Exporter {
     async fn send(&self, body: Bytes) -> Result<(), Failure> {
         for delay in RETRY_DELAYS {
             match self.send_once(body.clone()).await {
-                Err(failure) if failure.is_retryable => tokio::time::sleep(delay).await,
+                Err(failure) if failure.is_retryable => tokio::time::sleep(delay.max(failure.retry_after)).await,
                 outcome => return outcome,
             }
         }
@@ -121,13 +129,16 @@ impl Exporter {
                 Err(Failure {
                     reason,
                     is_retryable: false,
+                    retry_after: Duration::ZERO,
                 })
             });
         }
+        let requested = retry_after(response.headers(), SystemTime::now());
         Err(Failure {
             reason: format!("the receiver returned {status}"),
             // The OTLP specification allows retries only for these statuses.
             is_retryable: matches!(status.as_u16(), 429 | 502..=504),
+            retry_after: requested.unwrap_or_default().min(RETRY_AFTER_MAX),
         })
     }
 }
@@ -150,5 +161,6 @@ fn unreachable_receiver(error: reqwest::Error) -> Failure {
     Failure {
         reason: causes.map(ToString::to_string).collect::<Vec<_>>().join(": "),
         is_retryable: true,
+        retry_after: Duration::ZERO,
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use muster_tests::eventually;
 use serde_json::Value;
@@ -29,6 +30,7 @@ pub struct Request {
     pub path: String,
     pub headers: BTreeMap<String, String>,
     pub body: String,
+    pub received_at: Instant,
 }
 
 impl Request {
@@ -99,7 +101,12 @@ async fn serve(stream: TcpStream, state: State) -> io::Result<()> {
     let error = format!("Cannot POST {path}");
     let behavior = {
         let (mut state, body) = (state.lock().unwrap(), String::from_utf8(body).unwrap());
-        state.1.push(Request { path, headers, body });
+        state.1.push(Request {
+            path,
+            headers,
+            body,
+            received_at: Instant::now(),
+        });
         state.0
     };
     match behavior {

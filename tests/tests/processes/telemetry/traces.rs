@@ -200,3 +200,25 @@ async fn partial_success_is_reported_and_not_retried() {
     assert_eq!(receiver.requests().len(), 1);
     worker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retry_after_delays_retries_and_the_next_batch() {
+    let response = "HTTP/1.1 429 Too Many Requests\r\nretry-after: 1\r\nconnection: close\r\n\r\n";
+    let receiver = Receiver::start(Behavior::Raw(response)).await;
+    let cluster = Cluster::start_with(&format!("[tracing]\nendpoint = \"{}\"", receiver.url)).await;
+    let client = cluster.client().await;
+    let worker = mail_worker(&client);
+    run(&client, "", traced("01")).await;
+    receiver.wait_for(1).await;
+    run(&client, "", traced("01")).await;
+    let requests = receiver.wait_for(4).await;
+    for (earlier, later) in requests.iter().zip(&requests[1..]) {
+        let gap = later.received_at.duration_since(earlier.received_at);
+        assert!(gap >= Duration::from_secs(1), "two requests were only {gap:?} apart");
+    }
+    assert_ne!(
+        requests[2].body, requests[3].body,
+        "the fourth request is the next batch"
+    );
+    worker.stop().await;
+}
