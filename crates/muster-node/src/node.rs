@@ -85,7 +85,9 @@ impl Node {
         if let Some(tracing) = &options.tracing {
             let actor = "the span exporter";
             let queue = TraceQueue::start(tracing, options.node).map_err(|reason| Error::Spawn { actor, reason })?;
-            hub.export_traces_to(queue);
+            if let Some(queue) = queue {
+                hub.export_traces_to(queue);
+            }
         }
         let context = Arc::new(Context {
             options,

@@ -5,8 +5,10 @@
 
 mod options;
 mod otlp;
+mod settings;
 mod timeline;
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -17,6 +19,7 @@ use tokio::sync::mpsc;
 
 pub use self::options::TracingOptions;
 use self::otlp::{JobTrace, TraceContext};
+use self::settings::Settings;
 use crate::local::retry_after;
 
 /// Maximum number of finished jobs waiting to be exported.
@@ -37,16 +40,23 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 pub(crate) struct TraceQueue(mpsc::Sender<JobTrace>);
 
 impl TraceQueue {
-    pub(crate) fn start(options: &TracingOptions, node: NodeId) -> Result<Self, String> {
+    /// Starts the export task. Returns `None` if the environment disables the export.
+    pub(crate) fn start(options: &TracingOptions, node: NodeId) -> Result<Option<Self>, String> {
+        let Some(settings) = Settings::load(options)? else {
+            tracing::info!(
+                "spans are not exported, because OTEL_SDK_DISABLED or OTEL_TRACES_EXPORTER disables the export"
+            );
+            return Ok(None);
+        };
         let (sender, receiver) = mpsc::channel(QUEUE_MAX);
         let exporter = Exporter {
-            client: options.client()?,
-            url: options.url()?,
-            service: options.service_name.clone(),
+            client: settings.client()?,
+            url: settings.url,
+            resource: settings.resource,
             node,
         };
         tokio::spawn(exporter.run(receiver));
-        Ok(Self(sender))
+        Ok(Some(Self(sender)))
     }
 
     /// Queues the sampled and debug jobs that finished in a log entry. Never blocks.
@@ -72,7 +82,7 @@ fn count(outcome: &'static str, jobs: usize) {
 struct Exporter {
     client: Client,
     url: Url,
-    service: String,
+    resource: BTreeMap<String, String>,
     node: NodeId,
 }
 
@@ -87,7 +97,7 @@ impl Exporter {
     async fn run(self, mut queue: mpsc::Receiver<JobTrace>) {
         let (mut batch, mut is_failing) = (Vec::new(), false);
         while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
-            let body = otlp::request(&self.service, self.node, &batch).to_string();
+            let body = otlp::request(&self.resource, self.node, &batch).to_string();
             let sent = self.send(body.into()).await;
             count(if sent.is_ok() { "exported" } else { "failed" }, batch.len());
             match (&sent, is_failing) {

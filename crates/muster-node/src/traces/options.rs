@@ -5,97 +5,95 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use muster_text::duration;
-use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
-use reqwest::{Client, Url, redirect};
-use serde::Deserialize;
+use reqwest::Url;
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
+use serde::{Deserialize, Deserializer};
 
+use super::settings::Settings;
 use crate::Secret;
 
 /// The OTLP receiver to which the leader sends spans.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TracingOptions {
-    /// The URL of an OTLP/HTTP receiver. If it has no path, `/v1/traces` is added.
-    pub endpoint: String,
+    /// The URL of an OTLP/HTTP receiver. If it has no path, `/v1/traces` is added. If it is not set, the `OTEL_*`
+    /// environment variables supply the URL and the defaults of the other options.
+    pub endpoint: Option<String>,
     /// Additional request headers, such as an API key. Default: none.
     #[serde(default)]
     pub headers: BTreeMap<String, Secret>,
     /// The `service.name` of the spans. Default `"muster"`.
-    #[serde(default = "default_service_name")]
-    pub service_name: String,
+    pub service_name: Option<String>,
     /// The timeout of one request. Default `"10s"`; must not be 0.
-    #[serde(default = "default_timeout", with = "duration")]
-    pub timeout: Duration,
+    #[serde(default, deserialize_with = "some_duration")]
+    pub timeout: Option<Duration>,
     /// A PEM file of additional CA certificates. Default: none.
     pub ca: Option<PathBuf>,
 }
 
-fn default_service_name() -> String {
-    "muster".to_owned()
-}
-
-fn default_timeout() -> Duration {
-    Duration::from_secs(10)
+fn some_duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
+    duration::deserialize(deserializer).map(Some)
 }
 
 impl TracingOptions {
-    /// Validates all options except the `ca` file.
+    /// Validates all options except the `ca` file. It does not read the environment.
     pub fn validate(&self) -> Result<(), String> {
-        if self.service_name.is_empty() {
+        if self.service_name.as_deref() == Some("") {
             return Err("service_name is \"\"; expected at least one character".to_owned());
         }
-        if self.timeout.is_zero() {
+        if self.timeout == Some(Duration::ZERO) {
             return Err("timeout is 0s; expected more than 0s".to_owned());
         }
         self.url()?;
         self.header_map().map(drop)
     }
 
-    /// Checks that the `ca` file, if any, can be loaded.
+    /// Checks the environment variables that apply, and that the CA file, if any, can be loaded.
     pub fn check_files(&self) -> Result<(), String> {
-        let Some(file) = &self.ca else { return Ok(()) };
-        let authorities = muster_tls::web_authorities(file);
+        let Some(file) = Settings::load(self)?.and_then(|settings| settings.ca) else {
+            return Ok(());
+        };
+        let authorities = muster_tls::web_authorities(&file);
         authorities
             .map(drop)
             .map_err(|reason| format!("ca {}: {reason}", file.display()))
     }
 
-    pub(super) fn url(&self) -> Result<Url, String> {
-        let url = self.endpoint.parse::<Url>().ok();
-        let url = url.filter(|url| matches!(url.scheme(), "http" | "https"));
-        // The value is not shown, because it can contain credentials.
-        let mut url = url.ok_or("endpoint must be an http or https URL, such as \"http://localhost:4318\"")?;
+    pub(super) fn url(&self) -> Result<Option<Url>, String> {
+        let Some(endpoint) = &self.endpoint else {
+            return Ok(None);
+        };
+        let mut url = parse_url("endpoint", endpoint)?;
         if url.path() == "/" {
             url.set_path("/v1/traces");
         }
-        Ok(url)
+        Ok(Some(url))
     }
 
-    fn header_map(&self) -> Result<HeaderMap, String> {
+    pub(super) fn header_map(&self) -> Result<HeaderMap, String> {
         let mut headers = HeaderMap::new();
         for (name, value) in &self.headers {
-            let (Ok(key), Ok(mut value)) = (name.parse::<HeaderName>(), HeaderValue::from_str(&value.0)) else {
+            let Some((key, value)) = parse_header(name, &value.0) else {
                 return Err(format!(
                     "the entry {name:?} in headers is invalid; expected an HTTP header name and a value without control characters"
                 ));
             };
-            value.set_sensitive(true);
             headers.insert(key, value);
         }
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         Ok(headers)
     }
+}
 
-    pub(super) fn client(&self) -> Result<Client, String> {
-        Client::builder()
-            .no_proxy()
-            .tls_backend_preconfigured(muster_tls::web_client(self.ca.as_deref())?)
-            .timeout(self.timeout)
-            .default_headers(self.header_map()?)
-            .user_agent(concat!("muster/", env!("CARGO_PKG_VERSION")))
-            // A redirect could send the headers to another host.
-            .redirect(redirect::Policy::none())
-            .build()
-            .map_err(|error| error.to_string())
-    }
+/// Parses the URL in the key or variable `source`. The error omits the value, because it can contain credentials.
+pub(super) fn parse_url(source: &str, text: &str) -> Result<Url, String> {
+    let url = text.parse::<Url>().ok();
+    url.filter(|url| matches!(url.scheme(), "http" | "https"))
+        .ok_or_else(|| format!("{source} must be an http or https URL, such as \"http://localhost:4318\""))
+}
+
+/// Parses a header, and marks its value as sensitive.
+pub(super) fn parse_header(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)> {
+    let mut value = HeaderValue::from_str(value).ok()?;
+    value.set_sensitive(true);
+    Some((name.parse().ok()?, value))
 }

@@ -1,5 +1,7 @@
 //! Reads a job's W3C trace context, and encodes its spans in the JSON form of OTLP.
 
+use std::collections::BTreeMap;
+
 use muster_core::{AttemptEnd, JobId, JobRow, JobSpec, JobState, Name, NodeId, Timestamp};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -207,13 +209,14 @@ fn integer(key: &str, value: u32) -> Value {
     json!({ "key": key, "value": { "intValue": value.to_string() } })
 }
 
-/// Builds an `ExportTraceServiceRequest` with the spans of `jobs`.
-pub(super) fn request(service: &str, node: NodeId, jobs: &[JobTrace]) -> Value {
-    let resource = [
-        text("service.name", service),
-        text("service.version", env!("CARGO_PKG_VERSION")),
-        text("service.instance.id", &node.to_string()),
-    ];
+/// Builds an `ExportTraceServiceRequest` with the spans of `jobs`. `attributes` override the node's own resource attributes.
+pub(super) fn request(attributes: &BTreeMap<String, String>, node: NodeId, jobs: &[JobTrace]) -> Value {
+    let mut resource = BTreeMap::from([
+        ("service.version".to_owned(), env!("CARGO_PKG_VERSION").to_owned()),
+        ("service.instance.id".to_owned(), node.to_string()),
+    ]);
+    resource.extend(attributes.clone());
+    let resource: Vec<_> = resource.iter().map(|(key, value)| text(key, value)).collect();
     let mut request = json!({
         "resourceSpans": [{
             "resource": { "attributes": resource },

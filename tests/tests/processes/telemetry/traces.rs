@@ -222,3 +222,53 @@ async fn retry_after_delays_retries_and_the_next_batch() {
     );
     worker.stop().await;
 }
+
+/// Starts a cluster whose nodes have `OTEL_*` variables that name `receiver`.
+async fn start_with_variables(tables: &str, receiver: &Receiver) -> Cluster {
+    let mut cluster = Cluster::prepare(tables);
+    for id in cluster.ids() {
+        cluster.set_environment(id, "OTEL_EXPORTER_OTLP_ENDPOINT", &format!("{}/otlp", receiver.url));
+        cluster.set_environment(id, "OTEL_EXPORTER_OTLP_HEADERS", "x-api-key=two%20words");
+        cluster.set_environment(id, "OTEL_SERVICE_NAME", "shop");
+        cluster.set_environment(id, "OTEL_RESOURCE_ATTRIBUTES", "region=north");
+    }
+    cluster.start_all();
+    cluster.leader().await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn otel_variables_configure_a_tracing_table_without_an_endpoint() {
+    let receiver = Receiver::start(Behavior::Respond(200)).await;
+    let cluster = start_with_variables("[tracing]", &receiver).await;
+    let client = cluster.client().await;
+    let worker = mail_worker(&client);
+    run(&client, "", traced("01")).await;
+    let request = receiver.wait_for(1).await.remove(0);
+    assert_eq!(request.path, "/otlp/v1/traces");
+    assert_eq!(request.headers["x-api-key"], "two words");
+    let body = request.json();
+    let resource = &body["resourceSpans"][0]["resource"];
+    assert_eq!(attribute(resource, "service.name"), "shop");
+    assert_eq!(attribute(resource, "region"), "north");
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn otel_variables_do_not_affect_a_configured_endpoint() {
+    let configured = Receiver::start(Behavior::Respond(200)).await;
+    let other = Receiver::start(Behavior::Respond(200)).await;
+    let cluster = start_with_variables(&format!("[tracing]\nendpoint = \"{}\"", configured.url), &other).await;
+    let client = cluster.client().await;
+    let worker = mail_worker(&client);
+    run(&client, "", traced("01")).await;
+    let request = configured.wait_for(1).await.remove(0);
+    assert!(!request.headers.contains_key("x-api-key"));
+    let body = request.json();
+    assert_eq!(
+        attribute(&body["resourceSpans"][0]["resource"], "service.name"),
+        "muster"
+    );
+    assert!(other.requests().is_empty());
+    worker.stop().await;
+}
