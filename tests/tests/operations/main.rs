@@ -8,6 +8,7 @@ mod replay;
 mod rollouts;
 mod scaling;
 mod statistics;
+mod watch;
 
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -225,20 +225,26 @@ impl Api {
     }
 }
 
-fn batch_to_proto(core: &Core, row: &BatchRow, now: Timestamp) -> v1::Batch {
-    let (time, counts) = (TimeOfDay(core.clock_offset()), row.counts);
+/// Returns the state that the API and watch tokens report for a batch.
+pub(crate) fn batch_state(core: &Core, row: &BatchRow) -> v1::BatchState {
     let is_retried = || core.retries(row.tenant, |batch| batch == row.id).next().is_some();
     // A batch that is being retried counts as running, so that a caller waiting for it does not see the previous
     // outcome.
-    let is_running = row.ended_at == 0 || (counts.failed() > 0 && is_retried());
-    let state = match () {
+    let is_running = row.ended_at == 0 || (row.counts.failed() > 0 && is_retried());
+    match () {
         () if !row.sealed => v1::BatchState::Open,
         () if is_running && row.cancelled => v1::BatchState::Cancelling,
         () if is_running => v1::BatchState::Running,
         () if row.has_succeeded() => v1::BatchState::Succeeded,
-        () if counts.failed() > 0 && !row.cancelled => v1::BatchState::Failed,
+        () if row.counts.failed() > 0 && !row.cancelled => v1::BatchState::Failed,
         () => v1::BatchState::Cancelled,
-    };
+    }
+}
+
+fn batch_to_proto(core: &Core, row: &BatchRow, now: Timestamp) -> v1::Batch {
+    let (time, counts) = (TimeOfDay(core.clock_offset()), row.counts);
+    let state = batch_state(core, row);
+    let is_running = matches!(state, v1::BatchState::Running | v1::BatchState::Cancelling);
     let callback = |on| {
         let callback = row.callbacks.iter().find(|callback| callback.on == on)?;
         Some(v1::BatchCallback {

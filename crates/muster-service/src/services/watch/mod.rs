@@ -102,7 +102,7 @@ impl Api {
             Target::Job => Ok(Progress::of_job(&*self.find(tenant, id, deadline).await?)),
             Target::Batch => read(|core, tenant, id| {
                 core.batch(tenant, id)
-                    .map(Progress::of_batch)
+                    .map(|row| Progress::of_batch(core, row))
                     .ok_or(Refusal::UnknownBatch(id))
             }),
             Target::Workflow => read(|core, tenant, id| {

@@ -1,7 +1,10 @@
 //! The view of a job, batch or workflow that a watch token reveals. It contains no payload, result, error or name.
 
-use muster_core::{BatchRow, JobRow, JobState, WorkflowRow, instant_text};
+use muster_core::{BatchRow, Core, JobRow, JobState, WorkflowRow, instant_text};
+use muster_proto::v1::BatchState;
 use serde::Serialize;
+
+use crate::services::batches::batch_state;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -53,12 +56,15 @@ impl Progress {
         }
     }
 
-    pub(super) fn of_batch(row: &BatchRow) -> Self {
-        let counts = &row.counts;
+    pub(super) fn of_batch(core: &Core, row: &BatchRow) -> Self {
+        let (state, counts) = (batch_state(core, row), &row.counts);
         Self::of_group(
-            row.ended_at != 0,
-            row.cancelled,
-            counts.failed() > 0,
+            matches!(
+                state,
+                BatchState::Succeeded | BatchState::Failed | BatchState::Cancelled
+            ),
+            state == BatchState::Cancelled,
+            state == BatchState::Failed,
             counts.jobs() - counts.pending,
             counts.jobs(),
         )
