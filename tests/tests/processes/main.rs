@@ -4,6 +4,7 @@ mod addresses;
 mod admin;
 mod agreement;
 mod alone;
+mod arriving;
 mod attempts;
 mod audit;
 mod backup;

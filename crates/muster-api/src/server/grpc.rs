@@ -11,7 +11,6 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes};
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt, TryStreamExt};
-use muster_proto::v1::job_service_server;
 use muster_service::{Access, CallContext, Error, Frames, MESSAGE_BYTES_MAX, Method, Permits, ResponseStream, Service};
 use prost::Message;
 use tonic::body::Body;
@@ -43,7 +42,7 @@ struct Routes {
     handlers: Vec<(String, Handler)>,
 }
 
-/// Adds all services of `muster.v1` to a router. `arriving` and `patience` limit the partially received requests of `JobService`.
+/// Adds all services of `muster.v1` to a router. `arriving` and `patience` limit partially received requests; see [`Metered`].
 pub(super) fn add_to(
     mut router: axum::Router,
     service: &Arc<Service>,
@@ -57,12 +56,8 @@ pub(super) fn add_to(
         let server = service_fn(move |request| routes.call(request));
         let path = format!("/{name}/{{*rest}}");
         let adapt = |request: http::Request<axum::body::Body>| request.map(Body::new);
-        router = if name == job_service_server::SERVICE_NAME {
-            let server = Metered::new(server, arriving.clone(), patience);
-            router.route_service(&path, WithReasons(server).map_request(adapt))
-        } else {
-            router.route_service(&path, WithReasons(server).map_request(adapt))
-        };
+        let server = Metered::new(server, arriving.clone(), patience);
+        router = router.route_service(&path, WithReasons(server).map_request(adapt));
     }
     router
 }

@@ -17,7 +17,29 @@ use tonic::codegen::{Service, http};
 
 use crate::server::status::to_status;
 
-/// A service whose requests must hold permits for their size while they are being received.
+/// The methods outside `JobService` whose requests carry jobs, job templates or the payload of new jobs.
+const METHODS_WITH_JOBS: [&str; 8] = [
+    "CreateSchedule",
+    "ExtendBatch",
+    "OpenBatch",
+    "PreviewSchedule",
+    "PublishEvent",
+    "RunWorkflow",
+    "SetEventRule",
+    "UpdateSchedule",
+];
+
+/// Returns whether the requests of the RPC at `path` count against the limit. Cancellations and `WorkerService` are
+/// exempt, because they relieve an overloaded node.
+fn is_metered(path: &str) -> bool {
+    match path.rsplit_once('/') {
+        Some(("/muster.v1.JobService", method)) => !matches!(method, "CancelJob" | "CancelJobs"),
+        Some((_, method)) => METHODS_WITH_JOBS.contains(&method),
+        None => false,
+    }
+}
+
+/// A service whose requests must hold permits for their size while they are being received, if [`is_metered`] selects them.
 #[derive(Clone)]
 pub(crate) struct Metered<S> {
     service: S,
@@ -46,6 +68,9 @@ impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for Metered<S
     }
 
     fn call(&mut self, request: http::Request<Body>) -> S::Future {
+        if !is_metered(request.uri().path()) {
+            return self.service.call(request);
+        }
         let (permits, receive_timeout) = (self.permits.clone(), self.receive_timeout);
         let access = request.extensions().get::<Access>();
         let tenant = access.map_or_else(|| DEFAULT_TENANT.into(), |access| access.tenant().clone());
@@ -192,6 +217,7 @@ mod tests {
     use futures::StreamExt;
     use futures::stream::BoxStream;
     use http_body::Body as _;
+    use prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
     use tonic_types::StatusExt;
 
     use super::*;
@@ -203,6 +229,30 @@ mod tests {
         bytes.extend(size.to_be_bytes());
         bytes.extend(vec![7; size as usize]);
         bytes
+    }
+
+    /// Returns whether a message can contain a `JobSpec` within `depth` levels of nesting.
+    fn carries_jobs(message: &MessageDescriptor, depth: u32) -> bool {
+        message.name() == "JobSpec"
+            || (depth > 0
+                && message
+                    .fields()
+                    .any(|field| matches!(field.kind(), Kind::Message(inner) if carries_jobs(&inner, depth - 1))))
+    }
+
+    #[test]
+    fn every_rpc_that_carries_jobs_is_metered_except_those_of_workers() {
+        let pool = DescriptorPool::decode(muster_proto::BARE_DESCRIPTORS).expect("descriptors");
+        for service in pool.services().filter(|service| service.package_name() == "muster.v1") {
+            for method in service.methods() {
+                let path = format!("/{}/{}", service.full_name(), method.name());
+                if service.name() == "WorkerService" || method.name().starts_with("Cancel") {
+                    assert!(!is_metered(&path), "{path} must be exempt");
+                } else if carries_jobs(&method.input(), 5) {
+                    assert!(is_metered(&path), "add {path} to METHODS_WITH_JOBS");
+                }
+            }
+        }
     }
 
     #[test]
