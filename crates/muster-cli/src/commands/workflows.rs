@@ -123,7 +123,10 @@ pub(crate) fn read(source: Source<'_>) -> Result<Workflow, String> {
     // Steps with an ordering key must run in file order. If no step has one, the steps are sent in name order, because
     // a retry with the same `--id` is recognised only if the order is the same.
     let mut jobs: Vec<_> = file.job.iter().collect();
-    let is_ordered = |job: &Options| job.keys().any(|key| key.get_ref().replace('-', "_") == "ordering_key");
+    let is_ordered = |job: &Options| {
+        job.iter()
+            .any(|(key, value)| key.get_ref().replace('-', "_") == "ordering_key" && value.as_bool() != Some(false))
+    };
     if file.job.values().any(is_ordered) {
         jobs.sort_by_key(|(name, _)| name.span().start);
     }
@@ -198,6 +201,13 @@ mod tests {
 
     fn read(text: &str) -> Result<Workflow, String> {
         super::read(Source { text, dir: None })
+    }
+
+    #[test]
+    fn ordering_key_set_to_false_keeps_the_name_order() {
+        let workflow = read("[job.zulu]\nkind = 'k'\nordering_key = false\n[job.alpha]\nkind = 'k'").unwrap();
+        let text = format!("{workflow:?}");
+        assert!(text.find("alpha").unwrap() < text.find("zulu").unwrap(), "{text}");
     }
 
     #[test]

@@ -31,6 +31,24 @@ const SYNONYMS: [(&str, &str); 9] = [
     ("task", "kind"),
 ];
 
+/// The keys that reject `false`. It would suggest that the setting is off, although a built-in, kind or queue default
+/// applies when the key is absent.
+const KEYS_WITH_DEFAULTS: [&str; 13] = [
+    "attempt_timeout",
+    "backoff",
+    "catch_up",
+    "cost",
+    "deadline",
+    "expires_in",
+    "heartbeat_timeout",
+    "max_attempts",
+    "max_crashes",
+    "on_conflict",
+    "ordering",
+    "slots",
+    "unique_until",
+];
+
 /// A file that is being read.
 #[derive(Clone, Copy)]
 pub(crate) struct Source<'a> {
@@ -98,6 +116,7 @@ impl Source<'_> {
             (ArgAction::SetTrue, Value::Boolean(set)) => return Ok(option.filter(|_| *set).into_iter().collect()),
             (ArgAction::SetTrue, _) => return Err("must be true or false".to_owned()),
             _ if key_of(arg).ends_with("payload") => vec![self.payload(value)?],
+            (_, Value::Boolean(false)) if false_means_absent(arg) => Vec::new(),
             (ArgAction::Append, Value::Array(items)) => items.iter().map(scalar).collect::<Result<_, _>>()?,
             (ArgAction::Append, Value::Table(pairs)) if takes_pairs => {
                 let pair = |(key, value): (&String, &Value)| format!("{key}={}", text(value));
@@ -153,6 +172,10 @@ pub(crate) fn in_file_terms(message: &str) -> String {
         follows_option = bare.starts_with("--");
     }
     words.join(" ")
+}
+
+fn false_means_absent(arg: &Arg) -> bool {
+    !arg.is_positional() && !KEYS_WITH_DEFAULTS.contains(&key_of(arg).as_str())
 }
 
 fn key_of(arg: &Arg) -> String {
@@ -248,6 +271,8 @@ mod tests {
             ("timeout = '1s'", "did you mean `attempt_timeout`?"),
             ("help = true", "unknown key `help`"),
             ("backoff = false", "`backoff` must be a string, number or date"),
+            ("expires_in = false", "`expires_in` must be a string, number or date"),
+            ("delay = true", "`delay` must be a string, number or date"),
             ("queue = []", "`queue` must be a string, number or date"),
             ("wait = 'no'", "`wait` must be true or false"),
             ("expires-in = 5", "invalid value '5' for `expires_in`: "),

@@ -94,3 +94,16 @@ async fn a_stored_pattern_keeps_its_daylight_saving_rule_until_it_is_edited() {
         assert_eq!(next[0]["local"], format!("2027-10-31T{expected}:00+01:00"));
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn false_means_absent_unless_a_default_would_apply() {
+    let cluster = Cluster::start().await;
+    let plain = "[schedule.a]\nevery = '1d'\nkind = 'k'\n";
+    apply(&cluster, plain, "").await.assert_success();
+    let absent = "cron = false\njitter = false\nexcept = false\nunique = false\ntag = false";
+    let changes = apply(&cluster, &format!("{plain}{absent}"), "-o json").await.json();
+    assert_eq!(changes[0]["change"], "unchanged", "{changes}");
+    apply(&cluster, &format!("{plain}catch_up = false"), "")
+        .await
+        .assert_failure(&["line 4", "`catch_up`"]);
+}
