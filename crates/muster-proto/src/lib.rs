@@ -3,6 +3,7 @@
 
 #[cfg(feature = "server")]
 mod rights;
+mod traits;
 
 #[cfg(feature = "server")]
 pub use crate::rights::rights;
