@@ -56,6 +56,8 @@ async fn encrypted_event_is_delivered_once_across_failover() {
     let leader = cluster.leader().await;
     cluster.kill(leader);
     assert!(client.publish(event.clone()).await.unwrap().existed);
+    let other_key = client.publish(event.clone().key("order-8")).await.unwrap_err();
+    assert!(other_key.to_string().contains("name, key or payload"), "{other_key}");
     let other = client.publish(event.payload("another", "")).await.unwrap_err();
     assert_eq!(other.reason().unwrap().reason, "EVENT_CONFLICT");
     let late = wait().await;

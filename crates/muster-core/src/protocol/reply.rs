@@ -301,7 +301,7 @@ pub enum Refusal {
     #[error("batch {0} was cancelled and accepts no more jobs")]
     BatchCancelled(JobId),
     /// The id belongs to a different event.
-    #[error("event {0:?} was already published with a different name or payload; use a unique id for each event")]
+    #[error("event {0:?} was already published with a different name, key or payload; use a unique id for each event")]
     EventConflict(Name),
     /// The tenant has no event rule with this name.
     #[error("event rule {0:?} does not exist")]
