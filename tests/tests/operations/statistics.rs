@@ -164,3 +164,18 @@ async fn usage_is_exact_across_a_failover_a_restart_and_a_restore() {
     restored.agree().await;
     assert_eq!(metered(&restored, &restored.ids()).await, [(15, 15); 3]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn csv_costs_are_rounded() {
+    let (_server, node) = start().await;
+    let prices = json!({ "prices": { "millionJobs": 1e6 / 3.0 } });
+    node.call("UsageService/SetPrices", prices).await;
+    node.enqueue([json!({ "kind": "mail" })]).await;
+    let environment = [("MUSTER_ADDRESS", node.0.as_str())];
+    let first_row = async || {
+        let csv = muster(&["usage", "--by", "kind", "--csv"], &environment).await;
+        csv.assert_success().stdout.lines().nth(1).map(str::to_owned)
+    };
+    let row = muster_tests::eventually("the job is metered", TIMEOUT, first_row).await;
+    assert!(row.contains(",0.333333,0.333333333333,"), "{row}");
+}

@@ -20,6 +20,10 @@ const MEASURES: [&str; 8] = [
 ];
 const CSV_MEASURES: &str =
     "jobs,attempts,slot_seconds,payload_bytes,stored_byte_days,cost,cost_per_job,projected_cost,currency";
+/// The decimal places of a cost in CSV.
+const COST_PLACES: usize = 6;
+/// The decimal places of a cost per job in CSV. Jobs are priced per million, so this cost needs six more.
+const COST_PER_JOB_PLACES: usize = COST_PLACES + 6;
 
 fn heading(dimension: UsageDimension) -> &'static str {
     dimension.as_str_name().trim_start_matches("USAGE_DIMENSION_")
@@ -97,15 +101,23 @@ pub(crate) fn csv(report: &GetUsageResponse, by: &[UsageDimension]) -> String {
             row.slot_seconds.to_string(),
             row.payload_bytes.to_string(),
             row.stored_byte_days.to_string(),
-            row.cost.to_string(),
-            row.cost_per_job.to_string(),
-            row.projected_cost.map(|cost| cost.to_string()).unwrap_or_default(),
+            rounded(row.cost, COST_PLACES),
+            rounded(row.cost_per_job, COST_PER_JOB_PLACES),
+            row.projected_cost
+                .map(|cost| rounded(cost, COST_PLACES))
+                .unwrap_or_default(),
             csv_text(currency(report)),
         ];
         let names = by.iter().map(|dimension| csv_text(name(row, *dimension)));
         lines.push(names.chain(measures).collect::<Vec<_>>().join(","));
     }
     lines.join("\n")
+}
+
+/// Formats an amount with at most `places` decimal places, which must be at least 1.
+fn rounded(amount: f64, places: usize) -> String {
+    let text = format!("{amount:.places$}");
+    text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
 /// Quotes a cell if necessary, and prefixes an apostrophe if a spreadsheet would evaluate the cell as a formula.
