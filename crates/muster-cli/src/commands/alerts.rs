@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
+use futures::future::join_all;
 use muster_client::proto::alert_rule::Condition;
 use muster_client::proto::{self, AlertDestination, AlertGrouping, AlertRule};
+use muster_client::{Client, Error, JobId, JobState};
 use serde_json::{Value, json};
 
 use crate::commands::Run;
@@ -12,6 +14,12 @@ use crate::failure::Failure;
 use crate::input::parse;
 use crate::output::{human, message};
 use crate::views::alerts;
+
+/// The tenant of the jobs that deliver notifications to webhooks.
+const SYSTEM_TENANT: &str = "_system";
+/// How long `muster alert test` waits for webhooks without `--timeout`.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
+const DELIVERY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Subcommands for alerts.
 #[derive(Debug, Subcommand)]
@@ -43,7 +51,7 @@ pub enum Verb {
         /// Rule name
         name: String,
     },
-    /// Send a test notification to each destination of a rule, and print the ids of the notification jobs
+    /// Send a test notification to each destination of a rule, print the ids of the notification jobs, and fail if a webhook rejects it
     Test {
         /// Rule name
         name: String,
@@ -214,6 +222,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .remark(&format!("{} test notification(s) enqueued", ids.len()));
             run.output
                 .text(json!({ "name": name, "job_ids": ids }), &ids.join("\n"));
+            check_deliveries(run, &name, &ids).await?;
         }
         Verb::Delete { name } => {
             let deleted = run
@@ -228,6 +237,58 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Fails if a webhook rejects a test notification. An unknown outcome is only reported, because the caller may lack the
+/// right to read the system tenant's jobs.
+async fn check_deliveries(run: &Run, name: &str, ids: &[String]) -> Result<(), Failure> {
+    let limit = run.global.timeout.unwrap_or(DELIVERY_TIMEOUT);
+    let ids: Vec<JobId> = ids.iter().filter_map(|id| id.parse().ok()).collect();
+    let mut checks = Vec::new();
+    for id in &ids {
+        checks.push(tokio::time::timeout(limit, webhook_error(&run.client, *id)));
+    }
+    let outcomes = join_all(checks).await;
+    let mut errors = Vec::new();
+    for (id, outcome) in ids.iter().zip(outcomes) {
+        match outcome {
+            Ok(Ok(None)) => {}
+            Ok(Ok(Some(error))) => errors.push(format!("notification {id} failed: {error}")),
+            Ok(Err(error)) => run
+                .output
+                .remark(&format!("the outcome of notification {id} is unknown: {error}")),
+            Err(_) => run
+                .output
+                .remark(&format!("notification {id} has not been delivered yet")),
+        }
+    }
+    if errors.is_empty() {
+        return Ok(());
+    }
+    let action = format!("deliver the test of alert rule {name:?}");
+    Err(Failure::not_applied(action, errors.join("; ")))
+}
+
+/// Waits for the first attempt of a webhook's notification job, and returns its error if it failed. A job in the
+/// caller's own tenant is not awaited, because its worker need not be running.
+async fn webhook_error(client: &Client, id: JobId) -> Result<Option<String>, Error> {
+    if client.get(id).await.is_ok_and(|job| job.tenant != SYSTEM_TENANT) {
+        return Ok(None);
+    }
+    let system = client.with_tenant(SYSTEM_TENANT)?;
+    loop {
+        let job = system.get(id).await?;
+        if job.state == JobState::Succeeded {
+            return Ok(None);
+        }
+        if let Some(failure) = job.failure.or(job.attempt_failure) {
+            return Ok(Some(failure.to_string()));
+        }
+        if job.state.is_terminal() {
+            return Ok(Some(format!("its job is {}", job.state)));
+        }
+        tokio::time::sleep(DELIVERY_POLL_INTERVAL).await;
+    }
 }
 
 async fn silence(run: &Run, name: &str, duration: Duration, note: String) -> Result<(), Failure> {

@@ -126,6 +126,25 @@ async fn an_alert_fires_once_and_resolves_once_across_a_failover() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn alert_test_fails_if_a_webhook_rejects_the_notification() {
+    let receiver = Receiver::start(Behavior::Respond(200)).await;
+    let cluster = Cluster::start_with(&table("chat", &receiver, "format = \"slack\"")).await;
+    // No worker handles the kind `page`, which must not make the command fail.
+    let notify = json!([{ "kind": "page" }, { "webhook": "chat" }]);
+    set_rule(&cluster, json!({ "name": "deep", "backlog": 100, "notify": notify })).await;
+    let command = "alert test deep --timeout 1m";
+    cluster.muster(command).await.assert_success();
+    assert_eq!(receiver.requests().len(), 1);
+
+    for status in [404, 500] {
+        receiver.reset(Behavior::Respond(status));
+        let expected = format!("returned {status}");
+        let failed = cluster.muster(command).await.assert_failure(&[expected.as_str()]);
+        assert_eq!((failed.code, failed.stdout.lines().count()), (Some(1), 2), "{failed:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_attempts_of_an_http_worker_record_its_build() {
     let receiver = Receiver::start(Behavior::Respond(200)).await;
     let worker = "name = \"web\"\nkinds = [\"call\"]\nsecret = \"s\"\nallow_private = true\nbuild = \"v42\"";
