@@ -28,7 +28,8 @@ struct Load {
     now: u64,
     next: u128,
     tenants: Vec<Name>,
-    /// The limit keys, or empty if jobs have none. Each key has a limit that is too high to block any job.
+    /// The limit keys that the benchmark's jobs carry, or empty if they have none. Each key has a concurrency limit
+    /// that is too high to block any job.
     keys: Vec<Name>,
     named: bool,
     running: Vec<(JobId, LeaseId)>,
@@ -72,7 +73,8 @@ impl Load {
         load
     }
 
-    /// Returns a command that opens a session. Workers with different slot counts belong to different classes.
+    /// Returns a command that opens a worker session with `slots` slots. The scheduler groups workers with different
+    /// slot counts into different classes.
     fn open(&self, session: u128, slots: u32) -> Command {
         let kind = KindVersions {
             kind: "mail".into(),
@@ -224,7 +226,8 @@ fn thread_time() -> Duration {
     )
 }
 
-/// Times the entries that add and remove the first worker of a class, and returns the longer duration.
+/// Times the log entries that add and remove a worker unlike any other, for which the scheduler must create a new
+/// worker class. Returns the longer duration.
 #[expect(clippy::disallowed_methods, reason = "this measures the core and is not part of it")]
 fn new_class(load: &mut Load) -> Duration {
     let session = SessionId(8);

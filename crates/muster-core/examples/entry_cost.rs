@@ -22,11 +22,12 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const RATIO_MAX: f64 = 1.5;
 const TURNS: usize = 5;
 const DAY: Millis = 24 * 3_600_000;
-/// The session that runs the plain jobs, and the session that runs the jobs that create rows.
+/// The worker session that runs the measured jobs, and the session that runs the jobs that fill the state with rows.
 const PLAIN: SessionId = SessionId(1);
 const SETUP: SessionId = SessionId(2);
 
-/// A kind of row: its name, a predicate that matches its rows, and a function that stores the n-th row.
+/// A type of stored row whose effect on entry cost is measured: its name, a predicate that matches its rows, and a
+/// function that stores the n-th row.
 type Kind = (&'static str, fn(&Row) -> bool, fn(&mut Log, u64));
 
 macro_rules! is {
@@ -76,7 +77,7 @@ struct Log {
     core: Core,
     index: LogIndex,
     ids: u128,
-    /// The success report for the plain job that is currently running.
+    /// The success report for the measured job that is currently running, to be sent in the next log entry.
     running: Option<AttemptReport>,
 }
 
@@ -105,8 +106,8 @@ impl Log {
         log
     }
 
-    /// Applies an entry, including the calls that a leader makes before and after it. Returns a success report for the
-    /// job that the entry started, if any.
+    /// Applies a log entry, together with the state machine calls that a leader makes before and after it. Returns a
+    /// success report for the job that the entry started, if any.
     fn apply(&mut self, commands: Vec<Command>) -> Option<AttemptReport> {
         self.index += 1;
         let batch = CommandBatch {
@@ -154,7 +155,7 @@ impl Log {
         self.apply(vec![Command::OpenSession(spec.into()), report(session, None)]);
     }
 
-    /// Creates a new tenant for one row, so that per-tenant limits do not apply.
+    /// Creates a new tenant to own the n-th stored item, so that per-tenant limits do not cap the number of items.
     fn tenant(&mut self, n: u64) -> Name {
         self.one(Command::SetTenant {
             name: name(n),
@@ -164,8 +165,8 @@ impl Log {
         name(n)
     }
 
-    /// Builds a job that no worker accepts. It belongs to the tenant of the plain jobs if `n` is even, and to a new
-    /// tenant otherwise.
+    /// Builds a job that no worker accepts. It belongs to the default tenant, like the measured jobs, if `n` is even,
+    /// and to a new tenant otherwise.
     fn job(&mut self, n: u64) -> JobSpec {
         self.ids += 1;
         JobSpec {
@@ -218,7 +219,8 @@ impl Log {
         self.one(report(SETUP, started));
     }
 
-    /// Applies `entries` entries that each handle one plain job, and returns the mean CPU time per entry.
+    /// Applies `entries` log entries that each finish one simple job and enqueue and start the next, and returns the
+    /// mean CPU time per entry.
     fn turn(&mut self, entries: u32) -> Duration {
         self.core.take_changes();
         let start_time = thread_time();

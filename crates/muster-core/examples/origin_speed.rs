@@ -16,7 +16,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Number of jobs per log entry.
 const ENTRY: usize = 1_000;
-/// Number of jobs between two checkpoints.
+/// Number of jobs after which the benchmark collects the changed rows, as a node's checkpoint to disk would.
 const CHECKPOINT: u64 = 50_000;
 const PERIOD: Millis = 60_000;
 
@@ -28,7 +28,7 @@ enum Source {
     Schedules,
     Workflow,
     Batch,
-    /// Events that match this many rules.
+    /// Jobs that are created by published events, each of which matches this many event rules.
     Event(usize),
     /// Chains of ten jobs, in which each job enqueues the next.
     Parent,
@@ -326,7 +326,7 @@ fn measure(source: Source, backlog: usize, jobs: usize) -> f64 {
     log.spent.as_nanos() as f64 / log.finished as f64
 }
 
-/// Returns the minimum, median and maximum.
+/// Returns the minimum, median and maximum of `values`.
 fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);

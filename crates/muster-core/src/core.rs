@@ -53,25 +53,25 @@ pub const DEFAULT_TENANT: &str = "default";
 /// The name of the tenant that owns Muster's own jobs. It exists from the start.
 pub const SYSTEM_TENANT: &str = "_system";
 
-/// The replicated state.
+/// The state machine that Raft replicates: all tenants, queues, live jobs, worker sessions and limits.
 ///
-/// Everything that [`Core::rows`] does not return is an index derived from those rows. `check_invariants` recomputes the indexes, and
-/// `restore` rebuilds them.
+/// Everything that [`Core::rows`] does not return is an index derived from those rows. `check_invariants` recomputes
+/// the indexes, and `restore` rebuilds them.
 #[derive(Debug)]
 pub struct Core {
     pub(crate) meta: MetaRow,
-    /// All tenants, indexed by tenant number, which is the tenant id minus 1.
+    /// All tenants. A tenant's position in this list is its id minus 1.
     pub(crate) tenants: List<TenantRef, Tenant>,
     pub(crate) tenant_of: Table<Name, TenantRef>,
     pub(crate) queues: Slab<QueueRef, Queue>,
     pub(crate) dispatch: Dispatch,
     pub(crate) orders: Slab<OrderRef, Order>,
-    /// Maps a queue number and an ordering key to an index in `orders`.
+    /// Maps a queue and an ordering key to the position in `orders` of the jobs that share that key.
     pub(crate) order_of: Table<(QueueRef, Name), OrderRef>,
     pub(crate) jobs: Slab<JobRef, Job>,
-    /// The positions of live and recently finished jobs, by id.
+    /// Maps the ids of live and recently finished jobs to their positions in the in-memory tables.
     pub(crate) known: JobIndex,
-    /// Maps a tenant number and an idempotency key to the live or recently finished job that holds the key.
+    /// Maps a tenant and an idempotency key to the live or recently finished job that holds the key.
     pub(crate) keys: Table<(TenantRef, Name), JobId>,
     pub(crate) sessions: Slab<SessionRef, Session>,
     pub(crate) session_of: BTreeMap<SessionId, SessionRef>,
@@ -104,16 +104,18 @@ pub struct Core {
     pub(crate) live: LiveCounts,
     /// The total bytes of all live jobs, including their last errors.
     pub(crate) job_bytes: u64,
-    /// The part of `job_bytes` that the node has moved to mapped files.
+    /// The part of `job_bytes` that the node has moved from the heap to memory-mapped files.
     pub(crate) paged: u64,
-    /// The memory used by all lanes.
+    /// The memory used by the scheduler's lanes (groups of a tenant's jobs with the same routing and limits), by
+    /// tenant.
     pub(crate) lane_memory: TenantTotals,
     pub(crate) dirty: Dirty,
     pub(crate) effects: Effects,
     pub(crate) entry: Entry,
-    /// The most recently seen media type, so that jobs can share one allocation.
+    /// The most recently seen payload media type, so that jobs with the same type can share one allocation.
     pub(crate) content_type: Name,
-    /// Set only on a test server, to the same value on all of its nodes. It is not stored.
+    /// The seed that makes retry jitter repeatable. It is set only on a test server, to the same value on all of its
+    /// nodes, and is not stored.
     pub(crate) jitter_seed: Option<u64>,
 }
 
@@ -123,13 +125,14 @@ pub(crate) struct Entry {
     pub(crate) index: LogIndex,
     /// The memory that the entry's commands may use; `None` means unlimited.
     pub(crate) memory: Option<MemoryBudget>,
-    /// Whether the jobs that are being created have already passed the memory check.
+    /// Whether the jobs that are being created have already passed the check against the cluster's memory limit, so
+    /// that it is not repeated.
     pub(crate) admitted: bool,
-    /// The number of jobs accepted in this entry.
+    /// The number of jobs enqueued so far in this log entry.
     pub(crate) accepted: u64,
-    /// The number of leases granted in this entry.
+    /// The number of jobs leased to workers so far in this log entry.
     pub(crate) granted: u32,
-    /// The value of `granted` up to which memory has been prefetched.
+    /// The number of granted leases at which the data of the next jobs to start is again prefetched into the CPU cache.
     pub(crate) prefetched: u32,
     /// The number of jobs that finished in this entry.
     pub(crate) ended: usize,
@@ -137,10 +140,10 @@ pub(crate) struct Entry {
     pub(crate) requests: u32,
     /// The number of schedules created and manual runs requested in this entry, from which their ids are derived.
     pub(crate) schedules: u64,
-    /// The schedules that had a run finish in this entry.
+    /// The schedules that had a run finish in this log entry, and may now be able to start a waiting run.
     pub(crate) freed_schedules: Vec<ScheduleId>,
-    /// Whether a job for which a gate is shut may have become unable to start, so that the shut gates must be checked
-    /// again.
+    /// Whether the rate limiters that are closed to save tokens for one job must be checked again, because this log
+    /// entry may have made such a job unable to start.
     pub(crate) recheck_shut_gates: bool,
     /// Whether the current command is a duplicate of an earlier command.
     pub(crate) repeat: bool,
@@ -149,15 +152,18 @@ pub(crate) struct Entry {
     /// The finished jobs that were redriven in this entry.
     pub(crate) revived: Vec<Revived>,
     pub(crate) events: Vec<Event>,
-    /// The `on_cancel` jobs of the jobs that were cancelled in this entry. They are enqueued at the end of the entry.
+    /// The cleanup (`on_cancel`) jobs of the jobs that were cancelled in this log entry. They are enqueued at the end
+    /// of the entry.
     pub(crate) followers: Vec<JobSpec>,
-    /// Detached sessions that may have no leases left.
+    /// The worker sessions that hold leases without a connection and may have no leases left. Empty ones are removed at
+    /// the end of the log entry.
     pub(crate) detached: Vec<SessionRef>,
     /// Workflow jobs that finished in this entry and whose dependents have not been updated yet.
     pub(crate) member_ends: VecDeque<MemberEnd>,
-    /// Batches that may be ready to finish or to run a callback.
+    /// The job batches that may be ready to finish or to enqueue a callback job at the end of this log entry.
     pub(crate) batches: BTreeSet<(TenantId, JobId)>,
-    /// Jobs that became available in a lane with a rollout, and are not yet marked as canary or stable.
+    /// Jobs that became available in this log entry, are subject to a rollout, and have not yet been routed to its new
+    /// (canary) or stable build.
     pub(crate) unmarked: Vec<JobRef>,
     /// The caller of the audited command that is being applied.
     pub(crate) caller: Option<Name>,
@@ -236,7 +242,7 @@ impl Core {
         core
     }
 
-    /// Creates a tenant and returns its number.
+    /// Creates a tenant and returns its position in the tenant table.
     pub(crate) fn add_tenant(&mut self, name: Name, settings: TenantSettings) -> TenantRef {
         let id = TenantId(self.meta.next_tenant);
         self.meta.next_tenant += 1;
@@ -258,7 +264,8 @@ impl Core {
         self.dirty.meta = true;
     }
 
-    /// Returns the earliest replicated time at which a `Tick` would have an effect.
+    /// Returns the earliest time, on the log's clock, at which a timer is due or other work is pending, so that a
+    /// `Tick` command would have an effect.
     pub fn next_due(&self) -> Option<Timestamp> {
         if self.dispatch.has_work() || self.batches.has_pending_sweep() {
             return Some(self.meta.now);
@@ -271,12 +278,14 @@ impl Core {
         self.timers.first().into_iter().chain(others).min()
     }
 
-    /// Returns the earliest replicated time at which the leader must propose a `Tick` or evaluate a schedule.
+    /// Returns the earliest time, on the log's clock, at which the leader must propose a `Tick` command to fire timers,
+    /// or evaluate a schedule.
     pub fn next_wake(&self) -> Option<Timestamp> {
         self.next_due().into_iter().chain(self.next_schedule()).min()
     }
 
-    /// Returns whether a job with this id could have finished and now be known only to the history.
+    /// Returns whether a job with this id could have finished and been evicted from memory, so that only the on-disk
+    /// job history knows it.
     ///
     /// This does not depend on a clock. If the id's timestamp is later than that of every id evicted from memory, the
     /// job cannot be one of the evicted jobs.

@@ -4,33 +4,35 @@
 //! [`crate::Command::SetLevel`] activates it at the same log index on all replicas. The caller must never apply an
 //! entry of an unsupported level.
 
-/// The level of a log that never set one.
+/// The lowest feature level, which applies to a cluster whose log has never set a level.
 pub const LEVEL_MIN: u32 = 1;
-/// The highest level that this binary supports.
+/// The highest feature level (version of the replicated behaviour) that this binary supports.
 pub const LEVEL_MAX: u32 = FOURTH_RELEASE;
 
-/// The level from which the state hash also covers replies, so that replicas that reply differently have different
-/// hashes.
+/// The feature level from which the state hash also covers the replies to commands, so that replicas that reply
+/// differently have different hashes.
 const ANSWERS_IN_HASH: u32 = 2;
 
-/// The rules of release 0.2. A cluster created with release 0.1 gets this level once it runs the newer binary.
+/// The feature level that activates the behaviour of release 0.2. A cluster created with release 0.1 gets this level
+/// once it runs the newer binary.
 ///
 /// Earlier entries are still applied under the old rules. Leases are identified by their position in the log, so a
 /// replay under different rules would match reports to the wrong attempts. State hashes are compared only from this
 /// level on, because earlier binaries computed them differently.
 pub const SECOND_RELEASE: u32 = 3;
 
-/// The rules of release 0.3. Entries that were logged at a lower level replay under the rules of that level, and nothing that
-/// release 0.2 cannot read is written before this level is active.
+/// The feature level that activates the behaviour of release 0.3. Entries that were logged at a lower level replay
+/// under the rules of that level, and nothing that release 0.2 cannot read is written before this level is active.
 pub const THIRD_RELEASE: u32 = 4;
 
-/// The rules of release 0.4.
+/// The feature level that activates the behaviour of release 0.4.
 const FOURTH_RELEASE: u32 = 5;
 
 /// Declares [`Feature`] from a table that lists the features of each level.
 macro_rules! features {
     ($($level:ident => { $($(#[$about:meta])* $feature:ident,)+ })+) => {
-        /// A replicated behaviour that becomes active at a feature level.
+        /// A behaviour of the state machine that becomes active on all replicas together, when the cluster is upgraded
+        /// to the corresponding feature level.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Feature {
             $($($(#[$about])* $feature,)+)+
@@ -55,129 +57,137 @@ features! {
     SECOND_RELEASE => {
         /// A job records its earlier attempts.
         AttemptHistory,
-        /// The audit log.
+        /// The cluster records administrative calls in an audit log.
         AuditLog,
-        /// Batches of jobs.
+        /// Jobs can be grouped into batches, which are tracked as a whole and enqueue callbacks when they finish.
         Batches,
         /// Grace periods for cancelled jobs, and the cancellation of several jobs in one command.
         CancelGrace,
         /// A worker can report that it stopped a job because the job was cancelled.
         CancelledOutcome,
-        /// The counters behind `GetStats`.
+        /// The state machine counts job activity over time, for the charts that `GetStats` returns.
         Charts,
         /// All binaries compute the same state hash, so replicas can compare theirs.
         ComparableStateHash,
-        /// The wait after a crash depends on the job's crashes instead of its failures.
+        /// The retry delay after a worker crash depends on the job's number of crashes instead of its number of
+        /// failures.
         CrashBackoff,
         /// Dead jobs are grouped by error, and the cluster redrives jobs in bulk.
         DeadGroups,
-        /// A lease can outlive its session.
+        /// A job's lease can outlive the worker's connection, as it must for workers that poll for jobs.
         DetachedLeases,
-        /// Events and event rules.
+        /// Clients can publish events, which create jobs through event rules and unblock waiting jobs.
         Events,
-        /// The cap on a tenant's tag leaves a margin for attempts that run longer than their estimate.
+        /// The cap on the fair-share usage that is charged to a tenant with guaranteed slots leaves a margin for
+        /// attempts that run longer than their estimate.
         GuaranteeMargin,
-        /// A job that is repeatedly preempted, snoozed or throttled records this and backs off.
+        /// A job that is repeatedly handed back by its worker, snoozed or throttled records the reason and is delayed
+        /// before it restarts.
         HandBackBackoff,
-        /// Retention rules, size limits and purges of the history.
+        /// The history of finished jobs supports retention rules, size limits and purges.
         HistoryManagement,
         /// Jitter never takes a backoff beyond its maximum.
         JitterWithinCap,
         /// Default job options of queues and kinds.
         JobDefaults,
-        /// Payloads in object storage.
+        /// Large payloads can be stored in object storage instead of in the log.
         LargePayloads,
-        /// Running waiting jobs now, and draining workers.
+        /// An operator can make waiting jobs due immediately, and drain workers.
         ManualOperations,
         /// Cancelled and expired jobs can be redriven.
         RedriveOfCancelledJobs,
-        /// A repeated report is accepted only if it has the same outcome.
+        /// A worker's repeated report of an attempt is accepted as a duplicate only if it has the same outcome.
         ReportDigests,
-        /// Schedules and calendars.
+        /// Cron and interval schedules, and the calendars of days that they skip.
         Schedules,
-        /// Durable steps within a job.
+        /// A handler can store the results of named steps, which later attempts of the job skip.
         Steps,
         /// Suspending, resuming and purging tenants.
         TenantLifecycle,
-        /// Workflows.
+        /// Jobs can be submitted as a workflow, with dependencies between them.
         Workflows,
     }
     THIRD_RELEASE => {
-        /// Alert rules.
+        /// Tenants can define alert rules, which send notifications about failures, backlogs and similar problems.
         Alerts,
         /// API keys with the `application` role.
         ApplicationRole,
-        /// An attempt records the build of its worker.
+        /// An attempt records the build (application version) of its worker.
         AttemptBuilds,
         /// An audit record names the account of the caller's token.
         AuditAccounts,
-        /// A backfill pauses while its tenant is suspended, and continues when the tenant is resumed.
+        /// A schedule's backfill of past runs pauses while its tenant is suspended, and continues when the tenant is
+        /// resumed.
         BackfillSurvivesSuspension,
-        /// A backoff that lists its delays.
+        /// A job's retry backoff can be an explicit list of delays.
         BackoffList,
-        /// A running job that is being cancelled does not absorb duplicates.
+        /// A new job is not merged into a running job with the same unique key if that job is being cancelled.
         CancelledJobsYieldUniqueKey,
         /// Extended cron syntax, and a daylight-saving rule that depends on the times that a pattern matches.
         CronRuleByTimes,
-        /// Debug mode for jobs and kinds.
+        /// Jobs and kinds can be put into debug mode, in which workers also capture debug-level log lines.
         DebugMode,
         /// A job records the caller that enqueued it.
         EnqueuedBy,
         /// An error can carry a stack trace.
         ErrorDetails,
-        /// An event that is published again with another key is a conflict.
+        /// Publishing an event again with the same id but another key is rejected as a conflict.
         EventKeyInFingerprint,
-        /// `{key}` in the job of an event rule.
+        /// The job template of an event rule can contain `{key}`, which is replaced by the event's key.
         EventKeyInRules,
-        /// Audit hashes can be verified from an export, and restores are recorded.
+        /// The audit log's hashes can be verified from an export, and restores are recorded in the audit log.
         ExportableAudit,
-        /// A history filter can be limited to jobs that had finished by a log index.
+        /// A filter on finished jobs can be limited to the jobs that had finished by a given log index.
         HistoryAsOf,
-        /// Per-tenant limits on the size of the history.
+        /// Per-tenant limits on the disk space of finished jobs.
         HistoryQuotas,
-        /// Fetches in one log entry, and leases that survive outages and node failures.
+        /// A polling worker's fetch takes only one log entry, and its leases survive outages and node failures.
         LeaseCommands,
         /// A pause records who started it and when.
         PauseOrigins,
-        /// Prices for usage reports.
+        /// An operator can set prices, from which usage reports compute costs.
         Prices,
-        /// A redriven job keeps its position in its ordering key, even if a successor holds its unique key.
+        /// A redriven job keeps its original position among the jobs with its ordering key, even if a later job holds
+        /// its unique key.
         RedriveKeepsOrder,
         /// A bulk redrive records why it skipped jobs.
         RedriveSkipReasons,
         /// Replacing a waiting job's payload restarts its time limits.
         ReplaceRestartsTimeLimits,
-        /// Replays of finished jobs.
+        /// A finished job can be replayed as a new, independent job.
         Replays,
         /// `apply` rejects commands that exceed the memory budget of their entry.
         ReplicatedMemoryBudget,
         /// Finished jobs are retained for as long as their workflow or batch can be retried.
         RetentionForRetries,
-        /// The current wording of stored error messages.
+        /// The error messages that the state machine stores use their current wording instead of that of earlier
+        /// releases.
         RewordedErrors,
-        /// Rollouts.
+        /// Rollouts, which route a share of the jobs to workers that run a new build of the application.
         Rollouts,
-        /// The catch-up and overlap policies apply whenever several ticks are due at once.
+        /// A schedule's catch-up and overlap policies apply whenever several of its runs are due at once.
         ScheduleBacklog,
-        /// Changing a schedule creates no ticks in the past.
+        /// Changing a schedule does not make it due for times in the past.
         ScheduleChangesSkipPastTicks,
         /// A schedule records its most recently finished run.
         ScheduleLastRun,
-        /// An overlap policy also counts redriven runs, and runs that started under `allow`.
+        /// A schedule's overlap policy also counts redriven runs, and runs that started while the policy was `allow`.
         ScheduleTracksAllRuns,
-        /// A job that absorbed a duplicate from outside its batch or schedule is not cancelled with them.
+        /// A job is not cancelled with its batch or schedule if an enqueue from elsewhere was merged into it through
+        /// its unique key.
         SharedJobs,
         /// A workflow retry can span several log entries.
         StagedWorkflowRetries,
-        /// Per-minute statistics.
+        /// The state machine collects job statistics for each minute.
         Statistics,
-        /// Stopping a backfill.
+        /// A schedule's backfill of past runs can be stopped.
         StopBackfill,
-        /// An upper limit on how long a unique job is postponed.
+        /// A job with a unique key can limit how long debouncing postpones it.
         UniqueMaxWait,
         /// Tokens for watching a job from a browser.
         WatchTokens,
-        /// Conditions on workflow steps.
+        /// A job in a workflow can have a `when` condition, so that it runs only after a failure in the workflow, or
+        /// regardless of the outcome.
         WorkflowConditions,
         /// A workflow retry counts the reruns of each step, and also applies to a stalled workflow.
         WorkflowReruns,
@@ -185,15 +195,19 @@ features! {
         WorkflowStepsBypassHeldOrder,
     }
     FOURTH_RELEASE => {
-        /// A job that was lost with its worker becomes a suspect, and is charged for later losses only if it had started.
+        /// A job that was lost with its worker is suspected of causing the crash, and later losses count as its crashes
+        /// only if it had confirmed its start.
         Suspects,
-        /// Rollouts ignore draining workers, retry failed canary jobs on the stable build, and can let stable jobs fall back.
+        /// Rollouts ignore draining workers, retry jobs that failed on the new build on the stable build, and can let
+        /// jobs for the stable build fall back to the new one.
         SafeRollouts,
-        /// A replay yields its unique key, is compensated only if it started, marks its descendants and repeats an unmet event wait.
+        /// A replayed job does not interfere with real work: it yields its unique key, enqueues its cleanup job only if
+        /// it had started, marks its descendants as replays, and waits again for an event that the original never
+        /// received.
         ReplayIsolation,
         /// The redrive of a dead job that blocks other jobs of its ordering key is exempt from the quota.
         UnblockingRedrives,
-        /// A purge also removes the state of the tenant's limiters, which otherwise remains until it expires.
+        /// Purging a tenant also removes the state of its rate limiters, which otherwise remains until it expires.
         PurgeResetsLimiters,
     }
 }
@@ -205,7 +219,7 @@ impl Feature {
     }
 }
 
-/// Describes what a level introduced.
+/// Returns a short description of the behaviour that a feature level introduced.
 pub fn level_means(level: u32) -> &'static str {
     match level {
         0 | LEVEL_MIN => "the behaviour of release 0.1",

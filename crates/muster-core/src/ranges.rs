@@ -17,33 +17,33 @@ use crate::unique::{Unique, Until};
 
 /// The maximum duration for most settings: 31 days.
 pub const SPAN_MAX: Millis = 31 * 24 * 3_600_000;
-/// The weight of a tenant or of a weighted queue.
+/// The valid range of the fair-share weight of a tenant or of a weighted queue.
 pub const WEIGHT: RangeInclusive<u32> = 1..=10_000;
-/// A tenant's maximum payload size, in bytes.
+/// The valid range of a tenant's maximum payload size, in bytes.
 pub const PAYLOAD_BYTES: RangeInclusive<u32> = 1..=8 << 20;
-/// Slots that a tenant is guaranteed.
+/// The valid range of the number of worker slots that a tenant is guaranteed.
 pub const GUARANTEED_SLOTS: RangeInclusive<u32> = 0..=1_000_000;
-/// The count and the burst of a rate, in tokens.
+/// The valid range of a rate limit's count per period and of its burst size, in tokens.
 pub const RATE_COUNT: RangeInclusive<u32> = 1..=1_000_000_000;
-/// Period of a rate.
+/// The valid range of a rate limit's period.
 pub const RATE_PERIOD: RangeInclusive<Millis> = 1..=SPAN_MAX;
-/// A concurrency limit. The maximum exceeds the number of slots in any cluster.
+/// The valid range of a concurrency limit. The maximum exceeds the number of slots in any cluster.
 pub const CONCURRENCY: RangeInclusive<u32> = 1..=1_000_000;
-/// A job's `max_attempts`.
+/// The valid range of a job's `max_attempts`.
 pub const ATTEMPTS: RangeInclusive<u32> = 1..=1_000;
-/// A job's `max_crashes`.
+/// The valid range of a job's `max_crashes`, the number of attempts that may lose their worker.
 pub const CRASHES: RangeInclusive<u32> = 1..=100;
 /// The percentage by which jitter can change the delay between attempts.
 pub const JITTER_PERCENT: RangeInclusive<u8> = 0..=100;
-/// Number of delays in a list backoff.
+/// The valid number of delays in a backoff policy that lists each retry delay.
 pub const BACKOFF_DELAYS: RangeInclusive<usize> = 1..=100;
 /// The duration for which a job holds its unique key, if it holds the key for a fixed time.
 pub const UNIQUE_FOR: RangeInclusive<Millis> = 1..=SPAN_MAX;
 /// The length of a unique key in bytes.
 pub const UNIQUE_KEY_BYTES: RangeInclusive<usize> = 1..=256;
-/// The number of slots that a job uses.
+/// The valid range of the number of worker slots that one attempt of a job occupies.
 pub const SLOTS: RangeInclusive<u32> = 1..=256;
-/// The number of rate tokens that a start consumes.
+/// The valid range of the number of rate limit tokens that starting a job consumes.
 pub const COST: RangeInclusive<u32> = 1..=1_000_000;
 /// A finite retention period for finished jobs: up to 3,650 days.
 pub const RETENTION: RangeInclusive<Millis> = 1..=3_650 * 24 * 3_600_000;
@@ -57,38 +57,39 @@ pub const CANCEL_GRACE: RangeInclusive<Millis> = 0..=SPAN_MAX;
 pub const LEASE_FOR: RangeInclusive<Millis> = 1_000..=SPAN_MAX;
 /// The deadline for a whole job: 1 second to 3,650 days.
 pub const DEADLINE: RangeInclusive<Millis> = 1_000..=3_650 * 24 * 3_600_000;
-/// The maximum number of leases that a detached session retains.
+/// The maximum number of leases that a worker session can retain when it is detached from its connection, as for a
+/// polling worker.
 pub const DETACHED_MAX: usize = 1_000;
 /// The maximum number of queues and kinds per tenant that have a cancellation grace period.
 pub const GRACES_MAX: usize = 1_000;
-/// The maximum number of queues per tenant that have defaults. The same limit applies separately to kinds.
+/// The maximum number of queues per tenant that have default job options. The same limit applies separately to kinds.
 pub const DEFAULTS_MAX: usize = 1_000;
 /// The retention period of audit records: 1 to 3,650 days.
 pub const AUDIT_RETENTION: RangeInclusive<Millis> = 24 * 3_600_000..=3_650 * 24 * 3_600_000;
 /// The size limit of the audit log: 1 MiB to 1 TiB.
 pub const AUDIT_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 40;
-/// The percentage of the file system that the history may use.
+/// The valid range of the percentage of the file system that the history of finished jobs may use.
 pub const DISK_PERCENT: RangeInclusive<u32> = 1..=90;
 
 /// The maximum number of schedules of a tenant that has no schedule quota.
 pub const SCHEDULES_DEFAULT: u32 = 10_000;
-/// A tenant's schedule quota.
+/// The valid range of the maximum number of schedules that a tenant may have.
 pub const SCHEDULES: RangeInclusive<u32> = 1..=1_000_000;
-/// The interval between the ticks of a schedule: 1 second to 366 days.
+/// The interval between the runs of a schedule: 1 second to 366 days.
 pub const EVERY: RangeInclusive<Millis> = 1_000..=366 * 24 * 3_600_000;
-/// The jitter of a schedule: up to 1 day.
+/// The maximum random delay of a schedule's runs: up to 1 day.
 pub const JITTER: RangeInclusive<Millis> = 0..=24 * 3_600_000;
-/// How late the most recent missed tick may still run.
+/// The valid range of how late a schedule's most recent missed run may still take place.
 pub const CATCH_UP_WITHIN: RangeInclusive<Millis> = 1..=SPAN_MAX;
-/// The number of missed ticks that are run to catch up.
+/// The valid range of the number of missed runs that a schedule makes up for.
 pub const CATCH_UP_MAX: RangeInclusive<u32> = 1..=1_000;
-/// The maximum number of calendars that one schedule excludes.
+/// The maximum number of calendars whose days one schedule skips.
 pub const EXCEPT_MAX: usize = 8;
 /// The maximum number of a schedule's runs that are pending, or that are live and tracked to prevent overlaps.
 pub const BACKFILL_MAX: usize = 1_000;
 /// The maximum number of calendars per tenant.
 pub const CALENDARS_MAX: usize = 100;
-/// The maximum number of days in a calendar.
+/// The maximum number of days in a calendar of days that schedules skip.
 pub const CALENDAR_DAYS_MAX: usize = 10_000;
 
 /// The maximum number of jobs in a workflow.
@@ -112,18 +113,19 @@ pub const EVENT_BYTES_MAX: usize = 64 << 20;
 /// The maximum time for which an event is retained for jobs that are enqueued later.
 pub const EVENT_RETENTION_MAX: Millis = 24 * 3_600_000;
 
-/// The smallest quota on a tenant's history, in bytes.
+/// The smallest allowed quota on the disk space of a tenant's finished jobs, in bytes.
 pub const HISTORY_QUOTA_MIN: u64 = 64 << 10;
 
-/// A percentage.
+/// The valid range of a percentage.
 pub const PERCENT: RangeInclusive<u32> = 0..=100;
-/// The maximum number of rollouts per tenant, and of rollouts that span all tenants.
+/// The maximum number of rollouts of new worker builds per tenant, and of rollouts that span all tenants.
 pub const ROLLOUTS_MAX: usize = 100;
-/// The maximum number of tenants that one rollout specifies.
+/// The maximum number of tenants that one rollout of a new worker build can list.
 pub const ROLLOUT_TENANTS_MAX: usize = 1_000;
-/// How long jobs wait for the workers of a new build.
+/// The valid range of how long a rollout's jobs wait, after the last worker of their build has left, before they fall
+/// back to the other build.
 pub const ROLLOUT_FALLBACK: RangeInclusive<Millis> = 1..=SPAN_MAX;
-/// The number of attempts after which a rollout's failure rate is checked.
+/// The valid range of the minimum number of attempts on a rollout's new build before its failure rate is checked.
 pub const ROLLOUT_ATTEMPTS: RangeInclusive<u32> = 1..=1_000_000;
 
 /// The maximum number of alert rules per tenant.
@@ -135,7 +137,7 @@ pub const ALERTS_FIRING_MAX: usize = 50;
 /// The window over which an alert rule is evaluated: 1 minute to 6 hours.
 pub const ALERT_WINDOW: RangeInclusive<Millis> = 60_000..=6 * 3_600_000;
 
-/// The longest time for which a kind is in debug mode.
+/// The longest time for which a job kind can be put into debug mode.
 pub const DEBUG_FOR_MAX: Millis = 24 * 3_600_000;
 /// The maximum number of kinds per tenant that are in debug mode.
 pub const DEBUG_KINDS_MAX: usize = 100;
@@ -145,9 +147,9 @@ pub const DEBUG_KINDS_MAX: usize = 100;
 pub struct OutOfRange {
     /// The field's Protobuf path, relative to the value that was checked.
     pub field: String,
-    /// The supplied value.
+    /// The rejected value, as text.
     pub value: String,
-    /// A description of the allowed values.
+    /// A description of the values that the field allows, for the error message.
     pub allowed: String,
 }
 
@@ -160,7 +162,7 @@ impl OutOfRange {
         }
     }
 
-    /// Prefixes the field with `path`.
+    /// Prefixes the name of the invalid field with `path`, the path of the message that contains it.
     #[must_use]
     pub(crate) fn within(mut self, path: &str) -> Self {
         self.field = format!("{path}.{}", self.field);

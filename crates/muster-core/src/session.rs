@@ -10,22 +10,22 @@ use crate::storage::row::SessionRow;
 pub(crate) struct Session {
     pub(crate) row: SessionRow,
     pub(crate) class: ClassRef,
-    /// The numbers of the jobs that the session is running, in no particular order.
+    /// The job table positions of the jobs that the session is running, in no particular order.
     pub(crate) leases: Vec<JobRef>,
-    /// The number of slots that those jobs use.
+    /// The number of worker slots that the session's running jobs occupy.
     pub(crate) held: u64,
     pub(crate) dirty: bool,
     pub(crate) written: bool,
 }
 
 impl Session {
-    /// Returns whether the worker is draining or shutting down. A polling worker's detached sessions take no jobs
-    /// either, but do not count as draining, because its next call does take jobs.
+    /// Returns whether the worker is draining or shutting down. The sessions that only hold a polling worker's leases
+    /// take no jobs either, but do not count as draining, because the worker's next call does take jobs.
     pub(crate) fn is_draining(&self) -> bool {
         self.row.quiet && !self.row.detached
     }
 
-    /// Returns the number of slots that can still be granted.
+    /// Returns the number of the worker's slots to which jobs can still be assigned.
     pub(crate) fn free(&self) -> u64 {
         if self.row.quiet {
             0
@@ -34,13 +34,14 @@ impl Session {
         }
     }
 
-    /// Returns the number of slots that will be free once all running jobs have finished and their credits have been
-    /// returned.
+    /// Returns the number of slots that the session will have free once all its running jobs have finished and the
+    /// worker has offered their slots again.
     pub(crate) fn reach(&self) -> u64 {
         if self.row.quiet { 0 } else { self.free() + self.held }
     }
 
-    /// Returns the session's sort key among the ready sessions, or `None` if it has no free slots or is reserving them.
+    /// Returns the key that orders this session among the sessions with free slots, most free slots first. Returns
+    /// `None` if it has none or is reserving them for a multi-slot job.
     pub(crate) fn ready(&self, number: SessionRef) -> Option<Ready> {
         let free = self.free();
         (free > 0 && self.row.gathers.is_none()).then_some((

@@ -34,7 +34,8 @@ impl Harness {
         }
     }
 
-    /// Applies one entry to the core and to a copy restored from its rows, and asserts that both behave identically.
+    /// Applies one log entry to the state machine and to a copy restored from its stored rows, and asserts that both
+    /// behave identically.
     pub(crate) fn all(&mut self, commands: Vec<Command>) -> Vec<Reply> {
         let before = self.core.rows();
         // Reverse the rows, because a restore must not depend on their order.
@@ -131,7 +132,7 @@ impl Harness {
         started.collect()
     }
 
-    /// Advances to the next due time, applies a tick, and returns the elapsed time.
+    /// Advances the clock to the next timer, applies a `Tick` command to fire it, and returns the elapsed time.
     pub(crate) fn tick(&mut self) -> u64 {
         let due = self.core.next_due().expect("something is due");
         let wait = due.saturating_sub(self.now);
@@ -171,7 +172,8 @@ impl Harness {
         );
     }
 
-    /// Returns the jobs that the core created in the last entry, in order.
+    /// Returns the jobs that the state machine itself created in the last log entry, such as callbacks or
+    /// notifications, in order.
     pub(crate) fn made(&self) -> Vec<JobSpec> {
         let made = self.events.iter().filter_map(|event| match event {
             Event::JobMade { spec, .. } => Some((**spec).clone()),
@@ -185,7 +187,7 @@ impl Harness {
         assert_eq!(self.one(TenancyCommand::Suspend { name, note }.into()), Reply::Done);
     }
 
-    /// Purges a suspended tenant that is small enough to be emptied in three steps.
+    /// Purges a suspended tenant that is small enough to be emptied by three commands.
     pub(crate) fn purge(&mut self, tenant: &str) {
         let empty = || TenancyCommand::Empty { name: tenant.into() }.into();
         assert!((0..3).any(|_| self.one(empty()) == Reply::Left { count: 0 }));
@@ -362,7 +364,8 @@ pub(crate) fn failed(retryable: bool, retry_after: Millis) -> AttemptOutcome {
     }
 }
 
-/// Runs a scenario at `SECOND_RELEASE` and at the highest feature level, and returns both results in that order.
+/// Runs a test scenario at the feature level of release 0.2 and at the highest level, and returns both results in that
+/// order.
 pub(crate) fn before_and_after<T>(scenario: impl Fn(&mut Harness) -> T) -> (T, T) {
     let run = |level| scenario(&mut Harness::at_level(level));
     (run(SECOND_RELEASE), run(LEVEL_MAX))

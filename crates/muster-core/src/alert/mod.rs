@@ -25,11 +25,11 @@ use crate::ranges::{self, ALERT_DESTINATIONS_MAX, ALERT_RULES_MAX, ALERT_WINDOW,
 /// A change to one alert rule of a tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlertCommand {
-    /// The tenant.
+    /// The name of the tenant that owns the alert rule.
     pub tenant: Name,
     /// The name of the rule.
     pub rule: Name,
-    /// The change.
+    /// The change to apply to the alert rule.
     pub action: AlertAction,
 }
 
@@ -40,18 +40,20 @@ pub enum AlertAction {
     Set(AlertRule),
     /// Deletes the rule and its alerts, without notifications.
     Delete,
-    /// Prevents new alerts for a time; 0 ends the silence. Firing alerts still resolve.
+    /// Prevents the rule from firing new alerts for a time; a duration of 0 ends the silence. Firing alerts still
+    /// resolve.
     Silence {
-        /// The length of the silence.
+        /// How long the rule fires no new alerts, or 0 to end the silence.
         duration: Millis,
-        /// The reason.
+        /// The operator's reason for silencing the rule.
         note: Name,
     },
-    /// Fires and resolves alerts. It does nothing unless the rule is at `revision`.
+    /// Fires and resolves alerts after the leader has evaluated the rule. It does nothing unless the rule is still at
+    /// `revision`.
     Transition {
-        /// The revision that the leader evaluated.
+        /// The revision of the rule's state that the leader evaluated.
         revision: LogIndex,
-        /// The changes.
+        /// The alerts that start to fire or that resolve.
         changes: Vec<AlertChange>,
     },
     /// Enqueues test notifications without changing the rule's state.
@@ -61,13 +63,15 @@ pub enum AlertAction {
 /// An alert that starts to fire or resolves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlertChange {
-    /// As in [`FiringAlert`].
+    /// The job kind, queue or schedule that the alert is about, as in [`FiringAlert`].
     pub subject: Name,
     /// The description of the problem, or `None` if the alert resolves.
     pub summary: Option<Name>,
-    /// The event to publish in the tenant. It is dropped if the tenant's quota or memory rejects it.
+    /// The event that announces the alert's change in the tenant. It is dropped if the tenant's quota or memory limit
+    /// rejects it.
     pub event: NewEvent,
-    /// The notification jobs. Quotas do not apply to them, because a full queue is a reason for an alert.
+    /// The jobs that deliver the alert's notifications. Quotas do not apply to them, because a full queue is a reason
+    /// for an alert.
     pub notifications: Vec<JobSpec>,
 }
 

@@ -9,9 +9,9 @@ use crate::protocol::ids::{LogIndex, Millis, Name, TenantId, Timestamp};
 pub enum AlertCondition {
     /// More than `percent` of the attempts in the window failed, and there were at least `min_attempts`.
     FailureRate {
-        /// The threshold.
+        /// The percentage of failed attempts above which the alert fires.
         percent: u32,
-        /// The smallest sample.
+        /// The minimum number of attempts in the window for the alert to fire.
         min_attempts: u32,
     },
     /// At least this many jobs became dead in the window.
@@ -22,19 +22,19 @@ pub enum AlertCondition {
     Backlog(u64),
     /// A job has been available for longer than this, and no connected worker accepts it.
     NoWorkers(Millis),
-    /// A schedule's latest tick was missed, or its latest run did not succeed.
+    /// A schedule missed the latest time at which it was due, or its latest run did not succeed.
     Schedule,
 }
 
-/// The unit for which a rule fires separately.
+/// Determines whether an alert rule fires separately for each job kind, for each queue, or once for all selected jobs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AlertGrouping {
-    /// Each kind.
+    /// The rule fires a separate alert for each job kind.
     #[default]
     Kind,
-    /// Each queue.
+    /// The rule fires a separate alert for each queue.
     Queue,
-    /// All selected jobs together.
+    /// The rule fires one alert for all of the jobs that it selects.
     Total,
 }
 
@@ -43,11 +43,11 @@ pub enum AlertGrouping {
 pub enum AlertDestination {
     /// A webhook that the cluster's configuration defines under this name.
     Webhook(Name),
-    /// A job of the rule's tenant.
+    /// Each notification is enqueued as a job in the rule's tenant.
     Job {
-        /// The job's queue.
+        /// The queue in which notification jobs are enqueued.
         queue: Name,
-        /// The job's kind.
+        /// The kind of the notification jobs.
         kind: Name,
     },
 }
@@ -57,46 +57,48 @@ pub enum AlertDestination {
 pub struct AlertRule {
     /// The name, which is unique in the tenant.
     pub name: Name,
-    /// The condition.
+    /// The condition under which the rule fires an alert.
     pub condition: AlertCondition,
     /// The period over which failures and dead jobs are counted.
     pub window: Millis,
-    /// Selects one queue; empty selects all.
+    /// The queue whose jobs the rule monitors, or empty for all queues.
     pub queue: Name,
-    /// Selects one kind; empty selects all.
+    /// The kind of job that the rule monitors, or empty for all kinds.
     pub kind: Name,
-    /// Selects one schedule for [`AlertCondition::Schedule`]; empty selects all.
+    /// The schedule that the rule monitors if its condition is [`AlertCondition::Schedule`], or empty for all
+    /// schedules.
     pub schedule: Name,
-    /// The unit for which the rule fires. Schedule rules always fire per schedule.
+    /// Whether the rule fires per kind, per queue or once for all selected jobs. Schedule rules always fire per
+    /// schedule.
     pub grouping: AlertGrouping,
-    /// The destinations.
+    /// The webhooks and jobs through which the rule's notifications are sent.
     pub notify: Vec<AlertDestination>,
 }
 
 /// An alert that is firing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FiringAlert {
-    /// The kind, queue or schedule; empty for [`AlertGrouping::Total`].
+    /// The job kind, queue or schedule that the alert is about; empty for [`AlertGrouping::Total`].
     pub subject: Name,
-    /// The replicated time at which it fired.
+    /// The time at which the alert started to fire, on the log's clock.
     pub since: Timestamp,
-    /// A sentence that describes the problem at that time.
+    /// A sentence that describes the problem as it was when the alert fired.
     pub summary: Name,
 }
 
 /// An alert rule and its state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlertRow {
-    /// The tenant.
+    /// The tenant that owns the alert rule.
     pub tenant: TenantId,
-    /// The rule.
+    /// The rule's definition: its condition, its filters and its destinations.
     pub rule: AlertRule,
     /// Increases with every change of this row. It starts at the log index of the rule's creation, so a recreated rule has new revisions.
     pub revision: LogIndex,
-    /// The alerts that are firing, ordered by subject.
+    /// The rule's alerts that are firing, ordered by the kind, queue or schedule that they are about.
     pub firing: Vec<FiringAlert>,
-    /// The replicated time until which no alert of this rule starts to fire.
+    /// The time, on the log's clock, until which the rule is silenced and fires no new alerts.
     pub silenced_until: Timestamp,
-    /// The reason for the silence.
+    /// The operator's reason for silencing the rule.
     pub silence_note: Name,
 }

@@ -32,7 +32,8 @@ fn row(bed: &Harness) -> AlertRow {
     bed.core.alert_rules(TenantId(1)).next().unwrap().clone()
 }
 
-/// Builds a transition from the current revision, whose notification is the job `id`.
+/// Builds an action that fires or resolves an alert at the rule's current revision, with the job `id` as its
+/// notification.
 fn transition(bed: &Harness, firing: bool, id: u128) -> AlertAction {
     let change = AlertChange {
         subject: "mail".into(),

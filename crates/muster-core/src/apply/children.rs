@@ -38,8 +38,8 @@ impl Core {
         state
     }
 
-    /// Prepares `child` as the child of a running job. Returns false if the child must be dropped because it would join
-    /// the parent's batch, which is cancelled.
+    /// Prepares `child` as the child of the running job at position `number`. Returns false if the child must be
+    /// dropped because it would join the parent's batch, which is cancelled.
     fn adopt(&self, number: JobRef, child: &mut JobSpec) -> bool {
         let parent = &self.jobs[number].spec;
         child.tenant.clone_from(&parent.tenant);

@@ -12,12 +12,13 @@ use crate::protocol::ids::Timestamp;
 use crate::protocol::reply::Reply;
 
 impl Core {
-    /// Returns the offset in milliseconds to add to replicated time to get wall-clock time.
+    /// Returns the offset in milliseconds to add to the log's clock, which never moves backwards, to get wall-clock
+    /// time.
     pub fn clock_offset(&self) -> i64 {
         self.meta.clock_offset
     }
 
-    /// Returns the earliest start, in replicated time, of a job that is accepted now.
+    /// Returns the earliest start time, on the log's clock, of a job that is accepted now.
     pub(crate) fn start_of(&self, spec: &JobSpec) -> Timestamp {
         let now = self.meta.now;
         let at = match spec.start {
@@ -28,14 +29,14 @@ impl Core {
         at.max(now)
     }
 
-    /// Returns the replicated time at which a scheduled or retrying job is due.
+    /// Returns the time, on the log's clock, at which a scheduled or retrying job is due.
     pub(crate) fn due_at(&self, job: &Job) -> Timestamp {
         let time_of_day = job.waits_for();
         time_of_day.map_or(job.available_at, |at| replicated(at, self.meta.clock_offset))
     }
 
-    /// Updates `available_at` when a job stops waiting for a wall-clock time. If the clock offset has changed since the
-    /// job was accepted, the value computed then is out of date.
+    /// Updates a job's `available_at` when it stops waiting for a wall-clock time. The value computed at enqueue is out
+    /// of date if the offset between the log's clock and the wall clock has changed since.
     pub(super) fn note_start(&mut self, number: JobRef) {
         let due = self.due_at(&self.jobs[number]);
         let job = &mut self.jobs[number];
@@ -45,8 +46,8 @@ impl Core {
         }
     }
 
-    /// Sets the clock offset. Jobs that are waiting for a wall-clock time are not modified, because their timers use
-    /// the new offset.
+    /// Sets the offset between the log's clock and wall-clock time. Jobs that are waiting for a wall-clock time are not
+    /// modified, because their timers use the new offset.
     pub(super) fn set_clock(&mut self, offset: i64) -> Reply {
         self.meta.clock_offset = offset;
         self.timers.set_offset(offset);

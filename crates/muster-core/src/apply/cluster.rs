@@ -8,7 +8,7 @@ use crate::cluster::{
 use crate::protocol::ids::{LogIndex, Millis, Name, NodeId};
 use crate::storage::stored_text::worded;
 
-/// The maximum number of outstanding join tokens.
+/// The maximum number of unused tokens for joining the cluster that can exist at once.
 const TOKENS_MAX: usize = 64;
 const TTL_MIN: Millis = 60_000;
 const TTL_MAX: Millis = 24 * 3_600_000;

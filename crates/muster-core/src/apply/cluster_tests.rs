@@ -22,7 +22,7 @@ fn cluster(voters: &[NodeId]) -> Harness {
 }
 
 impl Harness {
-    /// Applies a membership entry, with the same checks as `all`.
+    /// Applies a Raft membership entry, and checks the invariants, the written rows and a restored copy of the state.
     fn members(&mut self, voters: &[NodeId], learners: &[NodeId]) {
         let voters = voters.iter().map(|node| member(*node, true));
         let members: Vec<_> = voters.chain(learners.iter().map(|node| member(*node, false))).collect();

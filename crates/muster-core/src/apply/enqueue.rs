@@ -21,25 +21,28 @@ use crate::tenants::limit::LimitLevel;
 use crate::unique::{OnConflict, Unique, UniqueDecision};
 use crate::workflow;
 
-/// The result of checking an enqueue.
+/// The result of checking whether an enqueued job is new or a duplicate.
 pub(crate) enum Decision {
-    /// The job is new. Contains its tenant number and fingerprint.
+    /// The job is new. Contains its tenant's table position, and the fingerprint of its contents by which retries are
+    /// recognised.
     Accept(TenantRef, u64),
     /// The job was already accepted.
     Existed(Enqueued),
 }
 
-/// The state accumulated from the earlier items of the same call, such as their ids and keys with their fingerprints.
+/// The ids, keys and quota that the earlier jobs of an all-or-nothing enqueue would use, against which each later job
+/// is checked.
 #[derive(Default)]
 struct EarlierItems {
     ids: HashMap<JobId, (Name, u64), FixedState>,
     keys: HashMap<(Name, Name), (JobId, u64), FixedState>,
-    /// The job that has claimed each unique key, by tenant, kind and key.
+    /// The earlier job of the call that has claimed each unique key, by tenant, kind and key.
     unique: HashMap<(TenantRef, Name, Name), JobId, FixedState>,
     planned: Planned,
-    /// The number of jobs that wait for each event name and key.
+    /// The number of the call's earlier jobs that wait for each event name and key.
     waits: HashMap<(Name, Name), usize, FixedState>,
-    /// A job that releases its unique key before the items are accepted.
+    /// A running job that finishes and releases its unique key just before the new jobs are accepted, such as their
+    /// parent.
     leaving: Option<JobId>,
 }
 
@@ -106,7 +109,8 @@ impl Core {
         Reply::EnqueuedMany(replies)
     }
 
-    /// Returns `None` if every item can be accepted, and otherwise an error for each item.
+    /// Checks the jobs of an all-or-nothing enqueue. Returns `None` if all can be accepted, and otherwise an error for
+    /// each job.
     pub(crate) fn refuse_all(&self, jobs: &[JobSpec]) -> Option<Vec<Refusal>> {
         let mut earlier = EarlierItems::default();
         let refusals: Vec<Option<Refusal>> = jobs.iter().map(|spec| self.refusal_among(spec, &mut earlier)).collect();
@@ -119,8 +123,8 @@ impl Core {
         )
     }
 
-    /// Returns the position and error of the first item that would be rejected. `leaving` is a running job that
-    /// succeeds just before the items are accepted.
+    /// Returns the position and error of the first of `jobs` that would be rejected if they were enqueued together.
+    /// `leaving` is a running job that succeeds just before they are accepted.
     pub(crate) fn first_refusal(&self, jobs: &[JobSpec], leaving: Option<JobRef>) -> Option<(usize, Refusal)> {
         let mut earlier = EarlierItems::default();
         if let Some(number) = leaving {
@@ -132,7 +136,7 @@ impl Core {
             .find_map(|(at, spec)| Some((at, self.refusal_among(spec, &mut earlier)?)))
     }
 
-    /// Returns the reason why an item would be rejected if all earlier items had been accepted.
+    /// Returns the reason why a job would be rejected if all earlier jobs of the same call had been accepted.
     fn refusal_among(&self, spec: &JobSpec, earlier: &mut EarlierItems) -> Option<Refusal> {
         let (owner, fingerprint) = match self.decide(spec, None) {
             Err(refusal) => return Some(refusal),
@@ -240,8 +244,8 @@ impl Core {
         Ok(Decision::Accept(tenant, fingerprint))
     }
 
-    /// Returns the reply to a duplicate of the enqueue with this id. If that enqueue was merged into another job, the
-    /// reply refers to that job.
+    /// Returns the reply to a retry of the enqueue with this id. If that enqueue was merged into another job through
+    /// its unique key, the reply refers to that job.
     fn duplicate_reply(&self, id: JobId, state: JobState) -> Enqueued {
         let itself = Enqueued {
             job: id,
@@ -285,7 +289,7 @@ impl Core {
         Ok(())
     }
 
-    /// Returns the tenant number, state and fingerprint of a live or recently finished job.
+    /// Returns the tenant's table position, the state and the content fingerprint of a live or recently finished job.
     pub(crate) fn known(&self, id: JobId) -> Option<(TenantRef, JobState, u64)> {
         if let Some(number) = self.live_number(id) {
             let job = &self.jobs[number];
@@ -399,7 +403,8 @@ impl Core {
         }
     }
 
-    /// Processes the extras of a job that is being accepted, and returns the steps that it has already completed.
+    /// Applies the optional features of a job that is being accepted: adds it to its batch and delivers a retained
+    /// event that it waits for. Returns the steps that it has already completed.
     fn take_extras(&mut self, tenant: TenantRef, spec: &mut JobSpec) -> Vec<Step> {
         let Some(extras) = &mut spec.extras else {
             return Vec::new();
@@ -413,8 +418,8 @@ impl Core {
         steps
     }
 
-    /// Returns the number of the job's ordering key, or `NO_ORDER`. The job's copy of the key's name is replaced by a
-    /// shared one.
+    /// Returns the table position of the job's ordering key, creating the entry if necessary, or `NO_ORDER` if the job
+    /// is not ordered. The job's copy of the key's name is replaced by a shared one.
     pub(crate) fn join_order(&mut self, lane: LaneRef, spec: &mut JobSpec) -> OrderRef {
         let outside = spec.extras.as_ref().is_some_and(|extras| extras.outside_order);
         let Some(ordering) = spec.ordering.as_mut().filter(|_| !outside) else {

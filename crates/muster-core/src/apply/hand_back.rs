@@ -13,15 +13,16 @@ use crate::storage::stored_text::worded;
 
 /// The minimum delay of a job that its handler postpones.
 const WAIT_MIN: Millis = 1_000;
-/// The number of consecutive preemptions after which a job still restarts immediately. During a rolling restart,
-/// several workers may each return the same job.
+/// The number of times in a row that workers can hand a job back before its restarts are delayed. During a rolling
+/// restart, several workers may each return the same job.
 const IMMEDIATE_RESTARTS: u32 = 3;
-/// The number of times that the delay between starts doubles after that, which takes it to about one minute.
+/// The number of times that the restart delay of a repeatedly handed-back job doubles, which takes it to about one
+/// minute.
 const DOUBLINGS: u32 = 6;
 
 impl Core {
-    /// Handles an attempt whose worker is shutting down cleanly. The job keeps its position unless it is preempted
-    /// repeatedly.
+    /// Requeues a job that its worker handed back, as it does at a clean shutdown. The job keeps its position in the
+    /// queue unless it is handed back repeatedly.
     pub(super) fn preempted(&mut self, number: JobRef) -> JobState {
         if !self.has(Feature::HandBackBackoff) {
             return self.requeue_as_in_release_0_1(number, 0);
@@ -60,8 +61,8 @@ impl Core {
         self.wait_again(number, self.meta.now.saturating_add(wait))
     }
 
-    /// Closes the limit key temporarily and requeues the job. If the job does not have the key, only the job is
-    /// delayed.
+    /// Handles a worker's report that a downstream service is throttling: temporarily stops all jobs with the limit key
+    /// `key` from starting, and requeues the job. If the job does not have the key, only the job is delayed.
     pub(super) fn throttled(&mut self, number: JobRef, key: &Name, retry_after: Millis, why: JobError) -> JobState {
         let legacy_rules = !self.has(Feature::HandBackBackoff);
         let wait = if legacy_rules {
@@ -108,7 +109,8 @@ impl Core {
         wait.max(WAIT_MIN)
     }
 
-    /// Records that an attempt ended without a result, and returns the number of consecutive such attempts.
+    /// Records that an attempt ended without a result, such as a hand-back, snooze or crash, and returns the job's
+    /// number of consecutive such attempts.
     pub(crate) fn record_return(&mut self, number: JobRef, why: JobError) -> u32 {
         let mut times = 1;
         self.change_cold_fields(number, |rare| {
@@ -120,7 +122,7 @@ impl Core {
         times
     }
 
-    /// Resets the count of returned attempts after an attempt that had a result.
+    /// Resets the job's count of consecutive attempts that ended without a result, after an attempt that had one.
     pub(super) fn forget_returns(&mut self, number: JobRef) {
         let rare = self.jobs[number].rare.as_ref();
         if rare.is_some_and(|rare| rare.returned.is_some()) {
@@ -157,8 +159,8 @@ impl Core {
         JobState::Expired
     }
 
-    /// Requeues a returned job under the rules of release 0.1. If `delay` is 0, the job keeps its position however
-    /// often it is returned.
+    /// Requeues a job that was handed back or postponed, under the rules of release 0.1. If `delay` is 0, the job keeps
+    /// its position however often this happens.
     fn requeue_as_in_release_0_1(&mut self, number: JobRef, delay: Millis) -> JobState {
         if self.jobs[number].cancel_asked {
             self.end_job(number, JobState::Cancelled, Bytes::new(), None);

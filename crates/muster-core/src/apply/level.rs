@@ -19,7 +19,7 @@ impl Command {
 }
 
 impl Core {
-    /// Returns the active feature level.
+    /// Returns the cluster's active feature level, which determines the behaviour that all replicas use.
     pub fn level(&self) -> u32 {
         self.meta.level.max(LEVEL_MIN)
     }
@@ -29,7 +29,8 @@ impl Core {
         feature.is_active_at(self.level())
     }
 
-    /// Rejects a command unless `level` is active, because older replicas could not apply it.
+    /// Rejects a command unless `feature` is active at the cluster's feature level, because older replicas could not
+    /// apply it.
     pub(crate) fn needs(&self, feature: Feature) -> Result<(), Refusal> {
         if !self.has(feature) {
             let level = feature.level();
@@ -72,7 +73,7 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// Adds the replies of an entry to its effects.
+    /// Includes a log entry's replies in the state hash, so that replicas that reply differently are detected.
     pub(super) fn hash_replies(&mut self, replies: &[Reply]) {
         if !self.has(Feature::RepliesInStateHash) {
             return;
@@ -85,7 +86,7 @@ impl Core {
     }
 }
 
-/// Summarises a reply as a number that is just detailed enough to distinguish outcomes.
+/// Summarises a reply for the state hash, as a number that is just detailed enough to distinguish outcomes.
 fn code(reply: &Reply) -> u64 {
     match reply {
         Reply::Done => 1,

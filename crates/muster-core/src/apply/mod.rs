@@ -39,13 +39,13 @@ use crate::protocol::reply::{Applied, Refusal, Reply};
 use crate::ranges::OutOfRange;
 use crate::storage::row::EndedJob;
 
-/// The number of finished jobs that an entry can evict, in addition to twice the number that finished in it. This
-/// bounds the pause after an idle period.
+/// The number of finished jobs that one log entry can evict from memory, in addition to twice the number that finished
+/// in it. This bounds the pause after an idle period.
 const FORGET_MAX: usize = 2_000;
 
 impl Core {
     /// Applies the log entry at `index`. This cannot fail, and every command gets a reply. After the commands,
-    /// available jobs are assigned to sessions as far as credits, shares and limits allow.
+    /// available jobs are assigned to worker sessions as far as free slots, fair shares and limits allow.
     pub fn apply(&mut self, index: LogIndex, batch: CommandBatch) -> Applied {
         self.begin_entry(index);
         self.entry.memory = batch.memory;
@@ -93,7 +93,7 @@ impl Core {
         self.dirty.meta = true;
     }
 
-    /// Updates the rolling hash with the effects of the entry.
+    /// Updates the rolling state hash, by which replicas detect divergence, with the effects of the log entry.
     pub(crate) fn end_entry(&mut self) {
         let before = self.meta.hash ^ self.meta.applied.rotate_left(32) ^ self.meta.now;
         self.meta.hash = self.effects.fold(before);
@@ -203,7 +203,7 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// Evicts recently finished jobs that exceed the age or count limit.
+    /// Evicts from memory the records of recently finished jobs that exceed the age or count limit.
     fn forget_ended(&mut self) {
         let mut budget = FORGET_MAX + 2 * self.entry.ended;
         while budget > 0 && self.ended.overdue(self.meta.now) {

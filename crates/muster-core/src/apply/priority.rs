@@ -10,7 +10,7 @@ use crate::protocol::hash::Effect;
 use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::{Event, Refusal, Reply};
 
-/// The maximum number of jobs in one command.
+/// The maximum number of jobs whose priority one command can change.
 const JOBS_MAX: usize = 10_000;
 
 impl Core {

@@ -12,13 +12,13 @@ use crate::protocol::reply::Refusal;
 use crate::tenants::gcra;
 use crate::tenants::quota::{Quota, QuotaUse};
 
-/// The resources that the earlier items of an all-or-nothing call would use. For each tenant, `quotas` holds the total
-/// usage and the jobs and bytes of the items themselves.
+/// The quota and memory that the earlier jobs of an all-or-nothing enqueue would use. For each tenant, `quotas` holds
+/// the total usage, and the number and bytes of the call's own jobs.
 #[derive(Default)]
 pub(super) struct Planned {
     quotas: HashMap<TenantRef, (QuotaUse, (u64, u64)), FixedState>,
     demand: Demand,
-    /// The memory of a job that finishes before the items are accepted.
+    /// The memory that is freed by a job that finishes just before the new jobs are accepted.
     freed: u64,
 }
 
@@ -50,8 +50,8 @@ impl Core {
         })
     }
 
-    /// Like `check_quota`, for one item of an all-or-nothing call. If `replaces_job` is set, the item replaces a live
-    /// job, whose bytes still count in this check.
+    /// Checks one job of an all-or-nothing enqueue against its tenant's memory share and quota, and adds it to
+    /// `planned`. If `replaces_job` is set, the job replaces a live job, whose bytes still count in this check.
     pub(super) fn plan_quota(
         &self,
         tenant: TenantRef,
@@ -80,8 +80,8 @@ impl Core {
         })
     }
 
-    /// Returns the bytes that a job counts for once it is accepted, including a retained event that it receives
-    /// immediately.
+    /// Returns the bytes that a job will count towards its tenant's quota once it is accepted, including a retained
+    /// event that it receives immediately.
     fn bytes_of_new(&self, tenant: TenantRef, spec: &JobSpec) -> u64 {
         let event = self
             .waits
@@ -89,7 +89,8 @@ impl Core {
         spec.bytes() + event.map_or(0, |event| event.bytes() as u64)
     }
 
-    /// Returns a plan that starts from the usage after this live job has finished.
+    /// Returns the quota and memory usage against which new jobs are checked if the given live job finishes first, as a
+    /// parent does before its children are enqueued.
     pub(super) fn planned_without(&self, number: JobRef) -> Planned {
         let job = &self.jobs[number];
         let tenant = self.dispatch.lanes()[job.lane].tenant;
@@ -114,7 +115,8 @@ impl Core {
     }
 }
 
-/// Converts the state of the enqueue rate to a new quota.
+/// Converts the state of a tenant's enqueue rate limiter (its GCRA arrival time) from the `old` quota's rate to the
+/// `new` one's.
 pub(super) fn converted(old: &Quota, new: &Quota, arrival: u128, now: Timestamp) -> u128 {
     gcra::convert(old.enqueue_rate.as_ref(), new.enqueue_rate.as_ref(), arrival, now)
 }

@@ -10,8 +10,8 @@ use crate::protocol::ids::JobId;
 use crate::protocol::reply::{Enqueued, Refusal};
 
 impl Core {
-    /// Redrives or replays `from`. The core can validate the old job only while it still remembers it; the API has read
-    /// it from the history.
+    /// Enqueues a new job that redrives or replays the finished job `from`. The state machine can validate the old job
+    /// only while it is still in memory; the API has read it from the on-disk history.
     pub(super) fn redrive(&mut self, from: JobId, mut spec: JobSpec, by: RedriveId) -> Result<Enqueued, Refusal> {
         let tenant = self.tenant_number(&spec.tenant)?;
         self.check_redrive(by, self.tenants[tenant].row.id, &spec)?;
@@ -36,7 +36,7 @@ impl Core {
         Ok(enqueued)
     }
 
-    /// Enqueues a replay. It is an independent job, so the original is not modified.
+    /// Enqueues a copy of a finished job as a replay. It is an independent job, so the original is not modified.
     fn replay(&mut self, spec: JobSpec, by: RedriveId) -> Result<Enqueued, Refusal> {
         self.needs(Feature::Replays)?;
         let enqueued = self.enqueue(spec)?;

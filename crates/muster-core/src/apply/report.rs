@@ -17,7 +17,7 @@ use crate::protocol::hash;
 use crate::protocol::ids::{LeaseId, Millis, Name, NodeId, SessionId};
 use crate::protocol::reply::{Refusal, Reply, ReportReply};
 
-/// The way in which an attempt ended, whether the worker reported it or the core determined it.
+/// The way in which an attempt ended, whether the worker reported it or the state machine determined it.
 pub(super) enum Ending {
     Succeeded(Bytes),
     Failed {
@@ -31,15 +31,15 @@ pub(super) enum Ending {
     /// The worker reported that the handler stopped because of a cancellation.
     Cancelled,
     Crashed(Crash),
-    /// The cancellation grace period expired.
+    /// The job was cancelled, and its attempt was still running when the grace period expired.
     GraceOver,
 }
 
 /// The cause of an attempt that counts as a crash.
 pub(super) enum Crash {
-    /// The worker's session was lost, or its fetched lease expired.
+    /// The worker's session was lost, or the lease of a polling worker expired.
     WorkerLost {
-        /// Whether the worker ran no other job.
+        /// Whether the worker was running no other job when it was lost.
         alone: bool,
     },
     /// The worker reported that the handler's process was lost.
@@ -51,7 +51,8 @@ pub(super) enum Crash {
 }
 
 impl Ending {
-    /// Truncates the error, which stays in memory while the job waits for its next attempt.
+    /// Truncates the attempt's error to save memory, because it stays in memory while the job waits for its next
+    /// attempt.
     fn shorten_error(&mut self) {
         const BYTES_MAX: usize = 128;
         if let Self::Failed { error, .. }

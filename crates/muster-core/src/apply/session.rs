@@ -12,7 +12,7 @@ use crate::storage::stored_text::worded;
 
 use super::report::{Crash, Ending};
 
-/// The number of closed sessions that are remembered.
+/// The number of closed worker sessions whose ids are remembered, so that a late command cannot reopen them.
 const CLOSED_MAX: usize = 1024;
 
 /// How a session ends.
@@ -22,7 +22,7 @@ pub(crate) enum End {
     Closed,
     /// The worker disappeared.
     Lost,
-    /// The session's node failed after it had received the log up to this index.
+    /// The node to which the worker was connected failed, after it had received the log up to this index.
     NodeLost { received: LogIndex },
     /// The worker was lost after the leases up to this log index had been delivered to it.
     WorkerLost { delivered: LogIndex },
@@ -53,7 +53,8 @@ impl Core {
         Ok(())
     }
 
-    /// Marks a session that is not open as closed.
+    /// Records a worker session that is not open as closed, so that an open command that is still in flight cannot
+    /// create it.
     pub(crate) fn remember_as_closed(&mut self, id: SessionId) {
         if !self.meta.closed.iter().any(|closed| closed.session == id) {
             self.note_session(Effect::SessionClosed, id, 1);
@@ -83,7 +84,7 @@ impl Core {
         Reply::Done
     }
 
-    /// Stops granting leases to a session, and cancels its slot reservation.
+    /// Stops assigning jobs to a worker session, and cancels its reservation of slots for a multi-slot job.
     pub(crate) fn make_quiet(&mut self, number: SessionRef) {
         if self.sessions[number].row.gathers.is_some() {
             self.end_gather(self.sessions[number].class);
@@ -137,7 +138,7 @@ impl Core {
         Reply::Done
     }
 
-    /// Returns a session's leases and their job numbers, oldest first.
+    /// Returns a worker session's leases, each with its job's table position, oldest first.
     pub(crate) fn leases_of(&self, number: SessionRef) -> Vec<(LeaseId, JobRef)> {
         let jobs = self.sessions[number].leases.iter();
         let mut leases: Vec<_> = jobs

@@ -7,7 +7,7 @@ use crate::jobs::job::JobError;
 use crate::level::Feature;
 use crate::protocol::ids::{Name, NodeId};
 
-/// The worker of a first attempt that succeeded.
+/// The worker that ran a job whose first attempt succeeded. It is recorded instead of a full attempt history.
 pub(crate) struct SoleWorker {
     pub(crate) name: Name,
     pub(crate) node: NodeId,

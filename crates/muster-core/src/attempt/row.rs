@@ -12,7 +12,7 @@ const ATTEMPTS_MAX: usize = 21;
 const TEXT_MAX: usize = 16 << 10;
 /// The maximum total size of the stack traces in a job's attempts. The most recent ones are retained.
 const DETAILS_MAX: usize = 16 << 10;
-/// The memory that an attempt uses, excluding its strings.
+/// The bytes of memory that the record of one attempt uses, excluding its strings.
 const ATTEMPT_MEMORY: usize = 96;
 
 /// How an attempt ended.
@@ -48,7 +48,7 @@ impl AttemptEnd {
         matches!(self, Self::Failed | Self::TimedOut | Self::Crashed)
     }
 
-    /// Returns whether the attempt's duration indicates how long its kind runs.
+    /// Returns whether the attempt's duration is a valid sample of the run time of its job's kind.
     pub(crate) fn has_run_time(self) -> bool {
         matches!(self, Self::Succeeded | Self::Failed | Self::TimedOut)
     }
@@ -65,32 +65,34 @@ impl AttemptEnd {
 /// A finished attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
-    /// The attempt number. An attempt that did not count has the same number as the next attempt.
+    /// The attempt number. An attempt that did not count towards the job's maximum has the same number as the next
+    /// attempt.
     pub number: u32,
     /// The attempt's lease.
     pub lease: LeaseId,
     /// The name of the worker.
     pub worker: Name,
-    /// The node that held the worker's session.
+    /// The node to which the worker was connected.
     pub node: NodeId,
     /// When the attempt started.
     pub started_at: Timestamp,
     /// When the attempt ended.
     pub ended_at: Timestamp,
-    /// The outcome.
+    /// How the attempt ended.
     pub end: AttemptEnd,
-    /// The error, or the reason why the job was returned. Empty if `again` is set.
+    /// The attempt's error, or the reason why it was handed back or postponed. Empty if it repeats the previous
+    /// attempt's error (`again`).
     pub error: JobError,
     /// Whether the error is the same as that of the previous attempt in the list.
     pub again: bool,
-    /// The build id of the worker.
+    /// The id of the build (application version) that the worker was running, if it reported one.
     pub build: Option<Name>,
 }
 
 /// The attempts of a job, oldest first. If there are many, some in the middle are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempts {
-    /// The stored attempts.
+    /// The stored attempts: the first one and the most recent ones, oldest first.
     pub kept: Vec<Attempt>,
     /// The number of attempts omitted between the first two elements of `kept`.
     pub left_out: u32,

@@ -13,7 +13,7 @@ use crate::protocol::ids::TenantId;
 use crate::protocol::reply::{Event, Refusal, Reply};
 
 impl Core {
-    /// Applies a command and records its caller and outcome. A duplicate is recorded only once.
+    /// Applies a command and records its caller and outcome in the audit log. A duplicate is recorded only once.
     pub(crate) fn audited(&mut self, call: AuditedCall, command: Command) -> Reply {
         if matches!(command, Command::Audited { .. }) {
             return Reply::Refused(out_of_range("command", "one that is audited", "any other"));
@@ -68,7 +68,8 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// Records that this cluster was restored or recovered from the state that the cluster `from` had at log index `index`.
+    /// Records in the audit log that this cluster was restored or recovered from the state that the cluster `from` had
+    /// at log index `index`.
     pub(crate) fn audit_restore(&mut self, from: u128, index: crate::LogIndex) {
         if !self.has(Feature::ExportableAudit) {
             return;
@@ -103,8 +104,8 @@ impl Core {
         Ok(())
     }
 
-    /// Appends a record. `tenant` is the tenant's id as it was before the command, and `fingerprint` identifies the
-    /// command for duplicate detection.
+    /// Appends a record of a call to the audit log. `tenant` is the tenant's id as it was before the command, and
+    /// `fingerprint` identifies the command for duplicate detection.
     fn record(
         &mut self,
         call: AuditedCall,
@@ -133,8 +134,8 @@ impl Core {
         self.forget_audit();
     }
 
-    /// Expires the oldest records, one part at a time. The remaining chain starts from the hash of the last expired
-    /// record.
+    /// Expires the audit log's oldest records, one segment (part) at a time. The remaining hash chain starts from the
+    /// hash of the last expired record.
     pub(crate) fn forget_audit(&mut self) {
         while self.audit.row.is_overdue(self.meta.now) {
             let part = self.audit.change(|row| row.parts.remove(0));

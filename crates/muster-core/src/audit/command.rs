@@ -10,38 +10,39 @@ use crate::ranges::{AUDIT_BYTES, AUDIT_RETENTION, OutOfRange};
 /// A command for the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AuditCommand {
-    /// Records calls that changed something without a command, returned payloads or were denied. The node that served
-    /// the calls proposes them in batches. A duplicate with the same id adds nothing.
+    /// Adds audit records for API calls that changed something without a replicated command, returned payloads or were
+    /// denied. The node that served the calls proposes them in batches. A duplicate with the same id adds nothing.
     Note {
-        /// A random id by which duplicates are detected.
+        /// A random id by which a duplicate of this batch of audit records is detected.
         request: RequestId,
-        /// The calls.
+        /// The API calls to record in the audit log.
         notes: Vec<AuditNote>,
     },
-    /// Sets the retention of records. Proposed by the API for an operator. Rejected if a value is out of range.
+    /// Sets the retention period and size limit of the audit log. Proposed by the API for an operator. Rejected if a
+    /// value is out of range.
     Set(SetAudit),
 }
 
-/// One or more calls from the same caller with the same outcome.
+/// An entry for the audit log that stands for one or more API calls from the same caller with the same outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditNote {
-    /// The first of the calls.
+    /// The first of the API calls that this audit entry stands for.
     pub call: AuditedCall,
     /// The API's error reason, such as `NOT_PERMITTED`; empty if the calls succeeded.
     pub failed: Name,
-    /// The number of calls.
+    /// The number of API calls that this audit entry stands for.
     pub count: u32,
     /// The id of the call's tenant at the time of the call. If it is `None`, the tenant's name is resolved when the
-    /// note is applied.
+    /// command is applied.
     pub tenant: Option<TenantId>,
 }
 
 /// A partial update of the audit log's retention. Fields that are `None` are left unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetAudit {
-    /// The retention period.
+    /// How long audit records are retained.
     pub keep: Option<Millis>,
-    /// The approximate size limit in bytes.
+    /// The approximate size limit of the audit log, in bytes.
     pub bytes_max: Option<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! The exported form of a record, which its version 2 hash covers. `docs/security/audit.md` specifies the hash.
+//! The exported form of an audit record, which its version 2 hash covers. `docs/security/audit.md` specifies the hash.
 //!
 //! Everything here is part of the replicated state: changing a text that an existing record can have breaks its hash.
 
@@ -9,7 +9,8 @@ use crate::identity::KeyId;
 use crate::{ClusterRefusal, Refusal};
 
 impl AuditRecord {
-    /// Returns the id of the caller's key as it appears in the key, or an empty string.
+    /// Returns the id of the caller's API key in base 62, as it appears in the key itself, or an empty string if the
+    /// caller used no key.
     pub fn key_id(&self) -> String {
         if self.call.key == 0 {
             String::new()

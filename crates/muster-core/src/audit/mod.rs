@@ -19,9 +19,9 @@ use crate::storage::row::{Changes, Row};
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
     row: AuditRow,
-    /// Whether the row exists, which is the case once it has been changed or restored.
+    /// Whether the audit log's state has a stored row, which is the case once it has been changed or restored.
     has_row: bool,
-    /// Whether the row must be written.
+    /// Whether the audit log's state has changed since the last checkpoint, and must be written to disk.
     changed: bool,
 }
 
@@ -55,7 +55,7 @@ impl Audit {
 }
 
 impl Core {
-    /// Returns the audit log's row, which describes the retained records and the retention settings.
+    /// Returns the audit log's stored state, which describes the retained records and the retention settings.
     pub fn audit(&self) -> &AuditRow {
         &self.audit.row
     }

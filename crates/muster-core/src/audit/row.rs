@@ -6,13 +6,15 @@ use crate::identity::KeyId;
 use crate::protocol::ids::{LogIndex, Millis, Name, TenantId, Timestamp};
 use crate::protocol::reply::Refusal;
 
-/// The default retention of records: 90 days.
+/// The default retention period of audit records: 90 days.
 const RETENTION_DEFAULT: Millis = 90 * 24 * 3_600_000;
 /// The default size limit of the audit log: 1 GiB.
 const BYTES_DEFAULT: u64 = 1 << 30;
-/// Records expire in parts. Each part covers about `1 / PARTS` of the retention period or the size limit.
+/// Audit records expire in segments called parts. Each part covers about `1 / PARTS` of the audit log's retention
+/// period or size limit.
 const PARTS: u64 = 64;
-/// The number of recent commands whose duplicates are recognised.
+/// The number of recently audited commands that are remembered, so that a duplicate does not create a second audit
+/// record.
 const RECENT_COMMANDS: usize = 1_024;
 
 /// The caller and the request of an audited call.
@@ -22,7 +24,7 @@ pub struct AuditedCall {
     pub action: Name,
     /// The id of the caller's API key; 0 if it presented none.
     pub key: KeyId,
-    /// The key's name at the time of the call; `local` if there was no key.
+    /// The name of the caller's API key at the time of the call; `local` if there was no key.
     pub caller: Name,
     /// The source of the call: a network address, or the node's local socket.
     pub from: Name,
@@ -38,12 +40,12 @@ pub struct AuditedCall {
     pub account: Option<(Name, Name)>,
 }
 
-/// The outcome of a call.
+/// The outcome of an audited API call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AuditOutcome {
     /// The call succeeded.
     Done,
-    /// The core rejected the command.
+    /// The state machine rejected the call's command.
     Refused(Refusal),
     /// The node that served the call rejected it or does not know the outcome. Contains the API's error reason.
     Failed(Name),
@@ -56,22 +58,23 @@ pub struct AuditRecord {
     pub number: u64,
     /// The log index of the entry that created the record.
     pub index: LogIndex,
-    /// The replicated time of that entry.
+    /// The timestamp of the log entry that created the record.
     pub at: Timestamp,
     /// The id of the tenant named in the call, because the name may be reused later; 0 if there was no such tenant.
     pub tenant: TenantId,
-    /// The caller and the request.
+    /// The caller and the request of the API call that this record describes.
     pub call: AuditedCall,
     /// The outcome of the call.
     pub outcome: AuditOutcome,
-    /// The number of calls that the record represents.
+    /// The number of API calls, with the same caller and outcome, that the record represents.
     pub count: u32,
     /// The record's hash; see [`Self::hash_after`].
     pub hash: [u8; 32],
-    /// The hash of the previous record, so that a filtered export can be verified. `None` if this record has a version 1 hash.
+    /// The hash of the previous record, so that a filtered export can be verified. `None` if this record has the older
+    /// (version 1) hash, which covers its stored encoding.
     pub previous: Option<[u8; 32]>,
-    /// The wall-clock time that a version 2 hash covers. It is stored because a clock reset changes the wall-clock time
-    /// that corresponds to `at`.
+    /// The record's wall-clock time, which the exportable (version 2) hash covers. It is stored because a clock reset
+    /// changes the wall-clock time that corresponds to `at`.
     pub time_of_day: Timestamp,
 }
 
@@ -119,46 +122,46 @@ impl AuditRecord {
     }
 }
 
-/// Consecutive records that expire together.
+/// A segment of consecutive audit records that expire together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditPart {
-    /// The number of the first record.
+    /// The sequence number of the first audit record in this segment.
     pub first: u64,
-    /// The hash of the record that precedes the first record.
+    /// The hash of the audit record that precedes this segment.
     pub before: [u8; 32],
-    /// The time of the first record.
+    /// The time of the first audit record in this segment.
     pub since: Timestamp,
-    /// The time of the last record.
+    /// The time of the last audit record in this segment.
     pub until: Timestamp,
-    /// The approximate size of the records in bytes.
+    /// The approximate size of this segment's audit records, in bytes.
     pub bytes: u64,
 }
 
 /// The single row of the audit log, which stores the end of the hash chain and the range of retained records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditRow {
-    /// The number of the last record; 0 if there has been none.
+    /// The sequence number of the last audit record; 0 if there has been none.
     pub last: u64,
     /// The hash of the last record.
     pub hash: [u8; 32],
-    /// The retained parts, oldest first.
+    /// The segments of audit records that are still retained, oldest first. Each segment expires as a whole.
     pub parts: Vec<AuditPart>,
-    /// The retention period; 0 means 90 days.
+    /// How long audit records are retained; 0 means 90 days.
     pub keep: Millis,
-    /// The size limit in bytes; 0 means 1 GiB.
+    /// The size limit of the audit log in bytes; 0 means 1 GiB.
     pub bytes_max: u64,
-    /// A ring buffer with the hashes of the most recently recorded commands, indexed by record number modulo its
-    /// capacity.
+    /// The hashes of the most recently audited commands, for detecting duplicates. It is a ring buffer, indexed by
+    /// record number modulo its capacity.
     pub recent: Vec<u64>,
 }
 
 impl AuditRow {
-    /// Returns the retention period.
+    /// Returns how long audit records are retained, with the default applied.
     pub fn keep(&self) -> Millis {
         if self.keep == 0 { RETENTION_DEFAULT } else { self.keep }
     }
 
-    /// Returns the approximate size limit in bytes.
+    /// Returns the audit log's approximate size limit in bytes, with the default applied.
     pub fn bytes_max(&self) -> u64 {
         if self.bytes_max == 0 {
             BYTES_DEFAULT
@@ -210,7 +213,8 @@ impl AuditRow {
         self.recent[slot] = command;
     }
 
-    /// Returns whether the oldest part must expire, because it is too old or the log is too large.
+    /// Returns whether the oldest segment of audit records must expire, because it is too old or the audit log is too
+    /// large.
     pub(super) fn is_overdue(&self, now: Timestamp) -> bool {
         let is_old = |part: &AuditPart| part.until.saturating_add(self.keep()) <= now;
         self.parts.first().is_some_and(is_old) || (self.parts.len() > 1 && self.bytes() > self.bytes_max())

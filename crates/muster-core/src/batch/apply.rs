@@ -18,7 +18,7 @@ use crate::storage::stored_text::worded;
 
 /// The maximum number of live jobs that one step of a batch cancellation scans.
 const SCAN_MAX: usize = 10_000;
-/// The maximum number of finished batches that are removed in one entry.
+/// The maximum number of finished job batches that one log entry removes after their retention period.
 const FORGET_MAX: usize = 100;
 
 impl Core {
@@ -174,7 +174,7 @@ impl Core {
         Ok(Reply::Left { count })
     }
 
-    /// Advances one of the batch cancellations that are in progress, in round-robin order.
+    /// Cancels the next jobs of one of the batches that are being cancelled. The batches take turns.
     pub(crate) fn sweep_next_batch(&mut self) {
         let sweeping = &self.batches.index.sweeping;
         let turn = self.entry.index.checked_rem(sweeping.len() as u64);
@@ -183,7 +183,8 @@ impl Core {
         }
     }
 
-    /// Cancels the next jobs of a batch. It takes the oldest first, because they would start next.
+    /// Cancels a limited number of the remaining jobs of a batch that is being cancelled. It takes the oldest first,
+    /// because they would start next.
     fn sweep(&mut self, key: Key) {
         let Some(row) = self.batches.rows.get(&key) else { return };
         let Some(Sweep { from, grace }) = row.sweep else { return };
@@ -237,7 +238,8 @@ impl Core {
         }
     }
 
-    /// Enqueues a batch's callback job. Quotas do not apply, because the job was admitted when the batch was opened.
+    /// Enqueues the batch's callback job at index `due`. Quotas do not apply, because the job was admitted when the
+    /// batch was opened.
     fn enqueue_callback(&mut self, key: Key, due: usize) {
         let Some(row) = self.batches.rows.get(&key) else { return };
         let Callback { on, job, .. } = &row.callbacks[due];

@@ -16,18 +16,18 @@ pub enum BatchCommand {
     /// Seals a batch, so that only its own jobs can add jobs to it. Proposed by the API. Succeeds even if the batch is
     /// already sealed.
     Seal {
-        /// The tenant.
+        /// The name of the tenant that owns the batch.
         tenant: Name,
-        /// The batch.
+        /// The id of the batch to seal.
         id: JobId,
     },
-    /// Closes a batch and its inner batches and cancels their oldest jobs; later ticks cancel the rest. A finished
-    /// batch is not changed. Proposed by the API. The reply is [`crate::Reply::Left`], with the number of jobs that had
-    /// not finished.
+    /// Closes a batch and the batches nested in it, and cancels their oldest jobs; later `Tick` commands cancel the
+    /// rest. A finished batch is not changed. Proposed by the API. The reply is [`crate::Reply::Left`], with the number
+    /// of jobs that had not finished.
     Cancel {
-        /// The tenant.
+        /// The name of the tenant that owns the batch.
         tenant: Name,
-        /// The batch.
+        /// The id of the batch to cancel.
         id: JobId,
         /// The grace period after which running jobs lose their leases. `None` uses the grace period of each job's kind
         /// or queue, if there is one.
@@ -35,7 +35,7 @@ pub enum BatchCommand {
     },
 }
 
-/// A batch as specified by the caller.
+/// A new batch of jobs, with its callbacks, as specified by the caller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewBatch {
     /// The tenant that owns the batch, according to the caller's credential.
@@ -44,11 +44,11 @@ pub struct NewBatch {
     pub id: JobId,
     /// The batch's display name.
     pub name: Name,
-    /// The enclosing batch, which must be open.
+    /// The batch in which this batch is nested, if any. It must not be sealed or cancelled.
     pub parent: Option<JobId>,
-    /// The occasions for which the batch has callbacks, in ascending order.
+    /// The conditions (failure, completion or success) on which the batch enqueues a callback job, in ascending order.
     pub occasions: Vec<Occasion>,
-    /// The callback job for each occasion. The jobs' ids are ignored.
+    /// The callback job for each condition in `occasions`, in the same order. The jobs' ids are ignored.
     pub callbacks: Vec<JobSpec>,
 }
 
@@ -71,11 +71,11 @@ impl From<BatchCommand> for Command {
 /// The event that a batch has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchChanged {
-    /// The tenant.
+    /// The tenant that owns the batch.
     pub tenant: TenantId,
-    /// The batch.
+    /// The id of the batch that changed.
     pub batch: JobId,
-    /// The change.
+    /// How the batch changed.
     pub change: BatchChange,
 }
 
@@ -84,12 +84,12 @@ pub struct BatchChanged {
 pub enum BatchChange {
     /// The batch was opened.
     Opened {
-        /// The enclosing batch.
+        /// The batch in which the new batch is nested, if any.
         parent: Option<JobId>,
-        /// The occasions for which the batch has callbacks.
+        /// The conditions (failure, completion or success) on which the batch enqueues a callback job.
         occasions: Vec<Occasion>,
     },
-    /// The batch was sealed.
+    /// The batch was sealed, so that only its own jobs can add jobs to it.
     Sealed,
     /// The batch or an enclosing batch was cancelled, which also seals it.
     Cancelled,
@@ -97,6 +97,6 @@ pub enum BatchChange {
     Ended(BatchCounts),
     /// The batch had finished, and resumed because one of its jobs was redriven.
     Resumed,
-    /// The batch enqueued this callback job, which the preceding event describes.
+    /// The batch enqueued the callback job with this id, for this condition. The preceding event describes the job.
     CalledBack(Occasion, JobId),
 }

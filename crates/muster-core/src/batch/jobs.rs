@@ -18,7 +18,8 @@ impl JobSpec {
 }
 
 impl BatchRow {
-    /// Checks that the batch accepts jobs and inner batches from outside.
+    /// Checks that the batch is neither sealed nor cancelled, so that any caller can still add jobs and nested batches
+    /// to it.
     pub(super) fn check_open(&self) -> Result<(), Refusal> {
         match (self.cancelled, self.sealed) {
             (true, _) => Err(Refusal::BatchCancelled(self.id)),
@@ -81,8 +82,8 @@ impl Core {
         }
     }
 
-    /// Moves `membership` to the innermost batch that still exists. An inner batch can be removed while the enclosing
-    /// batches continue, and those still count its jobs.
+    /// Updates a redriven job's `membership` to the innermost of its nested batches that still exists. An inner batch
+    /// can be removed while the enclosing batches continue, and those still count its jobs.
     fn skip_removed_batches(&self, tenant: TenantId, membership: &mut BatchJob) {
         let chain: Vec<JobId> = membership.batches().collect();
         let is_gone = |depth: &usize| {
@@ -96,8 +97,8 @@ impl Core {
         }
     }
 
-    /// Returns whether all batches of a finished job still count it. A batch may have been removed, and its id reused
-    /// by another batch.
+    /// Returns whether all batches of a finished job still count it, so that its redrive can replace it in them. A
+    /// batch may have been removed, and its id reused by another batch.
     fn is_still_counted(&self, tenant: TenantId, membership: &BatchJob, state: JobState) -> bool {
         membership.batches().enumerate().all(|(depth, id)| {
             self.batch(tenant, id).is_some_and(|row| {
@@ -121,7 +122,8 @@ impl Core {
         self.emit_batch_change((tenant, id), BatchChange::Resumed);
     }
 
-    /// Removes a job from its batch, which counts it as cancelled. The job continues for the enqueue from outside that was merged into it.
+    /// Removes a job from a batch that is being cancelled, which counts it as cancelled. The job itself continues,
+    /// because an enqueue from outside the batch was merged into it through its unique key.
     pub(super) fn detach_from_batch(&mut self, tenant: TenantRef, number: JobRef) {
         let spec = Arc::clone(&self.jobs[number].spec);
         self.leave_batch(self.tenants[tenant].row.id, &spec, JobState::Cancelled);

@@ -25,19 +25,19 @@ use crate::storage::rows::Rows;
 /// The retention periods of successful and of other finished batches, which match the default retention of their jobs.
 const RETENTION_SUCCEEDED: Millis = 24 * 3_600_000;
 const RETENTION_UNSUCCESSFUL: Millis = 14 * RETENTION_SUCCEEDED;
-/// The memory that a batch uses, excluding its callbacks.
+/// The bytes of memory that a batch of jobs uses, excluding its jobs and callbacks.
 const BATCH_MEMORY: u64 = 640;
 
 type Key = (TenantId, JobId);
 
-/// All batches.
+/// The job batches of all tenants, with their indexes.
 #[derive(Debug, Default)]
 pub(crate) struct Batches {
     pub(crate) rows: Rows<BatchRow>,
     index: Index,
 }
 
-/// Indexes derived from the batch rows.
+/// In-memory indexes of the job batches, derived from their stored rows.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Index {
     tenants: BTreeMap<TenantId, TenantBatches>,
@@ -51,7 +51,7 @@ struct Index {
 /// The batches of one tenant.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct TenantBatches {
-    /// All batches, as pairs of the enclosing batch and the batch's id.
+    /// All of the tenant's batches, as pairs of the enclosing batch (if any) and the batch's id.
     tree: BTreeSet<(Option<JobId>, JobId)>,
     /// Finished batches, ordered by finish time.
     ended: BTreeSet<(Timestamp, JobId)>,
@@ -114,7 +114,7 @@ impl Batches {
         self.index.tenants.get(&tenant).map_or(0, |owned| owned.memory)
     }
 
-    /// Returns whether a cancellation is in progress and needs another tick.
+    /// Returns whether a cancelled batch still has jobs to cancel, and therefore needs another `Tick` command.
     pub(crate) fn has_pending_sweep(&self) -> bool {
         !self.index.sweeping.is_empty()
     }
@@ -126,7 +126,7 @@ impl Batches {
         }
     }
 
-    /// Modifies a row and updates the index. Use this for any change to an indexed field.
+    /// Modifies a batch's stored row and updates the indexes. Use this for any change to an indexed field.
     fn change(&mut self, key: Key, change: impl FnOnce(&mut BatchRow)) {
         self.rows.change(&key, |row| {
             self.index.remove(row);

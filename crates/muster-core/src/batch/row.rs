@@ -10,18 +10,20 @@ use crate::protocol::query::Acceptance;
 
 /// A batch's completion rate is measured over a window of one to two times this duration.
 const PACE_STEP: Millis = 30_000;
-/// An estimate of more than a year is discarded, because it means that the batch has stalled.
+/// The longest estimate of a batch's remaining time. An estimate of more than a year is discarded, because it means
+/// that the batch has stalled.
 const ESTIMATE_MAX: Millis = 365 * 24 * 3_600_000;
 
 /// A job's membership of a batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchJob {
-    /// The innermost batch.
+    /// The batch that the job was added to. If batches are nested, this is the innermost one.
     pub batch: JobId,
-    /// The enclosing batches, innermost first. They are set when the job is accepted, so that the history can find the
-    /// job by any of them.
+    /// The batches in which the job's batch is nested, innermost first. They are set when the job is accepted, so that
+    /// a search of finished jobs can find it by any of them.
     pub within: Vec<JobId>,
-    /// How the job requests to join the batch. It is reset when the job is accepted.
+    /// Who is adding the job to the batch, which determines whether a sealed batch accepts it. It is reset when the job
+    /// is accepted.
     pub entrance: Entrance,
 }
 
@@ -35,21 +37,23 @@ impl BatchJob {
 /// The way in which a job joins a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Entrance {
-    /// Added by any caller, which is allowed until the batch is sealed.
+    /// The job is added to the batch by any caller, which is allowed until the batch is sealed.
     #[default]
     Outside,
-    /// Added by its parent, a job of the batch, which is allowed while the parent holds this lease.
+    /// The job is added by the handler of a running job in the same batch, which is allowed while that job holds this
+    /// lease.
     Attempt(LeaseId),
-    /// Added by the completion of a job or an inner batch. Only the core sets this.
+    /// The job is added as the child of a batch job that succeeded, or as the callback of a nested batch. Only the
+    /// state machine sets this.
     Inside,
-    /// Added as the redrive of a job that finished in this state, which it replaces in the counts.
+    /// The job is the redrive of a batch job that finished in this state, and replaces that job in the batch's counts.
     Revives(JobState),
 }
 
 /// The condition on which a batch enqueues a callback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Occasion {
-    /// A job became dead or expired for the first time.
+    /// One of the batch's jobs became dead or expired, for the first time in the batch.
     Failure,
     /// The batch finished for the first time, with any outcome.
     Complete,
@@ -68,7 +72,7 @@ impl Occasion {
     }
 }
 
-/// A job that a batch enqueues once.
+/// A job that a batch enqueues once, when a job in the batch fails or when the batch finishes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Callback {
     /// The condition that triggers the callback.
@@ -92,7 +96,7 @@ pub struct BatchCounts {
     pub cancelled: u64,
     /// Expired jobs.
     pub expired: u64,
-    /// The number of redrives.
+    /// The number of times that a job of the batch was redriven.
     pub retried: u64,
 }
 
@@ -117,7 +121,8 @@ impl BatchCounts {
         }
     }
 
-    /// Returns the number of times that a job has finished, which never decreases.
+    /// Returns the number of times that a job of the batch has finished, including jobs that were later redriven, so it
+    /// never decreases.
     fn completions(&self) -> u64 {
         self.jobs() - self.pending + self.retried
     }
@@ -126,38 +131,44 @@ impl BatchCounts {
 /// The progress of a batch cancellation through the tenant's list of live jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sweep {
-    /// The position at which the scan continues.
+    /// The position in the tenant's live jobs, in order of acceptance, at which the search for the cancelled batch's
+    /// jobs continues.
     pub from: Acceptance,
-    /// The grace period for running jobs.
+    /// The time that the cancelled batch's running jobs have to stop before they lose their leases. `None` uses the
+    /// grace period of each job's kind or queue.
     pub grace: Option<Millis>,
 }
 
-/// A batch. It does not list its jobs; each job refers to its batch instead.
+/// The stored state of a batch: a set of jobs that is tracked as a whole, with counters and callbacks. It does not list
+/// its jobs; each job refers to its batch instead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchRow {
-    /// The tenant.
+    /// The tenant that owns the batch.
     pub tenant: TenantId,
     /// The batch's id, which is unique within its tenant.
     pub id: JobId,
     /// The batch's display name. It can be empty and does not need to be unique.
     pub name: Name,
-    /// The enclosing batches, innermost first.
+    /// The batches in which this batch is nested, innermost first.
     pub within: Vec<JobId>,
-    /// The callbacks, ordered by occasion.
+    /// The jobs that the batch enqueues on its first failure, on completion or on success, in that order.
     pub callbacks: Vec<Callback>,
-    /// A hash that distinguishes a retry of the open from a different batch with the same id.
+    /// A hash of the batch's definition, which distinguishes a retry of the call that opened it from a different batch
+    /// with the same id.
     pub fingerprint: u64,
-    /// The job counts.
+    /// The numbers of the batch's jobs that are pending and that finished in each state, including those of nested
+    /// batches.
     pub counts: BatchCounts,
     /// The number of unfinished batches directly inside this one.
     pub pending_batches: u32,
-    /// Whether the batch is sealed, so that nothing can be added from outside.
+    /// Whether the batch is sealed, so that only its own jobs can add jobs to it.
     pub sealed: bool,
     /// Whether the batch was cancelled. If so, it accepts no jobs and cannot succeed.
     pub cancelled: bool,
     /// Whether any job has ever become dead or expired, even if it has since been redriven.
     pub has_failed: bool,
-    /// Set while the cancellation has not reached all jobs.
+    /// The progress of cancelling the batch's jobs, which can take several log entries. `None` if no cancellation is in
+    /// progress.
     pub sweep: Option<Sweep>,
     /// When the batch was opened.
     pub created_at: Timestamp,
@@ -222,7 +233,7 @@ impl BatchRow {
         self.ended_at == 0 && self.sealed && self.counts.pending == 0 && self.pending_batches == 0
     }
 
-    /// Returns the index of the first callback that is due.
+    /// Returns the index of the first callback job whose condition is met and that has not been enqueued yet.
     pub(super) fn due_callback(&self) -> Option<usize> {
         self.callbacks.iter().position(|callback| {
             callback.made.is_none()

@@ -65,7 +65,8 @@ fn row(bed: &Harness, id: JobId) -> &BatchRow {
     bed.core.batch(TenantId(1), id).expect("it is known")
 }
 
-/// Returns the occasions of the callbacks that were enqueued in the last entry.
+/// Returns the conditions (failure, completion or success) of the batch callbacks that were enqueued in the last log
+/// entry.
 fn called(bed: &Harness) -> Vec<Occasion> {
     let called = bed.events.iter().filter_map(|event| match event {
         Event::BatchChanged(changed) => match changed.change {

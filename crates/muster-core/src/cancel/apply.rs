@@ -163,7 +163,8 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// Schedules the `on_cancel` job of a cancelled job for the end of the entry. A replay that no worker received has nothing to undo.
+    /// Arranges for a cancelled job's cleanup (`on_cancel`) job to be enqueued at the end of the log entry. A replayed
+    /// job that no worker received has nothing to undo, and gets none.
     pub(crate) fn schedule_on_cancel_job(&mut self, job: &Job) {
         let Some(next) = job.spec.extras.as_ref().and_then(|extras| extras.on_cancel.as_deref()) else {
             return;
@@ -176,8 +177,8 @@ impl Core {
         }
     }
 
-    /// Enqueues the `on_cancel` jobs of the jobs that were cancelled in this entry. Quotas do not apply, because each
-    /// job was admitted together with the cancelled job.
+    /// Enqueues the cleanup (`on_cancel`) jobs of the jobs that were cancelled in this log entry. Quotas do not apply,
+    /// because each job was admitted together with the cancelled job.
     pub(crate) fn enqueue_on_cancel_jobs(&mut self) {
         let mut followers = std::mem::take(&mut self.entry.followers);
         // Sort the jobs, so that their order does not depend on the order of the cancellations.

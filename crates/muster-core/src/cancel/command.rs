@@ -14,7 +14,7 @@ pub enum CancelCommand {
     Jobs {
         /// The tenant that owns the jobs, according to the caller's credential.
         tenant: Name,
-        /// The jobs.
+        /// The ids of the jobs to cancel.
         jobs: Vec<JobId>,
         /// The grace period after which a running job loses its lease. `None` uses the grace period of the job's kind
         /// or queue, if there is one.
@@ -23,13 +23,13 @@ pub enum CancelCommand {
     /// Sets the cancellation grace period of a queue or kind. Proposed by the API for an operator. Rejected if 1,000 of
     /// the tenant's queues and kinds already have one.
     SetGrace {
-        /// The tenant.
+        /// The name of the tenant that owns the queue or kind.
         tenant: Name,
         /// Whether `name` is a queue or a kind.
         level: LimitLevel,
-        /// The queue or kind, which does not need to have jobs.
+        /// The name of the queue or kind whose grace period is set. It does not need to have jobs.
         name: Name,
-        /// The grace period; `None` removes it.
+        /// The time that a cancelled job has to stop before it loses its lease; `None` removes the setting.
         grace: Option<Millis>,
     },
 }

@@ -9,7 +9,7 @@ use crate::tenants::limit::LimitLevel;
 /// The cancellation grace period of a queue or kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GraceRow {
-    /// The tenant.
+    /// The tenant that owns the queue or kind.
     pub tenant: TenantId,
     /// Whether `name` is a queue or a kind.
     pub level: LimitLevel,

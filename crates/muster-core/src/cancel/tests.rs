@@ -24,7 +24,7 @@ fn set_grace(level: LimitLevel, name: &str, grace: Option<Millis>) -> Command {
     .into()
 }
 
-/// Builds a job whose `on_cancel` job has the id `by`.
+/// Builds a job whose cleanup (`on_cancel`) job has the id `by`.
 fn with_on_cancel(id: u128, by: u128) -> JobSpec {
     let mut next = job(by);
     next.kind = "refund".into();

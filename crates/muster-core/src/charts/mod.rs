@@ -20,44 +20,48 @@ use crate::storage::restore::RestoreError;
 use crate::storage::row::{Changes, Row, RowKey};
 use crate::storage::rows::Rows;
 
-/// The shortest period that a chart covers.
+/// The shortest period that a chart of job statistics can cover.
 pub const CHART_MIN: Millis = MINUTE;
-/// The longest period that a chart covers.
+/// The longest period that a chart of job statistics can cover.
 pub const CHART_MAX: Millis = CHART_RETENTION;
 
-/// The length of an interval within the last hour.
+/// The length of the intervals in which the charts count jobs during the last hour.
 pub(crate) const MINUTE: Millis = 60_000;
-/// The length of an older interval.
+/// The length of the intervals into which the charts' job counts are merged after an hour.
 pub(crate) const TEN_MINUTES: Millis = 10 * MINUTE;
-/// The retention of one-minute intervals. They are merged in whole ten-minute blocks, so some are retained for longer.
+/// How long the charts retain job counts at one-minute resolution. Minutes are merged in whole ten-minute blocks, so
+/// some are retained for longer.
 pub(crate) const MINUTE_RETENTION: Millis = 60 * MINUTE;
-/// The retention of all intervals, which is also rounded to whole ten-minute blocks.
+/// How long the charts retain job counts. It is rounded to whole ten-minute blocks.
 pub(crate) const CHART_RETENTION: Millis = 24 * 60 * MINUTE;
 
-/// The maximum number of tenants that are counted separately in the current minute, in the order in which they become
-/// active.
+/// The maximum number of tenants whose jobs the charts count separately in the current minute, in the order in which
+/// they become active.
 const COUNTED_TENANTS_MAX: usize = 10_000;
-/// The maximum number of tenants that a completed interval retains. The most active tenants are retained.
+/// The maximum number of tenants whose separate job counts the charts retain for a completed time interval. The most
+/// active tenants are retained.
 const RETAINED_TENANTS_MAX: usize = 1_000;
 
-/// The intervals of the last day.
+/// Job counts and start latencies for the last day, per tenant and in total, in fixed time intervals, for charts.
 #[derive(Debug, Default)]
 pub(crate) struct Charts {
-    /// The completed intervals.
+    /// The job counts of the completed time intervals, each one or ten minutes long.
     rows: Rows<ChartRow>,
-    /// The current minute.
+    /// The job counts of the current minute, which is still being counted.
     open: ChartRow,
     /// The end of the current minute; 0 if counting has not started.
     over_at: Timestamp,
-    /// A generation number that distinguishes the `ChartSlot`s of the current minute from stale ones.
+    /// A generation number that increases with every new minute, so that a tenant's cached position (`ChartSlot`) from
+    /// an earlier minute is recognised as stale.
     round: u32,
-    /// Whether the current minute has changed since it was last taken for writing.
+    /// Whether the current minute's job counts have changed since they were last collected for writing to disk.
     changed: bool,
-    /// Whether the current minute has a row on disk.
+    /// Whether the current minute's job counts have a row on disk.
     written: bool,
 }
 
-/// A tenant's index in the counts of the current minute. It is valid only if `round` matches that of the minute.
+/// A tenant's cached position in the charts' job counts for the current minute. It is valid only if `round` matches the
+/// minute's generation number.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ChartSlot {
     round: u32,
@@ -101,7 +105,8 @@ impl Charts {
         }
     }
 
-    /// Merges old minutes into ten-minute intervals, and drops intervals that are older than a day.
+    /// Merges the job counts of minutes that are older than an hour into ten-minute intervals, and drops intervals that
+    /// are older than a day.
     fn age(&mut self, now: Timestamp) {
         let block_start = now - now % TEN_MINUTES;
         let past = block_start.saturating_sub(CHART_RETENTION);
@@ -126,13 +131,14 @@ impl Charts {
         }
     }
 
-    /// Returns the start of the oldest unmerged minute, if that minute ended at or before `old`.
+    /// Returns the start of the oldest one-minute interval of job counts that has not been merged into a longer one, if
+    /// it ended at or before `old`.
     fn old_minute(&self, old: Timestamp) -> Option<Timestamp> {
         let first = self.rows.iter().find(|row| row.is_completed_minute())?;
         (first.until <= old).then_some(first.from)
     }
 
-    /// Returns whether the current minute has any counts, and therefore a row.
+    /// Returns whether any job activity has been counted in the current minute, which then needs a stored row.
     fn open_has_counts(&self) -> bool {
         self.open.all != ChartCounts::default()
     }
@@ -155,7 +161,7 @@ impl Charts {
         }
     }
 
-    /// Returns all intervals in their stored form.
+    /// Returns the job counts of all time intervals, including the current minute, as stored rows.
     pub(crate) fn stored(&self) -> impl Iterator<Item = Row> + '_ {
         let open = self.open_has_counts().then(|| Row::Chart(self.open.clone()));
         self.rows.rows().chain(open)
@@ -173,13 +179,13 @@ impl Charts {
 }
 
 impl Core {
-    /// Counts an event for a tenant and for the cluster.
+    /// Updates the current minute's chart counters with `add`, both for the tenant and for the whole cluster.
     pub(crate) fn chart(&mut self, tenant: TenantRef, add: impl Fn(&mut ChartCounts)) {
         let tenant = &mut self.tenants[tenant];
         self.charts.count(tenant.row.id, &mut tenant.chart, add);
     }
 
-    /// Completes the current minute if the entry's time has reached its end.
+    /// Closes the charts' current minute and starts the next, if the log entry's time has reached its end.
     pub(crate) fn advance_charts(&mut self) {
         let now = self.meta.now;
         // At lower levels, each replica would start counting at a different entry, depending on when it was upgraded.
@@ -198,7 +204,8 @@ impl Core {
         charts.age(now);
     }
 
-    /// Rebuilds each tenant's `ChartSlot` after a restore.
+    /// Rebuilds each tenant's cached position in the charts' current minute after the state has been restored from
+    /// disk.
     pub(crate) fn restore_charts(&mut self) -> Result<(), RestoreError> {
         self.charts.round = 1;
         for at in 0..self.charts.open.tenants.len() {

@@ -1,4 +1,4 @@
-//! The stored form of one interval.
+//! The stored form of the charts' job counts for one time interval.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::MINUTE;
 use crate::protocol::ids::{Millis, TenantId, Timestamp};
 
-/// The counts of one interval.
+/// The job counts and start latencies of one time interval in a chart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChartCounts {
     /// Jobs accepted.
@@ -27,12 +27,12 @@ pub struct ChartCounts {
     pub expired: u64,
     /// The total start latency of the started attempts, measured from when their jobs became available.
     pub waited: Millis,
-    /// The maximum start latency.
+    /// The longest time that an attempt in the interval waited to start after its job became available.
     pub longest_wait: Millis,
 }
 
 impl ChartCounts {
-    /// Counts an attempt that starts with this latency.
+    /// Counts an attempt that starts `wait` milliseconds after its job became available.
     pub(crate) fn start(&mut self, wait: Millis) {
         self.started += 1;
         self.waited = self.waited.saturating_add(wait);
@@ -51,16 +51,16 @@ impl ChartCounts {
         self.longest_wait = self.longest_wait.max(other.longest_wait);
     }
 
-    /// Returns the total number of events.
+    /// Returns the sum of all job and attempt counters, as a measure of activity.
     fn events(&self) -> u64 {
         self.enqueued + self.started + self.succeeded + self.failed + self.dead + self.cancelled + self.expired
     }
 }
 
-/// The counts of an interval of one or ten minutes.
+/// The job counts of a time interval of one or ten minutes, per tenant and in total, for charts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChartRow {
-    /// The end of the interval in replicated time; 0 for the current minute.
+    /// The end of the interval on the log's clock; 0 for the current minute.
     pub until: Timestamp,
     /// The start of the interval.
     pub from: Timestamp,
@@ -68,16 +68,17 @@ pub struct ChartRow {
     pub all: ChartCounts,
     /// The counts of the active tenants, sorted by id once the interval is complete.
     pub tenants: Vec<ChartTenant>,
-    /// Whether some less active tenants were omitted.
+    /// Whether the separate counts of some tenants were omitted because too many tenants were active. The total still
+    /// includes them.
     pub left_out: bool,
 }
 
-/// The counts of one tenant.
+/// The job counts of one tenant in one time interval of a chart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChartTenant {
-    /// The tenant.
+    /// The tenant whose jobs are counted.
     pub tenant: TenantId,
-    /// The tenant's counts.
+    /// The tenant's job counts and start latencies in the interval.
     pub counts: ChartCounts,
 }
 

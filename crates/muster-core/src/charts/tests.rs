@@ -71,7 +71,8 @@ fn tenant_chart_contains_only_its_own_counts() {
     assert_eq!([own, bed.core.tenant_id("default"), None].map(enqueued), [2, 1, 3]);
 }
 
-/// Before each entry, the harness restores a copy of the core, which must produce the same rows and hash.
+/// Per-minute chart counts are merged after an hour and expire after a day. Before each entry, the harness restores a
+/// copy of the state, which must produce the same rows and hash.
 #[test]
 fn minutes_are_merged_and_expire_after_one_day() {
     let mut bed = bed();

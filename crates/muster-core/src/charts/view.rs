@@ -5,7 +5,7 @@ use super::{MINUTE, MINUTE_RETENTION, TEN_MINUTES};
 use crate::core::Core;
 use crate::protocol::ids::{Millis, TenantId, Timestamp};
 
-/// Recent activity, divided into intervals.
+/// Recent job counts and start latencies, divided into equal time intervals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chart {
     /// The length of each interval: one minute, or ten minutes if the chart covers more than an hour.
@@ -14,20 +14,20 @@ pub struct Chart {
     pub points: Vec<ChartPoint>,
 }
 
-/// One interval of a chart.
+/// The job counts of one time interval of a chart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChartPoint {
-    /// The start of the interval in replicated time.
+    /// The start of the interval, on the log's clock.
     pub from: Timestamp,
-    /// The counts of the interval.
+    /// The job counts and start latencies of the interval.
     pub counts: ChartCounts,
     /// Whether the counts are only a lower bound, because too many tenants were active to count each separately.
     pub at_least: bool,
 }
 
 impl Core {
-    /// Returns the chart of one tenant, or of all tenants, for the period `since` before `now`. The period is limited
-    /// to one day.
+    /// Returns the job counts over time of one tenant, or of all tenants, for the period `since` before `now`. The
+    /// period is limited to one day.
     pub fn chart_of(&self, tenant: Option<TenantId>, now: Timestamp, since: Millis) -> Chart {
         let step = if since <= MINUTE_RETENTION { MINUTE } else { TEN_MINUTES };
         let now = now.max(self.meta.now);

@@ -17,11 +17,11 @@ pub enum ClusterCommand {
     CreateJoinToken {
         /// Id of the node that may join.
         node: NodeId,
-        /// SHA-256 of the token's secret.
+        /// SHA-256 of the join token's secret.
         hash: TokenHash,
         /// Lifetime of the token, from 1 minute to 24 hours.
         ttl: Millis,
-        /// Whether the node becomes a voter once it has caught up. If false, it stays a learner.
+        /// Whether the joining node becomes a voter once it has caught up. If false, it stays a learner.
         voter: bool,
         /// The voter that the new node replaces, or 0 for none.
         replaces: NodeId,
@@ -58,17 +58,17 @@ pub enum ClusterCommand {
     /// Aborts the membership change in progress, if that is still possible. Proposed by the API, or by the leader when
     /// a joining node does not show up.
     AbortChange {
-        /// Id of the change.
+        /// Id of the membership change to abort: the log index at which it was accepted.
         change: LogIndex,
-        /// The reason for aborting.
+        /// The reason for aborting the membership change.
         reason: Name,
     },
     /// Records that a membership change has finished. Proposed by the leader once the membership has reached its target
     /// state.
     EndChange {
-        /// Id of the change.
+        /// Id of the membership change that has finished: the log index at which it was accepted.
         change: LogIndex,
-        /// The outcome of the change.
+        /// Whether the membership change was applied or rolled back.
         outcome: ChangeOutcome,
     },
     /// Drains or undrains a node. A drained node accepts no worker sessions, and becomes leader only if no other node
@@ -81,11 +81,11 @@ pub enum ClusterCommand {
         /// The reason for draining, shown to other operators.
         note: Name,
     },
-    /// Sets the offset that converts replicated time to wall-clock time. Jobs that are scheduled for a wall-clock time
-    /// start according to the new offset. Proposed by the API on behalf of an operator, provided that the clocks of a
-    /// majority of voters agree.
+    /// Sets the offset that converts the log's clock, which never moves backwards, to wall-clock time. Jobs that are
+    /// scheduled for a wall-clock time start according to the new offset. Proposed by the API on behalf of an operator,
+    /// provided that the clocks of a majority of voters agree.
     SetClock {
-        /// The offset in milliseconds.
+        /// The milliseconds to add to the log's clock to get wall-clock time.
         offset: i64,
     },
 }

@@ -26,7 +26,8 @@ pub(crate) struct Cluster {
     pub(crate) nodes: Rows<NodeRow>,
     pub(crate) tokens: Rows<JoinTokenRow>,
     pub(crate) changes: ChangesRow,
-    /// Whether `changes` must be written at the next checkpoint.
+    /// Whether the record of membership changes (`changes`) has been modified, and must be written to disk at the next
+    /// checkpoint.
     changed: bool,
 }
 
@@ -36,7 +37,8 @@ impl Cluster {
         self.nodes.iter().filter(|node| node.is_voter())
     }
 
-    /// Returns the lowest id that is greater than every id that has been used or has a join token.
+    /// Returns the next free node id: the lowest id that is greater than every id that has been used or has a join
+    /// token.
     pub(crate) fn next_node(&self) -> NodeId {
         let used = self.nodes.iter().next_back().map_or(0, |row| row.node);
         let promised = self.tokens.iter().next_back().map_or(0, |row| row.node);
@@ -129,7 +131,8 @@ impl Core {
         });
     }
 
-    /// Creates rows for members that have none, which is the case in a state that was written before node rows existed.
+    /// Creates node records for the Raft members that have none, which is the case in a state that was written before
+    /// nodes were recorded.
     pub fn adopt_members(&mut self, members: &[Member]) {
         let (now, index) = (self.meta.now, self.meta.applied);
         for member in members {

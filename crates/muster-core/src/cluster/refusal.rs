@@ -4,21 +4,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::protocol::ids::{LogIndex, Name, NodeId, Timestamp};
 
-/// The reason why a node command was rejected. A rejected command changes nothing.
+/// The reason why a command that manages the cluster's nodes was rejected. A rejected command changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ClusterRefusal {
-    /// The id belongs to a current or former node.
+    /// The requested node id belongs to a current or former node, and ids are never reused.
     #[error("node id {node} was already used, and ids cannot be reused; the next free id is {next}")]
     NodeIdUsed {
-        /// The requested id.
+        /// The node id that was requested.
         node: NodeId,
-        /// The lowest id that is greater than all used ids.
+        /// The next free node id: the lowest id that is greater than all used ids.
         next: NodeId,
     },
     /// No member has this id.
     #[error("node {node} is not a member of the cluster")]
     UnknownNode {
-        /// The unknown id.
+        /// The node id that belongs to no member.
         node: NodeId,
     },
     /// The node is no longer a member.
@@ -40,9 +40,9 @@ pub enum ClusterRefusal {
     TokenExpired {
         /// The node that presented the token.
         node: NodeId,
-        /// When the token expired, in replicated time.
+        /// When the join token expired, on the log's clock.
         at: Timestamp,
-        /// When the node tried to join, in replicated time.
+        /// When the node tried to join, on the log's clock.
         now: Timestamp,
     },
     /// The join token has already been used with another data directory.
@@ -54,7 +54,7 @@ pub enum ClusterRefusal {
     /// The limit on outstanding join tokens has been reached.
     #[error("{limit} join tokens are outstanding; revoke one first")]
     TooManyTokens {
-        /// The maximum number of outstanding tokens.
+        /// The maximum number of unused join tokens that can exist at once.
         limit: usize,
     },
     /// The join token was issued for a different address.
@@ -62,7 +62,7 @@ pub enum ClusterRefusal {
     AddressUnexpected {
         /// The joining node.
         node: NodeId,
-        /// The address that differs: `peer` or `api`.
+        /// Which of the joining node's addresses differs from its token: `peer` or `api`.
         field: Name,
         /// The address that the node reported.
         given: Name,
@@ -82,13 +82,13 @@ pub enum ClusterRefusal {
     ChangeUnderWay {
         /// Id of the change in progress.
         id: LogIndex,
-        /// A description of that change.
+        /// A description of the membership change that is in progress, such as `add node 4`.
         change: Name,
     },
     /// The specified membership change is not in progress.
     #[error("no membership change{} is in progress", if *id == 0 { String::new() } else { format!(" with id {id}") })]
     NoSuchChange {
-        /// The requested change id.
+        /// The id of the membership change that the request specified.
         id: LogIndex,
     },
     /// The change would leave the cluster without voters.
@@ -97,16 +97,16 @@ pub enum ClusterRefusal {
         /// The last voter.
         node: NodeId,
     },
-    /// The node is a learner.
+    /// The operation requires a voter, but the node is a learner.
     #[error("node {node} is a learner, not a voter")]
     NotVoter {
-        /// The node.
+        /// The node that is only a learner.
         node: NodeId,
     },
     /// The node is already a voter.
     #[error("node {node} is already a voter")]
     AlreadyVoter {
-        /// The node.
+        /// The node that is already a voter.
         node: NodeId,
     },
     /// All other voters are drained, so no node would be left to lead or to accept workers.

@@ -28,7 +28,7 @@ pub struct NodeRow {
     pub note: Name,
     /// The random number that identifies the data directory with which the node joined, or 0 for a founding member.
     pub instance: u128,
-    /// When `state` last changed, in replicated time.
+    /// When the node's membership `state` last changed, on the log's clock.
     pub since: Timestamp,
     /// The log index at which `state` last changed.
     pub since_index: LogIndex,
@@ -73,11 +73,11 @@ impl NodeRow {
 pub struct JoinTokenRow {
     /// Id of the node that may join.
     pub node: NodeId,
-    /// Hash of the secret.
+    /// SHA-256 of the join token's secret.
     pub hash: TokenHash,
-    /// When the token was created, in replicated time.
+    /// When the join token was created, on the log's clock.
     pub created_at: Timestamp,
-    /// When the token expires, in replicated time.
+    /// When the join token expires, on the log's clock.
     pub expires_at: Timestamp,
     /// Whether the node should become a voter.
     pub voter: bool,
@@ -92,9 +92,9 @@ pub struct JoinTokenRow {
 /// The singleton row that tracks membership changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangesRow {
-    /// The change in progress.
+    /// The membership change that is in progress, if any.
     pub current: Option<ChangeRow>,
-    /// The most recently finished change.
+    /// The most recently finished membership change.
     pub last: Option<EndedChange>,
 }
 
@@ -103,15 +103,16 @@ pub struct ChangesRow {
 pub struct ChangeRow {
     /// Id of the change: the log index at which it was accepted.
     pub id: LogIndex,
-    /// The requested change.
+    /// The requested membership change, such as adding or removing a node.
     pub change: MembershipChange,
-    /// When the change was accepted, in replicated time.
+    /// When the membership change was accepted, on the log's clock.
     pub begun_at: Timestamp,
     /// Whether an abort was requested. The change is rolled back if that is still possible.
     pub aborted: bool,
-    /// The reason for the abort.
+    /// The reason why the membership change was aborted; empty if it was not.
     pub reason: Name,
-    /// Whether the node being removed was already drained before the change.
+    /// Whether the node being removed was already drained before the change, so that a rollback can restore that
+    /// setting.
     pub was_drained: bool,
 }
 
@@ -120,16 +121,16 @@ pub struct ChangeRow {
 pub struct EndedChange {
     /// The change as it was accepted.
     pub change: ChangeRow,
-    /// When the change finished, in replicated time.
+    /// When the membership change finished, on the log's clock.
     pub ended_at: Timestamp,
-    /// The outcome of the change.
+    /// Whether the membership change was applied or rolled back.
     pub outcome: ChangeOutcome,
 }
 
 /// The outcome of a membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChangeOutcome {
-    /// The change was applied.
+    /// The membership change was applied.
     Done,
     /// The change was rolled back, and the membership is unchanged.
     Undone {

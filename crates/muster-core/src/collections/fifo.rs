@@ -1,26 +1,27 @@
-//! The ordered jobs of one lane and priority level.
+//! The queue of waiting jobs for one priority level of a lane (a tenant's jobs with the same routing and limits), in
+//! start order.
 
 use std::collections::VecDeque;
 
 use crate::collections::refs::JobRef;
 use crate::protocol::ids::Timestamp;
 
-/// A job's sort key: its `available_at`, its sequence and its number. The first two are unique, so the number never
-/// affects the order.
+/// The key that orders waiting jobs: a job's `available_at`, its sequence and its table position. The first two are
+/// unique, so the position never affects the order.
 pub(crate) type FifoKey = (Timestamp, u64, JobRef);
 
-/// The maximum number of keys in a chunk, at 24 bytes each. It bounds how much an insertion or removal in the middle
-/// has to move.
+/// The maximum number of keys in one chunk of a sorted job queue, at 24 bytes each. It bounds how much an insertion or
+/// removal in the middle has to move.
 const CHUNK_LEN: usize = 512;
 
-/// A sorted queue that is optimised for jobs that are inserted and removed in order, but supports any order.
+/// A sorted queue of waiting jobs that is optimised for insertion and removal in order, but supports any order.
 ///
 /// The first key is stored inline, because it is the most frequently read and because most of the many queues contain
 /// only one key.
 #[derive(Debug, Default)]
 pub(crate) struct Fifo {
     first: Option<FifoKey>,
-    /// The keys after the first.
+    /// The sort keys of all jobs in the queue except the first.
     rest: Option<Box<Rest>>,
 }
 
@@ -75,13 +76,13 @@ impl Fifo {
     }
 }
 
-/// The keys after the first, stored in chunks. A single list with millions of jobs would stall for tens of milliseconds
-/// whenever it was reallocated.
+/// The sort keys of all jobs in a queue except the first, stored in chunks. A single list with millions of jobs would
+/// stall for tens of milliseconds whenever it was reallocated.
 #[derive(Debug, Default)]
 struct Rest {
-    /// The chunks before `last`, in order. None of them is empty.
+    /// The chunks of sorted job keys that precede `last`, in order. None of them is empty.
     chunks: VecDeque<VecDeque<FifoKey>>,
-    /// The final chunk, which in most queues contains all the keys.
+    /// The final chunk of sorted job keys, which in most queues contains all of them.
     last: VecDeque<FifoKey>,
     len: usize,
 }

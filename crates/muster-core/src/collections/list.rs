@@ -48,7 +48,7 @@ impl<P: Position, T> List<P, T> {
         (0..).map(P::from_raw).zip(&self.values)
     }
 
-    /// Returns a list with one derived value at each position.
+    /// Returns a list in which each position holds `derive` applied to this list's value at that position.
     pub(crate) fn map<U>(&self, derive: impl FnMut(&T) -> U) -> List<P, U> {
         List {
             values: self.values.iter().map(derive).collect(),

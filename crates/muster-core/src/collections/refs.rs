@@ -7,7 +7,8 @@ use std::fmt;
 
 use crate::protocol::ids::TenantId;
 
-/// Converts a position to and from its integer. Only collections, hashes and the crate's public interface need this.
+/// A typed index into one of the state machine's in-memory tables. It converts to and from its integer, which only
+/// collections, hashes and the crate's public interface need.
 pub(crate) trait Position: Copy + Ord + fmt::Debug {
     /// The lowest position.
     const FIRST: Self;
@@ -47,33 +48,38 @@ macro_rules! positions {
 }
 
 positions! {
-    /// The position of a live job.
+    /// The position of a live job in the in-memory job table.
     JobRef,
-    /// The position of a recently finished job. It has 31 bits.
+    /// The position of a job among the recently finished jobs that are still in memory. It has 31 bits.
     EndedRef,
-    /// A [`JobRef`] or an [`EndedRef`], distinguished by the highest bit.
+    /// The position of a live job ([`JobRef`]) or of a recently finished one ([`EndedRef`]), distinguished by the
+    /// highest bit.
     KnownRef,
-    /// The position of a tenant, which is its id minus 1.
+    /// The position of a tenant in the in-memory tenant table, which is its id minus 1.
     TenantRef,
-    /// The position of a queue.
+    /// The position of a queue in the in-memory queue table.
     QueueRef,
     /// The position of a job kind within its tenant.
     KindRef,
-    /// The position of an ordering key.
+    /// The position of an ordering key, whose jobs run one at a time, in the in-memory table of such keys.
     OrderRef,
-    /// The position of a worker session.
+    /// The position of a worker session in the in-memory session table.
     SessionRef,
-    /// The position of a worker class.
+    /// The table position of a worker class: the sessions that accept the same jobs and have the same labels and number
+    /// of slots.
     ClassRef,
-    /// The position of a route.
+    /// The table position of a route: the queue, kind, version, labels and slots that a worker must match to run a job.
     RouteRef,
-    /// The position of a lane.
+    /// The table position of a lane: a tenant's jobs that have the same worker requirements, cost and limit keys.
     LaneRef,
-    /// A line: the position of a weighted queue, or `COMMON` for a tenant's unweighted queues.
+    /// Identifies a line, which receives one share of a tenant's worker time: the position of a weighted queue, or
+    /// `COMMON` for all of the tenant's unweighted queues.
     LineRef,
-    /// The position of a gate.
+    /// The table position of a gate: the rate and concurrency limiter of the cluster or of one tenant, queue, kind or
+    /// limit key.
     GateRef,
-    /// The position of the tenant, queue or kind that owns a gate. The gate's level determines the table.
+    /// The table position of the tenant, queue or kind to which a limiter (gate) applies. The limiter's level
+    /// determines the table.
     OwnerRef,
 }
 
@@ -118,7 +124,8 @@ impl From<EndedRef> for KnownRef {
 }
 
 impl LineRef {
-    /// Returns the line's weighted queue, or `None` for the common line.
+    /// Returns the weighted queue that this share of the tenant's worker time belongs to, or `None` for the share of
+    /// all unweighted queues.
     pub(crate) fn queue(self) -> Option<QueueRef> {
         (self != Self::LAST).then_some(QueueRef(self.0))
     }
@@ -131,12 +138,12 @@ impl From<QueueRef> for LineRef {
 }
 
 impl OwnerRef {
-    /// Returns the owner of a queue's gate.
+    /// Interprets this position as that of a queue, for a limiter that applies to a queue.
     pub(crate) fn queue(self) -> QueueRef {
         QueueRef(self.0)
     }
 
-    /// Returns the owner of a kind's gate.
+    /// Interprets this position as that of a job kind, for a limiter that applies to a kind.
     pub(crate) fn kind(self) -> KindRef {
         KindRef(self.0)
     }

@@ -10,7 +10,7 @@ use std::ops::RangeBounds;
 #[derive(Debug)]
 pub(crate) enum SmallMap<K, V> {
     One(Option<(K, V)>),
-    /// Never empty.
+    /// The representation once the map has had more than one entry. The tree is never empty.
     Many(BTreeMap<K, V>),
 }
 

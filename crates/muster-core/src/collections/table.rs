@@ -26,13 +26,14 @@ struct Slot<K, V> {
     value: V,
 }
 
-/// Spreads a tag over 64 bits. `HashTable` selects the bucket with the low bits and compares the high bits first, so
-/// both must depend on the tag (Fibonacci hashing; Knuth, *The Art of Computer Programming*, volume 3, section 6.4).
+/// Spreads the 32 stored bits of a key's hash (its tag) over 64 bits. `HashTable` selects the bucket with the low bits
+/// and compares the high bits first, so both must depend on the tag (Fibonacci hashing; Knuth, *The Art of Computer
+/// Programming*, volume 3, section 6.4).
 fn spread(tag: u32) -> u64 {
     u64::from(tag).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// Splits a hash into a shard index and a tag.
+/// Splits a key's hash into a shard index and a tag, which is the 32 bits that are stored with the entry.
 ///
 /// The shards' shares of the entries increase steadily, and the last shard gets twice as many as the first, so that the
 /// shards resize at different times. For `u` from 0 to 1, the shard is at `log2(1 + u)`, approximated as
@@ -88,7 +89,7 @@ impl<K, V> Table<K, V> {
     }
 }
 
-/// The map interface. Iteration order never affects the state, and hashes are the same on every node.
+/// Access by key, as in a `HashMap`. Iteration order never affects the state, and hashes are the same on every node.
 impl<K: Eq + Hash, V> Table<K, V> {
     /// Returns the value that most likely belongs to `key`, without comparing keys.
     pub(crate) fn guess<Q: ?Sized + Eq + Hash>(&self, key: &Q) -> Option<&V>

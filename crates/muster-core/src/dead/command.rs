@@ -25,8 +25,8 @@ pub enum DeadCommand {
         /// The redrive to stop.
         id: RedriveId,
     },
-    /// Advances the cursor of a bulk redrive. Proposed by the leader after each part. Rejected if the cursor has moved
-    /// in the meantime, for example under another leader.
+    /// Advances a bulk redrive's cursor in the history of finished jobs. Proposed by the leader after each group of
+    /// jobs that it processes. Rejected if the cursor has moved in the meantime, for example under another leader.
     Advance(Box<RedriveStep>),
 }
 
@@ -37,15 +37,15 @@ pub struct Redrive {
     pub id: RedriveId,
     /// The tenant that owns the jobs.
     pub tenant: Name,
-    /// Selects among the jobs that finished before the redrive started.
+    /// The filter that selects the jobs to redrive, from among the jobs that finished before the redrive started.
     pub jobs: JobFilter,
     /// The maximum rate of the redrive, or `None` for no limit.
     pub rate: Option<RateLimit>,
     /// The maximum number of jobs to redrive; 0 means all.
     pub limit: u64,
-    /// A change to the payload of each new job.
+    /// A replacement or a merge patch for the payload of each new job. `None` keeps the original payloads.
     pub payload: Option<NewPayload>,
-    /// Whether the jobs are replayed instead of redriven.
+    /// Whether the jobs are replayed, as independent copies that leave the originals unchanged, instead of redriven.
     pub replay: bool,
 }
 
@@ -60,22 +60,23 @@ impl Redrive {
     }
 }
 
-/// The result of one part of a bulk redrive.
+/// The progress that the leader reports after it has processed one group of jobs of a bulk redrive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RedriveStep {
     /// Id of the redrive.
     pub id: RedriveId,
-    /// The cursor before this part.
+    /// The redrive's position in the history of finished jobs before this group of jobs was processed.
     pub from: Seen,
-    /// The cursor after this part, or `None` if the redrive is complete.
+    /// The redrive's position in the history of finished jobs after this group of jobs, or `None` if the redrive is
+    /// complete.
     pub to: Option<Seen>,
-    /// The number of jobs that this part tried to redrive.
+    /// The number of jobs that the leader tried to redrive in this step.
     pub tried: u32,
-    /// The number of those jobs that could not be redriven.
+    /// The number of jobs that the leader tried to redrive in this step, but could not.
     pub left: u32,
     /// The reason why the redrive is waiting, or empty if it is making progress.
     pub waits: Name,
-    /// The reasons for the jobs counted in `left`.
+    /// The reasons why the jobs counted in `left` could not be redriven.
     pub skipped: Vec<Skipped>,
 }
 

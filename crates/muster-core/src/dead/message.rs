@@ -3,18 +3,20 @@
 //! Only ASCII is considered. Unicode character classes differ between versions of the standard library, and the result
 //! affects replicated state.
 
-/// Prefix of a message that a client encrypted. It is followed by the key id, `;` and base64 data.
+/// Prefix of an error message that a client encrypted. It is followed by the key id, `;` and base64 data.
 const ENCRYPTED_PREFIX: &str = "encrypted;key=";
-/// The number of leading base64 characters that hold a digest of the plaintext. The digest does not depend on the key.
+/// The number of leading base64 characters of an encrypted error message by which equal messages are recognised. They
+/// hold the nonce, which is derived from the plaintext and the encryption key.
 const DIGEST_LEN: usize = 16;
 
-/// Placeholders for quoted text, for a path or URL, and for a number or id.
+/// The placeholders that replace quoted text, a path or URL, and a number or id in an error message, so that similar
+/// errors compare equal.
 const QUOTED: &str = "\"…\"";
 const PATH: &str = "/…";
 const NUMBER: char = '#';
 
-/// Normalises a message by replacing the parts that vary between jobs: numbers, ids, hexadecimal strings, quoted text,
-/// paths and addresses.
+/// Normalises an error message, so that failures with the same cause compare equal. It replaces the parts that vary
+/// between jobs: numbers, ids, hexadecimal strings, quoted text, paths and addresses.
 pub fn common_message(message: &str) -> String {
     if let Some((_, content)) = message
         .strip_prefix(ENCRYPTED_PREFIX)
@@ -92,7 +94,7 @@ impl Normaliser {
         }
     }
 
-    /// Appends an alphanumeric segment, replacing its digits with a placeholder.
+    /// Appends an alphanumeric segment to the normalised error message, replacing its digits with a placeholder.
     fn piece(&mut self, piece: &str) {
         let is_digit = |char: char| char.is_ascii_digit();
         let runs = piece
@@ -114,8 +116,8 @@ impl Normaliser {
         }
     }
 
-    /// Appends a number placeholder. Consecutive numbers collapse into one, so that neither the length of a list nor
-    /// the format of a time affects the result.
+    /// Appends a number placeholder to the normalised error message. Consecutive numbers collapse into one, so that
+    /// neither the length of a list nor the format of a time affects the result.
     fn number(&mut self) {
         let separators = [", ", ",", ".", ":", "-", ""];
         let separator = separators.iter().find(|separator| {

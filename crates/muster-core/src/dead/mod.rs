@@ -28,25 +28,28 @@ use crate::storage::rows::Rows;
 /// Id of a group of dead jobs that have the same kind and cause.
 pub type GroupId = u64;
 
-/// The overflow group, which is used once a tenant has reached its daily limit of groups.
+/// The catch-all group for dead jobs with a new cause of failure, once their tenant has reached its daily limit of
+/// groups.
 pub const OTHER_GROUP: GroupId = 1;
-/// The maximum number of groups per tenant and day. More groups would be of no use to an operator, and each one takes
-/// space.
+/// The maximum number of groups of dead jobs, one for each kind and error, per tenant and day. More groups would be of
+/// no use to an operator, and each one takes space.
 const GROUPS_MAX: usize = 1_000;
 const DAY: Timestamp = 24 * 3_600_000;
-/// Version of the grouping rules, used as the hash seed. Different rules produce different groups, so a change requires
-/// a new feature level.
+/// Version of the rules that group dead jobs by error, used as the hash seed. Different rules produce different groups,
+/// so a change requires a new feature level.
 const GROUPING_VERSION: u64 = 1;
 
-/// The replicated state for dead jobs.
+/// The replicated state for dead jobs: their groups by error, and the bulk redrives.
 #[derive(Debug, Default)]
 pub(crate) struct Dead {
-    /// The most recent day's groups for each tenant.
+    /// For each tenant, the ids of the groups (by kind and error) that its dead jobs were put into on the most recent
+    /// day, for enforcing the daily limit.
     pub(crate) groups: Rows<DeadGroupsRow>,
     pub(crate) redrives: Rows<RedriveRow>,
 }
 
-/// Returns the group for jobs of `kind` that failed with `error`.
+/// Returns the id of the group of dead jobs that have this `kind`, and the same class and normalised message as
+/// `error`.
 fn group_of(kind: &str, error: &JobError) -> GroupId {
     let parts = [kind, &error.class, &common_message(&error.message)];
     let hash = parts
@@ -56,7 +59,8 @@ fn group_of(kind: &str, error: &JobError) -> GroupId {
 }
 
 impl Core {
-    /// Returns the group of a job that has just died, and records the group for the current day.
+    /// Returns the group, by kind and error, of a job that has just become dead, and counts the group towards its
+    /// tenant's daily limit.
     pub(crate) fn group_dead(&mut self, tenant: TenantRef, spec: &JobSpec, error: Option<&JobError>) -> GroupId {
         let group = group_of(&spec.kind, error.unwrap_or(&JobError::default()));
         let (tenant, day) = (self.tenants[tenant].row.id, self.meta.now / DAY);
@@ -74,7 +78,7 @@ impl Core {
         }
     }
 
-    /// Notifies the history of the jobs that were redriven in this entry.
+    /// Notifies the on-disk history of finished jobs of the jobs that were redriven in this log entry.
     pub(crate) fn flush_redriven(&mut self) {
         let mut revived = std::mem::take(&mut self.entry.revived);
         if !revived.is_empty() {

@@ -25,7 +25,8 @@ impl Core {
         self.dead.redrives.iter()
     }
 
-    /// Returns the redrives in progress that retry a batch for which `batches` returns true.
+    /// Returns the ids of the tenant's bulk redrives in progress that retry the jobs of a batch for which `batches`
+    /// returns true. Replays are excluded.
     pub fn retries(&self, tenant: TenantId, batches: impl Fn(JobId) -> bool) -> impl Iterator<Item = RedriveId> {
         let own = self
             .redrives()
@@ -48,7 +49,7 @@ impl Core {
         let number = self.tenant_number(&what.tenant)?;
         let tenant = self.tenants[number].row.id;
         if let Some(known) = self.dead.redrives.get(&what.id) {
-            // Either the command is a retry, or its id was not chosen at random.
+            // The id is already in use: either the command is a retry, or its id was not chosen at random.
             return if known.what == what {
                 Ok(())
             } else {
@@ -93,7 +94,8 @@ impl Core {
             what,
             tenant,
             begun_at: self.meta.now,
-            // The cursor moves from newest to oldest, so this position covers every job that has finished so far.
+            // The cursor moves through the history from newest to oldest, so this position covers every job that has
+            // finished so far.
             seen: Seen {
                 ended_index: self.entry.index,
                 sequence: u64::MAX,

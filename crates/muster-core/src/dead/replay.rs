@@ -1,6 +1,8 @@
-//! Keeps replays from affecting live work, which here means any job that is not a replay.
+//! Keeps replays (new jobs that run a finished job again) from affecting live work, which here means any job that is
+//! not a replay.
 //!
-//! A replay carries the metadata entry [`REPLAY_KEY`], and passes it on to its children, its redrive and its `on_cancel` job.
+//! A replay carries the metadata entry [`REPLAY_KEY`], and passes it on to its children, its redrive and its
+//! `on_cancel` job.
 //! All of those jobs count as replays. `unique/replays.rs` has the rules for their unique keys.
 
 use crate::core::Core;
@@ -9,8 +11,8 @@ use crate::jobs::lineage::REPLAY_KEY;
 use crate::level::Feature;
 
 impl JobSpec {
-    /// Returns whether the job is a replay or descends from one. A client cannot make its own job a replay by copying
-    /// metadata.
+    /// Returns whether the job is a replay (a new run of a finished job) or descends from one. A client cannot make its
+    /// own job a replay by copying metadata.
     pub fn is_replay(&self) -> bool {
         let is_derived = matches!(
             self.origin,
@@ -29,12 +31,14 @@ impl JobRow {
 }
 
 impl Core {
-    /// Returns whether the rules for replays apply to a job at the current feature level.
+    /// Returns whether the job is a replay and the cluster's feature level enables the rules that keep replays from
+    /// affecting other jobs.
     pub(crate) fn treats_as_replay(&self, spec: &JobSpec) -> bool {
         spec.is_replay() && self.has(Feature::ReplayIsolation)
     }
 
-    /// Marks `job` as a replay if it descends from the replay `from`.
+    /// Copies the replay metadata entry from `from` to its descendant `job`, so that a job created by a replay also
+    /// counts as a replay.
     pub(crate) fn inherit_replay_mark(&self, from: &JobSpec, job: &mut JobSpec) {
         if self.treats_as_replay(from) {
             job.add_metadata(

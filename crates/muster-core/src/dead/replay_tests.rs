@@ -20,7 +20,8 @@ fn replay(bed: &mut Harness, original: &JobRow, id: u128) -> Reply {
     })
 }
 
-/// Lets `original` succeed, and replays it after any hold on its key has passed. The replay waits for a free slot.
+/// Lets `original` succeed, and replays it after any hold on its unique key has expired. The replay waits for a free
+/// slot. Returns the finished original.
 fn waiting_replay(bed: &mut Harness, original: JobSpec) -> JobRow {
     bed.open(1, 1);
     bed.enqueue(original);
@@ -51,7 +52,7 @@ fn with_refund(mut spec: JobSpec) -> JobSpec {
     spec
 }
 
-/// Enqueues a job. Returns the id in the reply, or the id of the key's holder if there is a conflict.
+/// Enqueues a job. Returns the id in the reply, or, on a conflict, the id of the job that holds the unique key.
 fn enqueue(bed: &mut Harness, spec: JobSpec) -> Result<u128, u128> {
     match bed.one(Command::Enqueue(Box::new(spec))) {
         Reply::Enqueued(enqueued) => Ok(enqueued.job.0),

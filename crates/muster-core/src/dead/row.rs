@@ -1,4 +1,4 @@
-//! The stored state of dead jobs outside the history.
+//! The replicated state of dead-job groups and bulk redrives. The dead jobs themselves are stored in the history.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -8,14 +8,14 @@ use crate::jobs::job::Payload;
 use crate::protocol::ids::{JobId, LogIndex, Name, TenantId, Timestamp};
 use crate::tenants::gcra;
 
-/// The groups in which a tenant's jobs died during one day.
+/// The dead-job groups (sets of jobs that failed with the same error) in which a tenant had dead jobs during one day.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadGroupsRow {
-    /// The tenant.
+    /// The tenant that owns the dead jobs.
     pub tenant: TenantId,
-    /// The last day on which a group was added, in days of replicated time.
+    /// The last day on which a group was added to `groups`, as a day number on the cluster's replicated clock.
     pub day: u64,
-    /// The groups of that day, in ascending order.
+    /// The ids of the groups in which jobs died on `day`, in ascending order.
     pub groups: Vec<GroupId>,
 }
 
@@ -42,16 +42,16 @@ pub enum NewPayload {
 pub struct Skipped {
     /// The error reason, such as `UNIQUE_CONFLICT`.
     pub reason: Name,
-    /// The number of jobs.
+    /// The number of jobs that were skipped for this reason.
     pub jobs: u64,
-    /// The first of these jobs.
+    /// The first job that was skipped for this reason.
     pub job: JobId,
-    /// The error message for that job.
+    /// The error message for the first skipped job.
     pub message: Name,
 }
 
 impl Skipped {
-    /// Adds these jobs to a list that has one entry per reason.
+    /// Adds this count of skipped jobs to `list`, which has one entry per error reason.
     pub fn add_to(self, list: &mut Vec<Self>) {
         match list.iter_mut().find(|other| other.reason == self.reason) {
             Some(other) => other.jobs += self.jobs,
@@ -69,14 +69,16 @@ pub struct RedriveRow {
     pub tenant: TenantId,
     /// When the redrive was started.
     pub begun_at: Timestamp,
-    /// The last job that was visited. Jobs without an ordering key are visited first, newest first. The others follow in their original
-    /// order; for them `ended_index` is 0 and `sequence` is [`crate::JobRow::first_sequence`].
+    /// The redrive's cursor: the last job that it visited in the history. Jobs without an ordering key are visited
+    /// first, newest first. The others follow in their original order; for them `ended_index` is 0 and `sequence` is
+    /// [`crate::JobRow::first_sequence`].
     pub seen: Seen,
     /// The number of jobs that have been redriven.
     pub revived: u64,
     /// The number of jobs that could not be redriven.
     pub left: u64,
-    /// The theoretical arrival time of the redrive's rate limit (see `gcra`), or 0 if no tokens have been taken.
+    /// The state of the redrive's rate limiter: its theoretical arrival time (see `gcra`), or 0 if no tokens have been
+    /// taken.
     pub arrival: u128,
     /// The reason why the redrive is waiting, or empty if it is making progress.
     pub waits: Name,
@@ -84,12 +86,13 @@ pub struct RedriveRow {
     pub ended_at: Timestamp,
     /// Whether the redrive was stopped before it completed.
     pub stopped: bool,
-    /// The reasons for the jobs counted in `left`.
+    /// The jobs that could not be redriven (counted in `left`), grouped by error reason.
     pub skipped: Vec<Skipped>,
 }
 
 impl RedriveRow {
-    /// Returns how many jobs the rate and the limit allow to be redriven at the replicated time `now`, up to `most`.
+    /// Returns how many jobs the redrive's rate limit and total job limit allow it to redrive at the replicated time
+    /// `now`, up to `most`.
     pub fn allowance(&self, now: Timestamp, most: u32) -> u32 {
         let by_rate = self
             .what

@@ -1,4 +1,4 @@
-//! Sets the defaults of a queue or kind.
+//! Applies the command that sets the default job options of a queue or kind.
 
 use super::{DefaultsRow, JobDefaults, SetDefaults};
 use crate::apply::out_of_range;

@@ -1,4 +1,4 @@
-//! The command that sets defaults.
+//! The command that sets the default job options of a queue or kind.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,13 +7,13 @@ use crate::protocol::command::Command;
 use crate::protocol::ids::Name;
 use crate::tenants::limit::LimitLevel;
 
-/// Changes the defaults of a queue or kind. Proposed by the API on behalf of an operator. Rejected if a value is out of
-/// range, or if more than 1,000 of the tenant's queues, or of its kinds, would have defaults.
+/// Changes the default job options of a queue or kind. Proposed by the API on behalf of an operator. Rejected if a
+/// value is out of range, or if more than 1,000 of the tenant's queues, or of its kinds, would have defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetDefaults {
     /// The tenant that owns the queue or kind.
     pub tenant: Name,
-    /// [`LimitLevel::Queue`] or [`LimitLevel::Kind`].
+    /// Whether `name` is a queue ([`LimitLevel::Queue`]) or a job kind ([`LimitLevel::Kind`]).
     pub level: LimitLevel,
     /// The name of the queue or kind, which does not need to have any jobs.
     pub name: Name,

@@ -24,7 +24,7 @@ use crate::tenants::limit::LimitLevel;
 pub(crate) type Defaults = Rows<DefaultsRow>;
 
 impl Core {
-    /// Returns the defaults of a queue or kind, if it has any.
+    /// Returns the default job options of a queue or kind, if it has any.
     pub fn defaults(&self, tenant: TenantId, level: LimitLevel, name: &Name) -> Option<&JobDefaults> {
         let row = self.defaults.get(&(tenant, level, name.clone()))?;
         Some(&row.defaults)

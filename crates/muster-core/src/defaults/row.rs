@@ -1,4 +1,4 @@
-//! The stored form of defaults, and how they are applied to a job.
+//! The stored form of default job options, and how they are applied to a job.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +21,7 @@ macro_rules! options {
                 pub const $name: Self = Self(1 << $bit);
             )+
 
-            /// Every option, with its field name in the Protobuf definition.
+            /// Every job option that can have a default, with its field name in the Protobuf definition.
             pub const ALL: &[(&str, Self)] = &[$((stringify!($field), Self::$name),)+];
         }
 
@@ -132,7 +132,7 @@ pub struct JobDefaults {
     pub attempt_timeout: Option<Millis>,
     /// The time after becoming available at which a job expires if it has never started.
     pub expires_in: Option<Millis>,
-    /// The job's priority.
+    /// The default priority of a job.
     pub priority: Option<Priority>,
     /// The number of worker slots that an attempt takes.
     pub slots: Option<u32>,
@@ -192,7 +192,7 @@ impl JobDefaults {
             spec.options = options.into();
         }
         put(is_open(OptionSet::PRIORITY), self.priority.as_ref(), &mut spec.priority);
-        // A job cannot explicitly disable these two options, so 0 means unspecified.
+        // A job cannot explicitly disable its heartbeat timeout or deadline, so 0 means unspecified.
         if let Some(time) = self.heartbeat_timeout.filter(|_| spec.heartbeat_timeout() == 0) {
             spec.extras.get_or_insert_default().heartbeat_timeout = time;
         }
@@ -236,15 +236,15 @@ impl Labels for Vec<(Name, Name)> {
     }
 }
 
-/// The defaults of a queue or kind.
+/// The stored default job options of a queue or kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefaultsRow {
     /// The tenant that owns the queue or kind.
     pub tenant: TenantId,
-    /// [`LimitLevel::Queue`] or [`LimitLevel::Kind`].
+    /// Whether `name` is a queue ([`LimitLevel::Queue`]) or a job kind ([`LimitLevel::Kind`]).
     pub level: LimitLevel,
     /// The name of the queue or kind.
     pub name: Name,
-    /// The default options for its jobs.
+    /// The default options for the jobs of the queue or kind.
     pub defaults: JobDefaults,
 }

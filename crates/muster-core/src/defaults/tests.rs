@@ -14,7 +14,7 @@ fn set(level: LimitLevel, name: &str, set: JobDefaults, clear: OptionSet) -> Com
     command.into()
 }
 
-/// Sets the defaults of queue `q` or kind `mail`.
+/// Sets the default job options of queue `q` or kind `mail`, depending on `level`.
 fn store_defaults(bed: &mut Harness, level: LimitLevel, defaults: &JobDefaults) {
     let name = if level == LimitLevel::Kind { "mail" } else { "q" };
     let reply = bed.one(set(level, name, defaults.clone(), OptionSet::NONE));

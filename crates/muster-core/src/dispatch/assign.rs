@@ -18,12 +18,13 @@ use crate::protocol::ids::LeaseId;
 use crate::protocol::reply::{Assignment, Event};
 use crate::tenants::limit::LimitLevel;
 
-/// The maximum number of leases granted in one entry. If more jobs could start, the next `Tick` is due immediately.
+/// The maximum number of leases granted in one log entry. If more jobs could start, the leader's next `Tick` command is
+/// due immediately.
 pub(crate) const GRANTS_MAX: u32 = 10_000;
 
 impl Core {
-    /// Leases jobs one at a time, taking the classes in round-robin order, until no class has both a job and free slots
-    /// for it.
+    /// Leases available jobs to worker sessions, one job at a time. Takes the classes (groups of equivalent sessions)
+    /// in round-robin order, until no class has both a job and free slots for it.
     pub(crate) fn assign(&mut self) {
         self.mark_for_rollouts();
         loop {
@@ -32,7 +33,7 @@ impl Core {
                 return;
             }
             let mut hot = std::mem::take(&mut self.dispatch.pending);
-            // Sort by subscription, because class numbers can differ after a restore.
+            // Sort the classes by the jobs that they accept, because their table positions can differ after a restore.
             hot.sort_by(|a, b| self.dispatch.classes[*a].what.cmp(&self.dispatch.classes[*b].what));
             let mut waiting = hot.clone();
             while !waiting.is_empty() && self.entry.granted < GRANTS_MAX {
@@ -46,8 +47,8 @@ impl Core {
         }
     }
 
-    /// Leases a job of the class's next tenant to the session with the most free slots. Returns false if no job was
-    /// started.
+    /// Starts one job on a class of workers: leases a job of the tenant whose turn it is to the session with the most
+    /// free slots. Returns false if no job was started.
     fn grant_one(&mut self, class: ClassRef) -> bool {
         if self.entry.granted >= self.entry.prefetched {
             self.prefetch_starts(class);
@@ -59,7 +60,7 @@ impl Core {
                 return false;
             }
             let gathers = self.dispatch.classes[class].gather;
-            // Gathered slots go to the tenant for which they were gathered.
+            // Slots that a session has reserved for a multi-slot job go to the tenant for which they were reserved.
             if let Some((session, tenant)) = self.advance_gather(class) {
                 let free = self.sessions[session].free();
                 let Some(lane) = self.next_lane(class, tenant, free) else {
@@ -102,11 +103,11 @@ impl Core {
         }
     }
 
-    /// Returns the tenant and the lane that the class serves next, considering only jobs that take at most `slots`
-    /// slots.
+    /// Returns the tenant and the lane (list of similar jobs) from which a class of workers takes its next job,
+    /// considering only jobs that take at most `slots` slots.
     ///
-    /// The loop terminates because every lane that it examines either can start a job or is parked. A lane is parked
-    /// once each time its gate closes.
+    /// The loop terminates because every lane that it examines either can start a job or is parked, which removes it
+    /// from selection. A lane is parked once each time its gate (limiter) closes.
     fn next_of(&mut self, class: ClassRef, slots: u64) -> Option<(TenantRef, LaneRef)> {
         loop {
             if self.dispatch.gates.may_refuse() && self.is_closed(CLUSTER) {
@@ -120,8 +121,8 @@ impl Core {
         }
     }
 
-    /// Returns whether a gate prevents the lane from starting a job now. If so, parks the lane or closes the gate, so
-    /// that no class selects the lane again.
+    /// Returns whether a limit prevents the lane's next job from starting now. If so, parks the lane at that limit's
+    /// gate or closes the gate, so that no worker class selects the lane again.
     fn park_if_blocked(&mut self, lane: LaneRef) -> bool {
         if let Some(lane_state) = self.closed_gate(lane) {
             self.park(lane, lane_state);
@@ -134,7 +135,7 @@ impl Core {
             return false;
         };
         self.shut(gate, at, self.jobs[job].spec.id);
-        // No parking is needed for these two levels: a closed tenant gate removes the tenant from all classes, and a
+        // Cluster and tenant limits need no parking: a closed tenant gate removes the tenant from all classes, and a
         // closed cluster gate stops all assignment.
         if !matches!(
             self.dispatch.gates[gate].key.level,
@@ -145,18 +146,19 @@ impl Core {
         true
     }
 
-    /// Returns the lane's next job.
+    /// Returns the available job that starts next among the jobs of `lane`, taking the tenant's priority aging into
+    /// account.
     fn first_of(&self, tenant: TenantRef, lane: LaneRef) -> Option<JobRef> {
         let aging = self.tenants[tenant].row.settings.aging;
         self.dispatch.lanes[lane].first(aging).map(|(_, job)| job)
     }
 
-    /// Returns the class that should start the lane's next job: the one whose workers have the most of its preferred
-    /// labels, or `class` itself if no other has more.
+    /// Returns the class of workers that should start the lane's next job: the class with the most of the job's
+    /// preferred labels, or `class` itself if no other has more.
     ///
     /// Another class qualifies only if it is in the same fleet, has free slots, and would serve the same tenant and
-    /// lane next, so a preference never changes the order of jobs. Returns `None` if a gate closed while the classes
-    /// were examined and the lane is no longer next.
+    /// lane next, so a preference never changes the order of jobs. Returns `None` if a limit was reached while the
+    /// classes were examined and the lane is no longer next.
     fn preferred_class(&mut self, class: ClassRef, tenant: TenantRef, lane_number: LaneRef) -> Option<ClassRef> {
         let lane = &self.dispatch.lanes[lane_number];
         let preferred = &self.dispatch.routes.get(lane.route).key.preferred;
@@ -165,7 +167,8 @@ impl Core {
         }
         let carried = |what: &WorkerClass| preferred.iter().filter(|label| what.labels.contains(label)).count();
         let least = carried(&self.dispatch.classes[class].what);
-        // Sort by subscription, because class numbers can differ after a restore.
+        // Break ties by the jobs that each class accepts, because the table positions of classes can differ after a
+        // restore.
         let mut others: Vec<_> = lane
             .classes
             .iter()

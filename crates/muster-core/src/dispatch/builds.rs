@@ -1,4 +1,5 @@
-//! Applies rollouts to lanes: which worker classes serve a lane, and which lane a canary job is in.
+//! Routes jobs to worker builds during a rollout: decides which worker classes serve each lane, and moves canary jobs
+//! into their own lanes.
 
 use std::sync::Arc;
 
@@ -19,8 +20,8 @@ use crate::tenants::limit::LimitLevel;
 type Classes = SmallVec<[ClassRef; 4]>;
 
 impl Core {
-    /// Returns the classes that should serve a lane. The result depends only on stored state, so a restored core
-    /// computes the same classes.
+    /// Returns the worker classes that should receive a lane's jobs, taking any rollout into account. The result
+    /// depends only on stored state, so a restored core computes the same classes.
     pub(super) fn classes_for(&self, lane: &Lane) -> Classes {
         let Some(rollout) = self.rollout_of(lane) else {
             return self.matching_classes(lane).collect();
@@ -49,14 +50,15 @@ impl Core {
         if falls_back { other } else { own }
     }
 
-    /// Returns the classes that accept a lane's jobs, regardless of their build.
+    /// Returns the worker classes that accept a lane's jobs, regardless of which build they run.
     fn matching_classes(&self, lane: &Lane) -> impl Iterator<Item = ClassRef> {
         let tenant = &self.tenants[lane.tenant].row.name;
         let of_route = self.dispatch.routes.get(lane.route).classes.iter().copied();
         of_route.filter(|class| self.dispatch.classes[*class].accepts(tenant))
     }
 
-    /// Returns the classes among which a lane's rollout chooses.
+    /// Returns the worker classes among which a rollout chooses for a lane's jobs: the classes that accept the jobs,
+    /// excluding draining classes once `SafeRollouts` is enabled.
     pub(crate) fn rollout_candidates(&self, lane: &Lane) -> impl Iterator<Item = ClassRef> {
         let counts_draining = !self.has(Feature::SafeRollouts);
         self.matching_classes(lane)
@@ -67,8 +69,9 @@ impl Core {
         self.rollouts.rows.get(lane.rollout.as_ref()?)
     }
 
-    /// Returns the rollout that excludes these workers from a lane, given the lane's own `rollout`. Starting a rollout
-    /// overrides the earlier rollbacks of its build, but not the later ones.
+    /// Returns the rollout, if any, whose rollback bars the build of `class` from running the lane's jobs. `rollout` is
+    /// the rollout that currently applies to the lane. Starting a rollout overrides the earlier rollbacks of its build,
+    /// but not the later ones.
     pub(crate) fn rolled_back_by(&self, lane: &Lane, rollout: &RolloutRow, class: &WorkerClass) -> Option<&RolloutRow> {
         let (build, route) = (class.build()?, &self.dispatch.routes.get(lane.route).key);
         let tenant = self.tenants[lane.tenant].row.id;
@@ -78,8 +81,8 @@ impl Core {
         covering.find(|row| row.excludes(build) && !is_overridden(row))
     }
 
-    /// Returns the time until which a lane waits for the departed workers of its own side, or `None` if it is not
-    /// waiting for any.
+    /// Returns the time until which a lane's jobs wait for departed workers of their own side of the rollout (new or
+    /// stable build) before they may fall back to the other side. Returns `None` if they are not waiting for any.
     pub(crate) fn fallback_time(&self, lane: &Lane, rollout: &RolloutRow) -> Option<Timestamp> {
         let tenant = &self.tenants[lane.tenant].row.name;
         let route = &self.dispatch.routes.get(lane.route).key;
@@ -88,7 +91,7 @@ impl Core {
         })
     }
 
-    /// Returns the lanes to which a rollout applies.
+    /// Returns the lanes whose jobs are routed by a rollout of a new worker build.
     pub(crate) fn lanes_in_rollouts(&self) -> Vec<LaneRef> {
         if self.rollouts.is_empty() {
             return Vec::new();
@@ -97,7 +100,8 @@ impl Core {
         lanes.map(|(number, _)| number).collect()
     }
 
-    /// Updates the rollouts after a class has lost its last undrained worker, or has gained one again.
+    /// Reroutes the jobs covered by rollouts after a worker class has lost its last worker that is not draining, or has
+    /// gained one again.
     pub(super) fn follow_draining(&mut self, number: ClassRef, was_draining: bool) {
         let class = &self.dispatch.classes[number];
         if class.is_draining() == was_draining || self.rollouts.is_empty() || !self.has(Feature::SafeRollouts) {
@@ -109,14 +113,15 @@ impl Core {
         self.match_classes(&self.lanes_in_rollouts());
     }
 
-    /// Returns the key of the rollout that applies to a lane.
+    /// Returns the key of the rollout, if any, that covers the tenant, queue and kind of a lane's jobs.
     pub(super) fn rollout_for(&self, lane: &Lane) -> Option<Box<RolloutKey>> {
         let route = &self.dispatch.routes.get(lane.route).key;
         let tenant = self.tenants[lane.tenant].row.id;
         self.rollouts.find(tenant, &route.queue, &route.kind).map(Box::new)
     }
 
-    /// Updates the lanes that a rollout covers after the rollout has changed.
+    /// After a rollout has changed, recomputes which worker classes receive the jobs of the queue or kind that it
+    /// covers.
     pub(crate) fn reroute_lanes(&mut self, (tenant, level, name): &RolloutKey) {
         let covered = self.dispatch.lanes.iter().filter(|(_, lane)| {
             let route = &self.dispatch.routes.get(lane.route).key;
@@ -134,7 +139,7 @@ impl Core {
         self.match_classes(&lanes);
     }
 
-    /// Recomputes the classes that serve each of these lanes.
+    /// Recomputes which worker classes receive the jobs of each of these lanes.
     pub(crate) fn match_classes(&mut self, lanes: &[LaneRef]) {
         let mut leaving = Vec::new();
         for number in lanes {
@@ -154,13 +159,15 @@ impl Core {
         // a restore.
         for (class, number) in leaving {
             self.leave_lane(class, number);
-            // The lane may have represented the lanes that are parked at its gates for this class.
+            // This lane may have been the representative, for this class, of other lanes that wait for the same limits,
+            // so wake those wait lists.
             self.wake_wait_lists_of(number);
             self.entry.recheck_shut_gates = true;
         }
     }
 
-    /// Marks the jobs that have become available as canary or stable jobs.
+    /// Assigns each newly available job to the canary or the stable side of its rollout, and moves it to the lane for
+    /// that side.
     pub(crate) fn mark_for_rollouts(&mut self) {
         for number in std::mem::take(&mut self.entry.unmarked) {
             let Some(job) = self.jobs.get(number).filter(|job| job.state == JobState::Available) else {

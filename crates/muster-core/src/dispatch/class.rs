@@ -10,55 +10,58 @@ use crate::collections::refs::{ClassRef, LineRef, SessionRef, TenantRef};
 use crate::protocol::command::WorkerClass;
 use crate::protocol::ids::{Name, SessionId};
 
-/// The sort key of a session among the ready sessions of its class: most free slots first, then fewest slots granted so
-/// far, then by id. The last element is the session's number.
+/// The sort key of a session among the sessions of its class that have free slots: most free slots first, then fewest
+/// slots granted so far, then by id. The last element is the session's position in the session table.
 pub(crate) type Ready = (Reverse<u64>, u64, SessionId, SessionRef);
 
-/// The key under which a tenant's ready lanes are grouped: the class that serves them, the number of slots that their
-/// jobs take, and their line.
+/// The key that groups a tenant's lanes with jobs ready to start: the worker class that serves them, the number of
+/// slots that their jobs take, and their line (a weighted queue, or all unweighted queues together).
 pub(crate) type ReadyKey = (ClassRef, u32, LineRef);
 
 #[derive(Debug)]
 pub(crate) struct Class {
     pub(crate) what: Arc<WorkerClass>,
-    /// The fleet that the class belongs to.
+    /// The fleet of this class: the group of worker classes that serve the same tenants, queues and kinds, within which
+    /// fair shares apply.
     pub(crate) fleet: FleetId,
-    /// The number of open sessions.
+    /// The number of open worker sessions in this class.
     pub(crate) sessions: u32,
-    /// The number of sessions that are detached.
+    /// The number of sessions in this class that are detached: they belong to polling workers and have no stream.
     pub(super) detached: u32,
-    /// The number of sessions that are draining.
+    /// The number of sessions in this class whose workers are draining and take no new jobs.
     pub(super) draining: u32,
-    /// The number of detached sessions for each worker name. A polling worker has one for each fetch and one for its
-    /// poller.
+    /// The number of detached (streamless) sessions for each worker name. A polling worker has one for each fetch and
+    /// one for its poller.
     pub(super) polling: BTreeMap<Name, u32>,
-    /// The width groups, in ascending order of slots per job. The group for one slot always exists; the others exist
-    /// only while they have ready lanes.
+    /// The tenants with ready jobs for this class, grouped by slots per job, in ascending order. The group for one slot
+    /// always exists; the others exist only while they have ready lanes.
     pub(crate) width_groups: Vec<WidthGroup>,
-    /// The sessions with free slots, excluding the gathering session.
+    /// The sessions with free slots, excluding any session that is reserving its slots for a multi-slot job.
     pub(crate) ready: BTreeSet<Ready>,
-    /// The session, if any, that is accumulating free slots for a job that is too wide for the free slots of any
-    /// session.
+    /// The session, if any, that is accumulating free slots for a job that needs more slots than any session has free.
     pub(crate) gather: Option<Gather>,
     /// Whether the class is in the list of classes that may have a job to assign.
     pub(crate) pending: bool,
 }
 
-/// The sort key of a runnable tenant: whether its guarantee is met, then its tag (the guarantee tag while it is below
-/// its guarantee), then its number.
+/// The sort key that decides which tenant's job starts next: whether the tenant's slot guarantee is met, then its
+/// fair-queueing tag (the guarantee tag while it is below its guarantee), then its position in the tenant table.
 pub(crate) type TenantRank = (bool, u64, TenantRef);
 
-/// The tenants that have ready lanes for a class, for one job width. The lanes themselves are stored in each tenant.
+/// The tenants that have ready jobs of one width (slots per job) for a worker class. The lanes that hold the jobs are
+/// stored in each tenant.
 #[derive(Debug)]
 pub(crate) struct WidthGroup {
     pub(crate) slots: u32,
-    /// The number of (tenant, line) pairs that have ready lanes in this group.
+    /// The number of (tenant, line) pairs that have ready jobs in this group. A line is a weighted queue, or all of a
+    /// tenant's unweighted queues together.
     pub(crate) places: u32,
-    /// The tenants that have ready lanes in this group and an open gate, in the order in which they are served.
+    /// The tenants that have ready jobs in this group and are not blocked by their tenant-level limit, in the order in
+    /// which they are served.
     pub(crate) runnable: BTreeSet<TenantRank>,
 }
 
-/// A session that holds back its free slots for `tenant` until `slots` of them are free.
+/// A session that reserves its free slots for a multi-slot job of `tenant` until `slots` of them are free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gather {
     pub(crate) session: SessionRef,
@@ -92,7 +95,8 @@ impl Class {
         }
     }
 
-    /// Returns the number of workers: one for each stream, and one for each name that polls.
+    /// Returns the number of workers in this class: one for each streaming session, and one for each distinct name
+    /// among the polling workers.
     pub(crate) fn workers(&self) -> u64 {
         u64::from(self.sessions - self.detached) + self.polling.len() as u64
     }
@@ -115,7 +119,7 @@ impl Class {
         Some(&self.width_groups[at])
     }
 
-    /// Returns the width group for `slots`, creating it if necessary.
+    /// Returns the group of tenants whose ready jobs take `slots` slots each, creating the group if necessary.
     pub(super) fn width_group_mut(&mut self, slots: u32) -> &mut WidthGroup {
         let at = match self.width_groups.binary_search_by_key(&slots, |group| group.slots) {
             Ok(at) => at,
@@ -127,7 +131,8 @@ impl Class {
         &mut self.width_groups[at]
     }
 
-    /// Removes the width group for `slots` if it has no ready lanes. The group for one slot is never removed.
+    /// Removes the group for jobs that take `slots` slots if it has no ready jobs. The group for one slot is never
+    /// removed.
     pub(super) fn drop_width_group_if_empty(&mut self, slots: u32) {
         if slots > 1 {
             self.width_groups
@@ -135,7 +140,8 @@ impl Class {
         }
     }
 
-    /// Returns the largest number of free slots of any session, excluding the gathering session.
+    /// Returns the largest number of free slots of any session in this class, excluding any session that is reserving
+    /// its slots for a multi-slot job.
     pub(crate) fn most_free(&self) -> u64 {
         self.ready.first().map_or(0, |(Reverse(free), ..)| *free)
     }
@@ -147,7 +153,7 @@ impl Class {
             .take_while(move |group| u64::from(group.slots) <= slots)
     }
 
-    /// Returns whether any tenant is runnable with jobs that take at most `slots` slots.
+    /// Returns whether any tenant has a job ready for this class that takes at most `slots` slots.
     pub(super) fn has_runnable(&self, slots: u64) -> bool {
         self.within(slots).any(|group| !group.runnable.is_empty())
     }

@@ -1,4 +1,5 @@
-//! Shares each fleet among tenants with start-time fair queueing.
+//! Shares each fleet (the workers that serve the same tenants, queues and kinds) among tenants with start-time fair
+//! queueing.
 //!
 //! A tenant's tag in a fleet is its run time multiplied by slots and divided by its weight. The tenant with the
 //! smallest tag is served next. A start is charged the kind's mean run time, which is corrected when the attempt ends.
@@ -21,7 +22,7 @@ use crate::storage::row::ShareRow;
 use crate::tenants::kind::MEAN_UNITS_PER_MS;
 use crate::tenants::tenant::Share;
 
-/// The virtual time that one millisecond of run time costs at weight 1.
+/// The fair-queueing virtual time that one millisecond of run time costs a tenant of weight 1.
 const SCALE: u64 = 10_000;
 
 pub(crate) fn share_of(cost: Millis, weight: u32) -> u64 {
@@ -39,7 +40,8 @@ impl Core {
         self.tenants[tenant].kinds.mean_run(kind).unwrap_or(1)
     }
 
-    /// Charges the estimated cost of a start in advance. Returns whether the tenant was below its guarantee.
+    /// Charges the estimated cost of an attempt to the tenant's fair share when the attempt starts. Returns whether the
+    /// tenant was below its guaranteed number of slots.
     pub(crate) fn charge(
         &mut self,
         tenant: TenantRef,
@@ -68,8 +70,8 @@ impl Core {
             share.tag = share.tag.min(tag_max);
             share.paid = paid;
         });
-        // A guaranteed start may be out of turn, so it must not advance the virtual time. The tenants whose turn it was
-        // would lose their deficits.
+        // A start under a slot guarantee may be out of turn, so it must not advance the virtual time. The tenants whose
+        // turn it was would lose their deficits.
         if start > now && !below {
             self.dispatch.fleets.set_virtual_time(fleet, start);
             self.credit_gathering_tenants(tenant, fleet, start - now);
@@ -77,8 +79,8 @@ impl Core {
         below
     }
 
-    /// Returns the value of the share's `paid` after its tag is raised to `tag`: the part of the running attempts'
-    /// usage beyond their charge that raises have already covered.
+    /// Returns the new value of a fair share's `paid` when its fair-queueing tag is raised to `tag`. `paid` is the part
+    /// of the running attempts' usage beyond their estimated charge that such raises have already covered.
     ///
     /// Raising the tag treats the tenant as idle, although it had these attempts running. The increase therefore counts
     /// towards their usage so far, which is not charged again when they end.
@@ -90,13 +92,14 @@ impl Core {
         share.row.paid + tag.saturating_sub(share.row.tag).min(unpaid)
     }
 
-    /// Credits the tenants for which a session of the fleet is gathering slots, after the virtual time has advanced by
-    /// `by`. It was their turn, so they may catch up later.
+    /// Gives fair-share credit to the tenants that are waiting for a session to reserve slots for a multi-slot job,
+    /// after the fleet's virtual time has advanced by `by`. It was their turn, so they may catch up later.
     fn credit_gathering_tenants(&mut self, served: TenantRef, fleet: FleetId, by: u64) {
         for tenant in self.gathering_tenants(fleet) {
             let shares = &mut self.tenants[tenant].shares;
             let share = shares.iter_mut().find(|share| share.row.fleet == fleet);
-            // A tenant whose jobs are gone no longer competes, although its gathering lasts until the end of the entry.
+            // A tenant whose jobs are gone no longer competes, although its slot reservation lasts until the end of the
+            // log entry.
             if let Some(share) = share.filter(|share| tenant != served && share.active > 0) {
                 share.row.owed = share.row.owed.saturating_add(by);
                 self.mark_tenant(tenant);
@@ -104,8 +107,8 @@ impl Core {
         }
     }
 
-    /// Replaces the estimated charge for an attempt with its actual usage. If `update_mean_run_time` is true, also updates the kind's
-    /// mean run time.
+    /// When an attempt ends, replaces the estimated cost charged to the tenant's fair share with the actual usage. If
+    /// `learn` is true, also updates the kind's mean run time.
     pub(super) fn settle(&mut self, fleet: FleetId, lane: LaneRef, run: &Run, started_at: Timestamp, learn: bool) {
         let charged = run.charged;
         let used = self.meta.now.saturating_sub(started_at);
@@ -157,11 +160,11 @@ impl Core {
         }
     }
 
-    /// Records that a lane of the tenant has an available job that `class` serves, so the tenant competes in the
-    /// class's fleet.
+    /// Records that a lane of the tenant has an available job for the workers of `class`, so the tenant competes for a
+    /// fair share of that class's fleet.
     ///
-    /// If `join` is true, a tenant that was not competing has its tag raised to the virtual time. It is false during a
-    /// restore, which must leave tags unchanged.
+    /// If `join` is true, a tenant that was not competing has its fair-queueing tag raised to the virtual time. `join`
+    /// is false during a restore, which must leave tags unchanged.
     pub(crate) fn compete(&mut self, tenant: TenantRef, class: ClassRef, join: bool) {
         let fleet = self.dispatch.classes[class].fleet;
         let at = self.share_at(tenant, fleet);
@@ -177,7 +180,8 @@ impl Core {
         }
     }
 
-    /// Reverses `compete` when the lane has no more available jobs or the class no longer serves it.
+    /// Records that one lane of the tenant no longer competes for the workers of `class`, because it has no more
+    /// available jobs or the class no longer serves it. Reverses `compete`.
     pub(super) fn stop_competing(&mut self, tenant: TenantRef, class: ClassRef) {
         let fleet = self.dispatch.classes[class].fleet;
         let at = self.share_at(tenant, fleet);
@@ -193,11 +197,13 @@ impl Core {
         }
     }
 
-    /// Returns the index of the tenant's share in the fleet, creating the share if necessary.
+    /// Returns the index, in the tenant's `shares`, of its fair-share record for a fleet of workers, creating the
+    /// record if necessary.
     pub(super) fn share_at(&mut self, tenant: TenantRef, fleet: FleetId) -> usize {
         let now = self.dispatch.fleets.virtual_time(fleet);
         let shares = &mut self.tenants[tenant].shares;
-        // Shares are sorted by fleet, so that the stored row does not depend on how a node numbers its classes.
+        // Shares are sorted by fleet, so that the stored row does not depend on the table positions of classes on this
+        // node.
         match shares.binary_search_by_key(&fleet, |share| share.row.fleet) {
             Ok(at) => at,
             Err(at) => {
@@ -213,8 +219,8 @@ impl Core {
         }
     }
 
-    /// Removes the shares that carry no information: those of fleets that no longer exist, and those in which the
-    /// tenant is not competing, has no running jobs, and is not ahead of the fleet.
+    /// Removes the tenant's fair-share records that carry no information: those of fleets that no longer exist, and
+    /// those in which the tenant has no available or running jobs and is not ahead of the fleet's virtual time.
     fn prune_shares(&mut self, tenant: TenantRef) {
         let fleets = &self.dispatch.fleets;
         let is_needed = |share: &Share| {
@@ -229,7 +235,8 @@ impl Core {
         self.tenants[tenant].shares.retain(|share| is_needed(share));
     }
 
-    /// Modifies a share, and updates the tenant's rank in the classes of that fleet.
+    /// Modifies one of a tenant's fair-share records, and updates the tenant's position in the serving order of that
+    /// fleet's worker classes.
     pub(super) fn change_share(&mut self, number: TenantRef, at: usize, change: impl FnOnce(&mut ShareRow)) {
         let before = self.rank_of_share(number, &self.tenants[number].shares[at].row);
         let share = &mut self.tenants[number].shares[at].row;

@@ -1,8 +1,8 @@
-//! Accumulates free slots for a job that is wider than the free capacity of any session.
+//! Reserves ("gathers") free slots for a job that needs more slots than any worker session has free.
 //!
-//! When it is such a job's turn, one session of the class stops starting jobs until it has enough free slots, and then
-//! serves that tenant. Only one session per class gathers, so the idle capacity is limited, and gathering ends at the
-//! latest when the session's attempts have ended.
+//! When it is such a job's turn, one session of the worker class stops starting jobs until it has enough free slots,
+//! and then serves that tenant. Only one session per class gathers, so the idle capacity is limited, and gathering ends
+//! at the latest when the session's attempts have ended.
 //!
 //! The session's row records the tenant and the number of slots. Each log entry checks whether gathering is still
 //! needed.
@@ -14,26 +14,27 @@ use crate::collections::refs::{ClassRef, LaneRef, SessionRef, TenantRef};
 use crate::core::Core;
 use crate::storage::row::GatherRow;
 
-/// The maximum number of sessions that are considered for gathering, in order of most free slots. More would be needed
-/// only if workers offered fewer slots than they declared.
+/// The maximum number of sessions that are considered for reserving slots for a multi-slot job, in order of most free
+/// slots. More would be needed only if workers offered fewer slots than they declared.
 const CANDIDATES_MAX: usize = 32;
 
-/// The state of a gathering.
+/// The state of a session's reservation of slots for a multi-slot job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
-    /// The session does not have enough free slots yet.
+    /// The session has not yet reserved enough slots for the multi-slot job.
     Waiting,
-    /// The session has enough free slots.
+    /// The session has reserved enough slots to start the multi-slot job.
     Full,
-    /// The tenant no longer has a runnable job of this width, or the session can never free enough slots.
+    /// The reservation cannot succeed: the tenant no longer has a runnable job that needs this many slots, or the
+    /// session can never free that many.
     Futile,
-    /// Another session has more free slots and should take over.
+    /// Another session has more free slots and should take over the reservation.
     Overtaken,
 }
 
 impl Core {
-    /// Returns whether the class has both a job and the slots for it, or has a gathering that needs to be started or
-    /// updated.
+    /// Returns whether a class of workers has both a waiting job and the free slots for it, or needs to start or update
+    /// a reservation of slots for a multi-slot job.
     pub(super) fn is_assignable(&self, number: ClassRef) -> bool {
         let class = &self.dispatch.classes[number];
         match &class.gather {
@@ -42,8 +43,8 @@ impl Core {
         }
     }
 
-    /// Returns the width of the widest job that the class can select: the most slots that one of its sessions has free
-    /// or could gather.
+    /// Returns the largest number of slots that a job may need in order to be selected for this class of workers: the
+    /// most that one of its sessions has free or could reserve.
     pub(crate) fn reach(&self, number: ClassRef) -> u64 {
         let class = &self.dispatch.classes[number];
         let free = class.most_free();
@@ -81,7 +82,8 @@ impl Core {
         }
     }
 
-    /// Returns the session with the most free slots among those that could gather `slots` slots.
+    /// Chooses the session that should reserve `slots` slots for a multi-slot job: of the sessions that could reach
+    /// that number, the one with the most free slots.
     fn gatherer(&self, class: ClassRef, slots: u32) -> Option<SessionRef> {
         let sessions = self.dispatch.classes[class].ready.iter().take(CANDIDATES_MAX);
         sessions
@@ -89,7 +91,8 @@ impl Core {
             .find(|session| self.sessions[*session].reach() >= u64::from(slots))
     }
 
-    /// Makes a session of the class gather `slots` slots for the tenant. Returns false if no session can.
+    /// Makes a session of the worker class start reserving `slots` slots for a multi-slot job of the tenant. Returns
+    /// false if no session can.
     pub(super) fn begin_gather(&mut self, class: ClassRef, tenant: TenantRef, slots: u32) -> bool {
         let Some(session) = self.gatherer(class, slots) else {
             return false;
@@ -103,7 +106,8 @@ impl Core {
         true
     }
 
-    /// Ends the class's gathering, so that the session's slots are available to all tenants again.
+    /// Ends the worker class's reservation of slots for a multi-slot job, so that the session's slots are available to
+    /// all tenants again.
     pub(crate) fn end_gather(&mut self, class: ClassRef) {
         if let Some(gather) = self.dispatch.classes[class].gather.take() {
             self.dispatch.gathering.retain(|other| *other != class);
@@ -111,7 +115,8 @@ impl Core {
         }
     }
 
-    /// Restores a gathering in its class. Returns false if the class already has one.
+    /// Restores a session's stored reservation of slots for a multi-slot job. Returns false if its worker class already
+    /// has a reservation.
     pub(crate) fn restore_gather(&mut self, class: ClassRef, session: SessionRef, row: GatherRow) -> bool {
         let gather = Gather {
             session,
@@ -122,7 +127,8 @@ impl Core {
         self.dispatch.classes[class].gather.replace(gather).is_none()
     }
 
-    /// Rechecks every gathering, and marks its class as pending if the class can make progress.
+    /// Rechecks every reservation of slots for a multi-slot job, and queues its worker class for assignment if the
+    /// class can make progress.
     pub(super) fn recheck_gathers(&mut self) {
         for i in 0..self.dispatch.gathering.len() {
             let class = self.dispatch.gathering[i];
@@ -131,20 +137,20 @@ impl Core {
         }
     }
 
-    /// Parks the lanes for which the class is gathering if a limit or a pause blocks them, so that the gathering is
-    /// recognised as futile.
+    /// Parks the lanes of multi-slot jobs for which the worker class is reserving slots, if a limit or a pause blocks
+    /// them, so that the reservation is recognised as futile.
     ///
-    /// Which lanes are already parked depends on which ones have been tried, whereas a node that was just restored has
-    /// parked all blocked lanes. This function removes that difference, so it must be called before the state of a
-    /// gathering is evaluated.
+    /// Which lanes are already parked (excluded from selection) depends on which ones have been tried, whereas a node
+    /// that was just restored has parked all blocked lanes. This function removes that difference, so it must be called
+    /// before the state of a reservation is evaluated.
     pub(super) fn recheck_gather(&mut self, class: ClassRef) {
         while let Some((lane, lane_state)) = self.blocked_gather_lane(class) {
             self.park(lane, lane_state);
         }
     }
 
-    /// Returns a lane for which the class is gathering but that a gate blocks, and the state in which to park it. Only
-    /// the first lane of each line is considered.
+    /// Returns a lane of multi-slot jobs for which the worker class is reserving slots but that a limit or a pause
+    /// blocks, and the state in which to park it. Only the first lane of each line is considered.
     fn blocked_gather_lane(&self, class: ClassRef) -> Option<(LaneRef, LaneState)> {
         let gather = self.dispatch.classes[class].gather?;
         let places = &self.tenants[gather.tenant].places;
@@ -155,8 +161,9 @@ impl Core {
         lanes.find_map(|((_, lane), ())| Some((*lane, self.closed_gate(*lane)?)))
     }
 
-    /// Returns the gathering session and its tenant if the session has enough free slots. Otherwise ends the gathering
-    /// if it is futile, or moves it to a session with more free slots.
+    /// Returns the session that is reserving slots for a multi-slot job, and the job's tenant, if the session now has
+    /// enough free slots. Otherwise ends the reservation if it is futile, or moves it to a session with more free
+    /// slots.
     pub(crate) fn advance_gather(&mut self, class: ClassRef) -> Option<(SessionRef, TenantRef)> {
         let gather = self.dispatch.classes[class].gather?;
         match self.progress(class, &gather) {
@@ -174,7 +181,7 @@ impl Core {
         }
     }
 
-    /// Returns the distinct tenants for which a session of the fleet is gathering.
+    /// Returns the distinct tenants for whose multi-slot jobs a worker session of the fleet is reserving slots.
     pub(super) fn gathering_tenants(&self, fleet: FleetId) -> Vec<TenantRef> {
         if self.dispatch.gathering.is_empty() {
             return Vec::new();

@@ -31,7 +31,8 @@ impl Core {
         tenant.running_slots < u64::from(tenant.row.settings.guaranteed_slots)
     }
 
-    /// Returns the tenant's rank in a fleet.
+    /// Returns the sort key that decides when the tenant is served, relative to the other tenants of a fleet of
+    /// workers.
     pub(crate) fn tenant_rank(&self, number: TenantRef, fleet: FleetId) -> TenantRank {
         let shares = &self.tenants[number].shares;
         match shares.iter().find(|share| share.row.fleet == fleet) {
@@ -52,8 +53,8 @@ impl Core {
         self.follow_guarantee(number, was_below);
     }
 
-    /// Updates the tenant's rank in every class if the tenant has crossed its guarantee. `was_below` is its previous
-    /// state.
+    /// Updates the tenant's position in the serving order of every worker class if its slot usage has crossed its
+    /// guaranteed number of slots. `was_below` is true if it was below the guarantee before.
     fn follow_guarantee(&mut self, number: TenantRef, was_below: bool) {
         if self.is_below_guarantee(number) == was_below {
             return;
@@ -74,8 +75,8 @@ impl Core {
         }
     }
 
-    /// Updates the tenant's rank after its settings have changed, and resets its guarantee tags if it no longer has a
-    /// guarantee.
+    /// Updates the tenant's position in the serving order after its slot guarantee may have changed, and resets its
+    /// fair-queueing tags for guaranteed starts if it no longer has a guarantee.
     pub(super) fn guarantee_changed(&mut self, number: TenantRef, was_below: bool) {
         self.follow_guarantee(number, was_below);
         let tenant = &mut self.tenants[number];
@@ -87,7 +88,8 @@ impl Core {
         }
     }
 
-    /// Charges a guaranteed start to the tenant's guarantee tag, and advances the fleet's guarantee time.
+    /// Charges a job that starts under the tenant's slot guarantee to the separate fair-queueing tag for such starts,
+    /// and advances the fleet's corresponding virtual time.
     pub(super) fn charge_guarantee(&mut self, number: TenantRef, at: usize, fleet: FleetId, cost: Millis) {
         let weight = self.tenants[number].row.settings.weight;
         let time = self.dispatch.fleets.guarantee_time(fleet);
@@ -100,8 +102,8 @@ impl Core {
         }
     }
 
-    /// Returns the upper bound for the normal tag after a guaranteed start that costs `cost`. The bound limits how far
-    /// the tag can lead the fleet.
+    /// Returns the upper bound for the tenant's normal fair-queueing tag after a start under its slot guarantee that
+    /// costs `cost`. The bound limits how far the tag can lead the fleet's virtual time.
     pub(super) fn tag_max(&self, number: TenantRef, at: usize, cost: Millis) -> u64 {
         let tenant = &self.tenants[number];
         let share = &tenant.shares[at];

@@ -1,7 +1,8 @@
-//! Tracks the first job of each lane, and which tenants are runnable for each class.
+//! Tracks the next job of each lane (a tenant's jobs with the same routing and limits), and which tenants have a job
+//! ready for each class of workers.
 //!
-//! A lane with an available job is either *ready* for the classes that serve it or *parked* at a gate (`gates/`). A
-//! tenant is runnable for a class while it has a ready lane there and its own gate is open.
+//! A lane with an available job is either *ready* for the classes that serve it or *parked* at a gate, the limiter that
+//! blocks it (`gates/`). A tenant is runnable for a class while it has a ready lane there and its own gate is open.
 
 use super::gates::CLUSTER;
 use super::lane::{LaneState, Turn};
@@ -11,21 +12,22 @@ use crate::core::Core;
 use crate::tenants::tenant::ReadyLanes;
 
 impl Core {
-    /// Updates the lane's head after its jobs or the tenant's aging have changed.
+    /// Updates the lane's head (the sort key of its next job) after its jobs or the tenant's priority aging have
+    /// changed.
     pub(crate) fn refresh_lane(&mut self, number: LaneRef) {
         let head = self.next_head(number);
         self.set_head(number, head, true);
     }
 
-    /// Returns the turn of the lane's next job, which is what the lane's head should be.
+    /// Computes the sort key of the lane's next available job, which is the value that the lane's `head` should have.
     pub(super) fn next_head(&self, number: LaneRef) -> Option<Turn> {
         let lane = &self.dispatch.lanes[number];
         let aging = self.tenants[lane.tenant].row.settings.aging;
         Some(lane.first(aging)?.0)
     }
 
-    /// Sets the lane's head, and repositions the lane in its classes or its wait list. For `join`, see
-    /// [`Core::compete`].
+    /// Stores the sort key of the lane's next job, and repositions the lane among the lanes that are ready for its
+    /// worker classes or that wait for the same limit. For `join`, see [`Core::compete`].
     pub(super) fn set_head(&mut self, number: LaneRef, head: Option<Turn>, join: bool) {
         let lane = &mut self.dispatch.lanes[number];
         let before = std::mem::replace(&mut lane.head, head);
@@ -71,7 +73,8 @@ impl Core {
             self.move_head(class, number, before, head);
         }
         if before.is_some() {
-            // The lane may have represented lanes that are parked at open gates, and it may now come after them.
+            // This lane may have been the ready representative of lanes that are parked at open gates, and it may now
+            // come after them.
             self.wake_wait_lists_of(number);
         }
     }
@@ -96,8 +99,8 @@ impl Core {
         }
     }
 
-    /// Moves a ready lane from the turn `before` to the turn `after` in one class. `None` means that the lane is not
-    /// listed there.
+    /// Repositions a lane among the lanes with jobs ready for one worker class, from the sort key `before` to the sort
+    /// key `after`. `None` means that the lane is not listed there.
     pub(super) fn move_head(&mut self, class: ClassRef, lane: LaneRef, before: Option<Turn>, after: Option<Turn>) {
         let state = &self.dispatch.lanes[lane];
         let (number, slots, line) = (state.tenant, state.slots, state.line);
@@ -152,8 +155,8 @@ impl Core {
         }
     }
 
-    /// Updates whether the tenant is runnable after its gate may have opened or closed. `was_open` is the gate's
-    /// previous state.
+    /// Adds the tenant to the serving order of its worker classes, or removes it, after its tenant-level gate (limiter)
+    /// may have opened or closed. `was_open` is the gate's previous state.
     pub(super) fn refresh_tenant(&mut self, number: TenantRef, was_open: bool) {
         let open = self.tenant_is_open(number);
         if open == was_open {
@@ -172,7 +175,7 @@ impl Core {
         }
     }
 
-    /// Marks a class as pending if it may have a job to assign.
+    /// Queues a class of workers for the next round of job assignment, if it may have a job to start.
     pub(super) fn mark_pending(&mut self, number: ClassRef) {
         if !self.dispatch.classes[number].pending && self.is_assignable(number) && !self.is_closed(CLUSTER) {
             self.dispatch.classes[number].pending = true;
@@ -180,8 +183,8 @@ impl Core {
         }
     }
 
-    /// Recomputes the pending classes after a restore. Marks that were made while the state was incomplete are not
-    /// reliable.
+    /// After a restore, rebuilds the list of worker classes that may have a job to start. Entries that were added while
+    /// the state was incomplete are not reliable.
     pub(super) fn recompute_pending(&mut self) {
         for class in std::mem::take(&mut self.dispatch.pending) {
             self.dispatch.classes[class].pending = false;
@@ -189,7 +192,8 @@ impl Core {
         self.mark_all_pending();
     }
 
-    /// Marks every class that may have a job to assign, for example when the cluster's gate opens.
+    /// Queues every worker class that may have a job to start for the next round of assignment, for example when the
+    /// cluster-wide limit allows starts again.
     pub(super) fn mark_all_pending(&mut self) {
         let classes: Vec<ClassRef> = self.dispatch.classes.iter().map(|(class, _)| class).collect();
         for class in classes {

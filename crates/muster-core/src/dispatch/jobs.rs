@@ -1,4 +1,4 @@
-//! Updates lanes and gates when a job is added, changes state or is removed.
+//! Updates the scheduling state (lanes, job counts and limiters) when a job is added, changes state or is removed.
 
 use crate::collections::refs::{JobRef, LaneRef};
 use crate::core::Core;
@@ -8,7 +8,7 @@ use crate::protocol::ids::{JobId, Timestamp};
 
 use super::gates::CLUSTER;
 
-/// The state of the cluster and tenant gates before a job changed state.
+/// Whether the cluster-wide and tenant-level limiters (gates) were blocking starts before a job changed state.
 #[derive(Clone, Copy)]
 pub(crate) struct GateSnapshot {
     cluster_closed: bool,
@@ -16,8 +16,8 @@ pub(crate) struct GateSnapshot {
 }
 
 impl Core {
-    /// Captures the state of the gates. Call this before a job of the lane changes state, and pass the result to
-    /// `after_change`.
+    /// Records whether the cluster-wide and tenant-level limiters are blocking starts. Call this before a job of the
+    /// lane changes state, and pass the result to `after_change`.
     pub(crate) fn before_change(&self, lane: LaneRef) -> GateSnapshot {
         let limited = self.dispatch.gates.may_refuse();
         GateSnapshot {
@@ -26,7 +26,8 @@ impl Core {
         }
     }
 
-    /// Updates the lane's gates and head after one of its jobs was added, was removed or changed state.
+    /// Updates the limiters that apply to a lane, and its position in the serving order, after one of its jobs was
+    /// added, was removed or changed state.
     pub(crate) fn after_change(&mut self, lane: LaneRef, snapshot: GateSnapshot) {
         let tenant = self.dispatch.lanes[lane].tenant;
         if self.dispatch.gates.may_refuse() {
@@ -39,7 +40,8 @@ impl Core {
         self.wake_wait_lists_of(lane);
     }
 
-    /// Adds the job to the counts for its state, and inserts it into its lane if it is available.
+    /// Adds the job to the counts for its state. If it is available, also inserts it into its lane's list of jobs
+    /// waiting to start.
     pub(crate) fn enter_state(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         let (state, lane) = (job.state, job.lane);
@@ -52,14 +54,16 @@ impl Core {
         self.count(lane, state, 1);
     }
 
-    /// Reverses `enter_state`.
+    /// Subtracts the job from the counts for its state, and removes it from its lane's list of available jobs. Reverses
+    /// `enter_state`.
     pub(crate) fn leave_state(&mut self, number: JobRef) {
         self.leave_lane_queue(number);
         let job = &self.jobs[number];
         self.uncount_state(job.lane, job.state);
     }
 
-    /// Removes an available job from its lane's queue, without changing any count of job states.
+    /// Removes an available job from its lane's list of jobs waiting to start, without changing any count of job
+    /// states.
     pub(crate) fn leave_lane_queue(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         if job.state == JobState::Available {
@@ -67,7 +71,7 @@ impl Core {
         }
     }
 
-    /// Subtracts one job in `state` from the counts of the lane and of its kind, queue, tenant and gates.
+    /// Subtracts one job in `state` from the job counts of its lane, kind, queue, tenant and limit keys.
     pub(crate) fn uncount_state(&mut self, lane: LaneRef, state: JobState) {
         self.count(lane, state, -1);
     }
@@ -102,7 +106,7 @@ impl Core {
         }
     }
 
-    /// Repositions an available job whose priority has changed from `before`.
+    /// Moves an available job to its new position in the start order after its priority has changed from `before`.
     pub(crate) fn priority_changed(&mut self, number: JobRef, before: Priority) {
         let job = &self.jobs[number];
         let (id, lane, place, priority) = (job.spec.id, job.lane, job.place(number), job.spec.priority);
@@ -111,7 +115,8 @@ impl Core {
         self.refresh_lane(lane);
         self.wake_wait_lists_of(lane);
         if priority > before {
-            // The job may no longer be next. If it still is, it shuts the gates again.
+            // The job may no longer be next, so reopen the rate limits that were holding tokens for it. If it is still
+            // next, it shuts them again.
             self.reopen_gates_shut_for(id, lane);
         }
     }
@@ -133,13 +138,13 @@ impl Core {
             self.entry.detached.push(run.session);
             self.dispatch.lanes[lane].fetcher_seen_at = self.meta.now;
         }
-        // If the session is gathering, it may no longer be able to free enough slots.
+        // If the session is reserving slots for a multi-slot job, it may no longer be able to free enough.
         self.mark_pending(class);
         self.settle(self.dispatch.classes[class].fleet, lane, run, started_at, learn);
     }
 
-    /// Updates dispatch state after a waiting job has moved within its lane or to another lane. `waited` is true if the
-    /// job was available.
+    /// Updates the scheduling state after a waiting job has moved within its lane (the tenant's jobs with the same
+    /// routing and limits) or to another lane. `waited` is true if the job was available.
     pub(crate) fn lane_changed(&mut self, id: JobId, from: LaneRef, to: LaneRef, waited: bool) {
         if from != to {
             self.refresh_lane(to);
@@ -149,7 +154,8 @@ impl Core {
         }
     }
 
-    /// Updates dispatch state after a job has permanently left its lane. `waited` is true if the job was available.
+    /// Updates the scheduling state after a job has permanently left its lane (the tenant's jobs with the same routing
+    /// and limits), and removes the lane if it is now empty. `waited` is true if the job was available.
     pub(crate) fn job_gone(&mut self, id: JobId, lane: LaneRef, waited: bool) {
         if waited && self.dispatch.gates.may_refuse() {
             self.reopen_gates_shut_for(id, lane);

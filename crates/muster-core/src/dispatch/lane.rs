@@ -13,27 +13,28 @@ use crate::rollout::RolloutKey;
 use crate::stats::StatsSlot;
 use crate::tenants::limit::JobLimits;
 
-/// The sort key of a job or lane within its line: (`available_at + level × aging`, sequence). The smallest is served
-/// first.
+/// The sort key that orders jobs that compete for the same share of a tenant's time: (`available_at + level × aging`,
+/// sequence), where `level` is the priority level. The smallest is served first.
 pub(crate) type Turn = (u64, u64);
 
-/// The line that all unweighted queues share.
+/// The line (fair-share group within a tenant) that contains all queues without a weight.
 pub(crate) const COMMON: LineRef = LineRef::LAST;
 
-/// Whether a lane with an available job is ready or parked.
+/// Whether a lane's available jobs can be offered to workers, or are waiting for a limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum LaneState {
-    /// The lane is listed for the classes that serve it.
+    /// The lane's jobs are offered to the worker classes that serve it.
     #[default]
     Ready,
-    /// The lane is in the wait list of this gate.
+    /// The lane's jobs are blocked by this gate (limiter), and the lane is in the gate's wait list.
     Parked(GateRef),
-    /// The lane is in the wait list of this gate, whose burst is smaller than the cost of the lane's jobs.
+    /// The lane's jobs cannot start because each costs more than the burst of this gate's rate limit. The lane is in
+    /// the gate's wait list.
     ExceedsBurst(GateRef),
 }
 
-/// The jobs that have the same tenant, route, cost, limit keys and canary mark. A lane is created with its first live
-/// job and removed with its last.
+/// A group of jobs that are equivalent for scheduling: they have the same tenant, worker requirements (route), cost,
+/// limit keys and canary mark. A lane is created with its first live job and removed with its last.
 ///
 /// Each priority level has its own FIFO in order of availability, so that a change of the tenant's aging affects only
 /// one job per level.
@@ -42,37 +43,39 @@ pub(crate) struct Lane {
     pub(crate) tenant: TenantRef,
     pub(crate) queue: QueueRef,
     pub(crate) route: RouteRef,
-    /// The number of the kind within the tenant.
+    /// The position of the jobs' kind in the tenant's table of kinds.
     pub(crate) kind: KindRef,
     /// The number of worker slots that each job takes.
     pub(crate) slots: u32,
-    /// The lane's line within its tenant: the number of its queue if the queue has a weight, or else `COMMON`.
+    /// The group within the tenant whose fair share these jobs use: their queue if the queue has a weight, or else
+    /// `COMMON`.
     pub(crate) line: LineRef,
     /// The cost and limit keys of each job.
     pub(crate) limits: JobLimits,
     /// The options of the most recently added job. Most jobs in a lane have equal options and share this allocation.
     pub(crate) options: Option<Shared<JobOptions>>,
-    /// The gates of the limit keys, in the same order as the keys.
+    /// The limiters of the jobs' limit keys, in the same order as the keys.
     pub(crate) key_gates: Box<[GateRef]>,
-    /// The next lane with the same hash.
+    /// The next lane in the same chain of the hash index that is used to look up lanes.
     pub(crate) next: Option<LaneRef>,
     /// The lane's index in its queue's list of lanes.
     pub(crate) held: u32,
-    /// The number of live jobs in any state.
+    /// The number of live jobs in this lane, in any state.
     pub(crate) jobs: u32,
-    /// The number of running jobs.
+    /// The number of running jobs in this lane.
     pub(crate) running: u32,
-    /// The mark that a rollout gave the lane's jobs (`RolloutRow::mark`), or 0 for stable jobs.
+    /// The mark with which a rollout selected the lane's jobs as canaries for a new build (`RolloutRow::mark`), or 0
+    /// for jobs routed to the stable build.
     pub(crate) canary: LogIndex,
-    /// The rollout that applies to the lane's queue or kind.
+    /// The rollout of a new worker build that covers the lane's queue or kind, if any.
     pub(crate) rollout: Option<Box<RolloutKey>>,
     /// The statistics slot in which the lane's jobs are counted.
     pub(crate) stats: StatsSlot,
     /// When an attempt that a polling worker had fetched last ended. It is used only by views and is not persisted.
     pub(crate) fetcher_seen_at: Timestamp,
-    /// The classes that serve the lane.
+    /// The classes of worker sessions that can receive the lane's jobs.
     pub(crate) classes: SmallVec<[ClassRef; 4]>,
-    /// The turn of the lane's next job, or `None` if no job is available.
+    /// The sort key of the lane's next job to start, or `None` if no job is available.
     pub(crate) head: Option<Turn>,
     pub(crate) state: LaneState,
     /// The available jobs of each priority that has occurred in the lane, sorted by priority.
@@ -126,7 +129,7 @@ impl Lane {
         }
     }
 
-    /// Returns the turn and number of the next job.
+    /// Returns the sort key and table position of the lane's next job to start.
     pub(crate) fn first(&self, aging: Millis) -> Option<(Turn, JobRef)> {
         let firsts = self.levels.iter().filter_map(|(priority, jobs)| {
             let (at, sequence, job) = jobs.first()?;
@@ -138,7 +141,8 @@ impl Lane {
         firsts.min()
     }
 
-    /// Returns the turns and numbers of the first `few` jobs of each priority, in no particular order.
+    /// Returns the sort keys and table positions of the first `few` available jobs of each priority, in no particular
+    /// order.
     pub(crate) fn first_few(&self, aging: Millis, few: usize) -> Vec<(Turn, JobRef)> {
         let levels = self.levels.iter().flat_map(|(priority, jobs)| {
             let turn = move |(at, sequence, job): FifoKey| {
@@ -152,7 +156,7 @@ impl Lane {
         levels.collect()
     }
 
-    /// Returns the number of available jobs that come before `turn`.
+    /// Returns the number of the lane's available jobs that would start before a job with the sort key `turn`.
     pub(crate) fn before(&self, turn: Turn, aging: Millis) -> u64 {
         let of_level = |(priority, jobs): &(Priority, Fifo)| {
             let at = turn.0.checked_sub(priority.level().saturating_mul(aging))?;

@@ -1,4 +1,5 @@
-//! Finds a job's lane, and creates and removes lanes and queues.
+//! Finds the lane (group of jobs with the same tenant, routing and limits) that a job belongs to, and creates and
+//! removes lanes and queues.
 
 use super::lane::Lane;
 use super::route::matches;
@@ -22,7 +23,7 @@ fn lane_hash(tenant: TenantRef, route: RouteRef, limits: &JobLimits) -> u64 {
 }
 
 impl Core {
-    /// Returns the number of a queue, creating the queue if necessary.
+    /// Returns a queue's position in the queue table, creating the queue if necessary.
     pub(crate) fn queue_number(&mut self, tenant: TenantRef, name: &Name) -> QueueRef {
         if let Some(number) = self.tenants[tenant].queues.get(name) {
             return *number;
@@ -57,7 +58,8 @@ impl Core {
         }
     }
 
-    /// Adds a lane's reference to a kind, and returns the kind's number within the tenant.
+    /// Increments the reference count of a job kind for a new lane, and returns the kind's position in the tenant's
+    /// table of kinds.
     fn hold_kind(&mut self, tenant: TenantRef, name: &Name) -> KindRef {
         let kinds = &mut self.tenants[tenant].kinds;
         let number = kinds.hold(name);
@@ -96,14 +98,16 @@ impl Core {
         None
     }
 
-    /// Looks up a lane by the properties of lane `number`. If the index is consistent, the result is that same lane.
+    /// Looks up lane `number` in the hash index by its own properties, for consistency checks. If the index is
+    /// consistent, the result is that same lane.
     pub(super) fn lane_like(&self, number: LaneRef) -> Option<LaneRef> {
         let lane = &self.dispatch.lanes[number];
         let hash = lane_hash(lane.tenant, lane.route, &lane.limits);
         self.find_lane(hash, lane.tenant, lane.route, &lane.limits, lane.canary)
     }
 
-    /// Returns the number of a job's lane, creating the lane if necessary.
+    /// Returns the table position of the job's lane (the tenant's jobs with the same routing and limits), creating the
+    /// lane if necessary.
     pub(crate) fn lane_number(&mut self, tenant: TenantRef, spec: &JobSpec, canary: LogIndex) -> LaneRef {
         let (route, new) = self.dispatch.routes.intern(spec);
         if new {
@@ -150,7 +154,8 @@ impl Core {
         number
     }
 
-    /// Replaces the job's own copies of its names and options with shared ones.
+    /// Saves memory by replacing the job's own copies of its names and options with allocations that are shared with
+    /// similar jobs.
     pub(crate) fn share_names(&mut self, tenant: TenantRef, lane: LaneRef, spec: &mut JobSpec) {
         let lane = &mut self.dispatch.lanes[lane];
         let route = self.dispatch.routes.get_mut(lane.route);
@@ -184,8 +189,8 @@ impl Core {
         self.dispatch.lanes[number].jobs += 1;
     }
 
-    /// Decrements the lane's count of live jobs. At zero, removes the lane, along with its queue and gates if they are
-    /// no longer needed.
+    /// Decrements the lane's count of live jobs. At zero, removes the lane, along with its queue and limiters if they
+    /// are no longer needed.
     pub(super) fn release_lane(&mut self, number: LaneRef) {
         let lane = &mut self.dispatch.lanes[number];
         lane.jobs -= 1;
@@ -211,7 +216,7 @@ impl Core {
         self.release_queue(lane.queue);
     }
 
-    /// Removes a lane from its hash chain.
+    /// Removes a lane from its collision chain in the hash index that is used to look up lanes.
     fn unlink_lane(&mut self, number: LaneRef) {
         let lane = &self.dispatch.lanes[number];
         let (hash, next) = (lane_hash(lane.tenant, lane.route, &lane.limits), lane.next);
@@ -239,7 +244,8 @@ mod tests {
     use crate::testing::*;
     use crate::*;
 
-    /// The costs are chosen to cancel out the tenant numbers in the hash.
+    /// The job costs are chosen to cancel out the tenants' table positions in the lane hash, so that all four lanes
+    /// collide.
     #[test]
     fn lanes_with_colliding_hashes_stay_distinct() {
         let mut bed = Harness::new();

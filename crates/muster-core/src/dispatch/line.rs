@@ -1,7 +1,8 @@
-//! Divides a tenant's share among its queues.
+//! Divides a tenant's fair share of the workers among its queues.
 //!
-//! Each weighted queue is a *line*, and all other queues share the common line. Lines use start tags in the same way as
-//! tenants do. A tenant without queue weights has only the common line and pays nothing for this feature.
+//! Each weighted queue is a *line*, and all other queues share the common line. Lines use fair-queueing start tags in
+//! the same way as tenants do. A tenant without queue weights has only the common line and pays nothing for this
+//! feature.
 //!
 //! The tags of lines are reset when the tenant stops competing in the fleet. Usage beyond an attempt's charge is
 //! charged to its line in full, even if the line was idle in the meantime.
@@ -16,11 +17,12 @@ use crate::protocol::ids::{Millis, Name};
 use crate::protocol::query::LiveCounts;
 use crate::storage::row::LineRow;
 
-/// Weight of the common line.
+/// The fair-share weight of all of a tenant's unweighted queues together (the common line).
 pub(crate) const COMMON_WEIGHT: u32 = 100;
 
 impl Core {
-    /// Returns the line that a queue's jobs belong to.
+    /// Returns the fair-share group (line) of a queue's jobs: the queue itself if it has a weight, or else the common
+    /// line of all unweighted queues.
     pub(crate) fn line_of(&self, queue: QueueRef) -> LineRef {
         if self.queues[queue].weight == 0 {
             COMMON
@@ -29,7 +31,8 @@ impl Core {
         }
     }
 
-    /// Returns the name of the line's queue, or an empty string for the common line.
+    /// Returns the name of the weighted queue that `line` stands for, or an empty string for the common line of all
+    /// unweighted queues.
     fn line_name(&self, line: LineRef) -> &str {
         line.queue().map_or("", |queue| &self.queues[queue].name)
     }
@@ -38,7 +41,8 @@ impl Core {
         line.queue().map_or(COMMON_WEIGHT, |queue| self.queues[queue].weight)
     }
 
-    /// Returns the start tag of the line's next job.
+    /// Returns the fair-queueing start tag of the next job in a line (a weighted queue, or all unweighted queues
+    /// together).
     fn line_tag(&self, tenant: TenantRef, line: LineRef, fleet: FleetId) -> u64 {
         let shares = &self.tenants[tenant].shares;
         let Ok(at) = shares.binary_search_by_key(&fleet, |share| share.row.fleet) else {
@@ -52,7 +56,8 @@ impl Core {
         }
     }
 
-    /// Returns the tenant's lane that the class serves next, considering only jobs that take at most `slots` slots.
+    /// Returns the lane from which a class of workers takes the tenant's next job, according to queue weights and job
+    /// order. Considers only jobs that take at most `slots` slots.
     pub(super) fn next_lane(&self, class: ClassRef, tenant: TenantRef, slots: u64) -> Option<LaneRef> {
         let (owner, state) = (&self.tenants[tenant], &self.dispatch.classes[class]);
         let own = owner.places.iter();
@@ -64,14 +69,15 @@ impl Core {
         let next = if owner.weighted.is_empty() {
             firsts.min_by_key(|(_, turn, _)| *turn)
         } else {
-            // Break ties by name, because queue numbers can differ after a restore.
+            // Break ties by name, because the table positions of queues can differ after a restore.
             firsts
                 .min_by_key(|(line, turn, _)| (self.line_tag(tenant, *line, state.fleet), self.line_name(*line), *turn))
         };
         next.map(|(_, _, lane)| lane)
     }
 
-    /// Charges a start to its line.
+    /// Charges the estimated cost of a starting attempt to the fair share of its line (a weighted queue, or all
+    /// unweighted queues together).
     pub(super) fn charge_line(&mut self, tenant: TenantRef, line: LineRef, fleet: FleetId, cost: Millis) {
         if self.tenants[tenant].weighted.is_empty() {
             return;
@@ -96,7 +102,8 @@ impl Core {
         self.mark_tenant(tenant);
     }
 
-    /// Replaces a line's estimated charge for an attempt with the actual usage, if the line still has a tag.
+    /// When an attempt ends, replaces the estimated cost charged to its line (a weighted queue, or all unweighted
+    /// queues together) with the actual usage, if the line still has a fair-queueing tag.
     pub(super) fn settle_line(
         &mut self,
         (tenant, line): (TenantRef, LineRef),
@@ -121,7 +128,8 @@ impl Core {
         }
     }
 
-    /// Returns the number of available jobs in a line.
+    /// Returns the number of available jobs in a line: one weighted queue, or all of the tenant's unweighted queues
+    /// together.
     pub(crate) fn waiting_in(&self, tenant: TenantRef, line: LineRef) -> u64 {
         if let Some(queue) = line.queue() {
             return self.queues[queue].live.available;
@@ -133,7 +141,7 @@ impl Core {
         available(&owner.live) - in_weighted
     }
 
-    /// Removes the line of a queue that no longer has a weight.
+    /// Removes the fair-queueing state of a queue that no longer has a weight.
     pub(super) fn forget_line(&mut self, tenant: TenantRef, queue: &Name) {
         let owner = &mut self.tenants[tenant];
         let last = owner.weighted.is_empty();

@@ -69,21 +69,23 @@ pub(crate) use self::lane::{COMMON, Lane, LaneState, Turn};
 pub(crate) use self::route::{Fit, fit};
 pub(crate) use self::rule_set::fits;
 
-/// The state of lanes, workers and limits. Everything except fleets, rules and gates is derived from jobs, sessions and
-/// settings.
+/// The scheduling state that decides which job starts next: waiting jobs grouped into lanes, worker sessions grouped
+/// into classes and fleets, and limit rules with their limiters (gates). Everything except fleets, rules and gates is
+/// derived from jobs, sessions and settings.
 #[derive(Debug, Default)]
 pub(crate) struct Dispatch {
     lanes: Slab<LaneRef, Lane>,
-    /// The first lane of each hash chain, keyed by the hash of tenant, route and limits.
+    /// The hash index for looking up lanes: the first lane of each collision chain, keyed by the hash of tenant, route
+    /// and limits.
     lane_of: Table<u64, LaneRef>,
-    /// The number of lanes that are parked at gates.
+    /// The number of lanes (groups of similar jobs) that are in the wait list of a limiter.
     parked: u32,
     routes: Routes,
     classes: Slab<ClassRef, Class>,
     class_of: BTreeMap<Arc<WorkerClass>, ClassRef>,
-    /// The classes that may have a job to assign.
+    /// The classes of workers that may have a job to start, which the next round of assignment examines.
     pending: Vec<ClassRef>,
-    /// The classes in which a session is gathering free slots.
+    /// The classes of workers in which a session is reserving slots for a multi-slot job.
     gathering: Vec<ClassRef>,
     fleets: Fleets,
     gates: Gates,
@@ -91,22 +93,23 @@ pub(crate) struct Dispatch {
 }
 
 impl Dispatch {
-    /// Returns whether jobs are still waiting to be assigned, which happens when an entry reaches its limit of leases.
+    /// Returns whether jobs are still waiting to be assigned to free workers, which happens when a log entry reaches
+    /// its limit of leases.
     pub(crate) fn has_work(&self) -> bool {
         !self.pending.is_empty()
     }
 
-    /// Returns the earliest time at which a gate opens or can be removed.
+    /// Returns the earliest time at which a limiter allows starts again, or at which an unused limiter can be removed.
     pub(crate) fn first_timer(&self) -> Option<Timestamp> {
         self.gates.first_timer()
     }
 
-    /// Removes a fleet that has had no sessions for its retention period.
+    /// Removes the fair-share state of a fleet of workers that has had no sessions for its retention period.
     pub(crate) fn forget_fleet(&mut self, id: FleetId, timers: &mut Timers) {
         self.fleets.forget(id, timers);
     }
 
-    /// Compacts the list of dirty gates if it has too many stale entries.
+    /// Compacts the list of limiters that have changed since the last checkpoint, if it has too many stale entries.
     pub(crate) fn compact_marks(&mut self) {
         self.gates.compact_marks();
     }
@@ -115,14 +118,14 @@ impl Dispatch {
         self.lanes[lane].stats = slot;
     }
 
-    /// Returns the number of changed rows.
+    /// Returns the number of limiter and fleet rows that have changed since the last checkpoint.
     pub(crate) fn changes_len(&self) -> usize {
         self.gates.changes_len() + self.fleets.changes_len()
     }
 }
 
 impl Core {
-    /// Moves the changed gate and fleet rows into `changes`.
+    /// Moves the limiter (gate) and fleet rows that have changed since the last checkpoint into `changes`.
     pub(crate) fn take_dispatch_rows(&mut self, changes: &mut Changes) {
         self.take_gates(changes);
         self.dispatch.fleets.take_changes(changes);

@@ -1,5 +1,5 @@
-//! Rebuilds dispatch state from stored rows, in this order: rules, tenants, gates and queues, fleets and sessions, and
-//! jobs.
+//! Rebuilds the scheduling state from stored rows, in this order: limit rules, tenants, limiters (gates) and queues,
+//! fleets and sessions, and jobs.
 
 use super::gates::CLUSTER;
 use crate::collections::refs::{JobRef, LaneRef};
@@ -9,7 +9,8 @@ use crate::storage::row::FleetRow;
 use crate::tenants::limit::LimitRule;
 
 impl Core {
-    /// Restores the limit rules. At this point, the cluster's gate is the only one that exists.
+    /// Restores the limit rules from their stored rows. At this point in a restore, only the cluster-wide limiter
+    /// exists.
     pub(crate) fn restore_rules(&mut self, rules: Vec<LimitRule>) {
         for rule in rules {
             self.dispatch.rule_set.insert(rule);
@@ -25,8 +26,8 @@ impl Core {
         Ok(())
     }
 
-    /// Adds the lease of a restored running job to its session and to its tenant's share. The job must already be in
-    /// its lane.
+    /// Adds the lease of a restored running job to its session and to its tenant's fair-share accounting. The job must
+    /// already be in its lane.
     pub(crate) fn restore_lease(&mut self, number: JobRef) {
         let job = &mut self.jobs[number];
         let Some(run) = &mut job.run else { return };
@@ -43,11 +44,12 @@ impl Core {
         running.add(slots, started_at, charged);
     }
 
-    /// Computes the head of every lane and the pending classes, once all jobs have been restored.
+    /// Once all jobs have been restored, computes the next job of every lane and the list of worker classes that may
+    /// have a job to start.
     pub(crate) fn restore_heads(&mut self) {
         let lanes: Vec<LaneRef> = self.dispatch.lanes.iter().map(|(lane, _)| lane).collect();
         for lane in lanes {
-            // Pass `join = false`, so that the restored tags are unchanged.
+            // Pass `join = false`, so that the restored fair-queueing tags are unchanged.
             let head = self.next_head(lane);
             self.set_head(lane, head, false);
         }

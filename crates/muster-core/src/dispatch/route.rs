@@ -1,4 +1,5 @@
-//! Routes: the requirements that a worker must match. They are interned, so matching runs once per route and class.
+//! Routes: the requirements that a worker must match to run a job. They are interned, so matching runs once per route
+//! and class of workers.
 
 use std::collections::HashMap;
 
@@ -11,7 +12,8 @@ use crate::protocol::command::WorkerClass;
 use crate::protocol::hash::FixedState;
 use crate::protocol::ids::Name;
 
-/// A route without lanes is retained for reuse while the total number of routes is below this limit.
+/// An interned route (a set of worker requirements) that no job uses is retained for reuse while the total number of
+/// routes is below this limit.
 const RETAINED_ROUTES_MAX: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -29,9 +31,9 @@ pub(crate) struct RouteKey {
 #[derive(Debug)]
 pub(crate) struct Route {
     pub(crate) key: RouteKey,
-    /// The number of lanes with this route.
+    /// The reference count: the number of lanes whose jobs have these worker requirements.
     pub(crate) lanes: u32,
-    /// The classes that match this route, ignoring their tenant filters.
+    /// The classes of workers that meet this route's requirements, ignoring their tenant filters.
     pub(crate) classes: Vec<ClassRef>,
     /// The most recent distinct job options on this route, cached so that jobs of different tenants can share one
     /// allocation.
@@ -45,8 +47,8 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    /// Returns the number of the job's route and whether the route is new. The caller must set the classes of a new
-    /// route.
+    /// Interns the job's worker requirements (its route). Returns the route's table position and whether the route is
+    /// new. The caller must set the matching worker classes of a new route.
     pub(super) fn intern(&mut self, spec: &JobSpec) -> (RouteRef, bool) {
         let key = RouteKey {
             queue: spec.queue.clone(),
@@ -77,7 +79,8 @@ impl Routes {
         &mut self.slab[number]
     }
 
-    /// Releases a lane's reference to a route.
+    /// Decrements a route's reference count when a lane is removed. An unused route is removed only if the table has
+    /// reached `RETAINED_ROUTES_MAX`.
     pub(crate) fn release(&mut self, number: RouteRef) {
         let kept = self.slab.len() < RETAINED_ROUTES_MAX;
         let route = &mut self.slab[number];
@@ -108,24 +111,24 @@ impl Routes {
     }
 }
 
-/// How closely a class matches a route. Each level implies all earlier ones.
+/// How closely a class of workers matches a job's requirements (its route). Each level implies all earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fit {
-    /// The queue does not match.
+    /// The workers do not serve the job's queue.
     No,
-    /// The queue matches.
+    /// The workers serve the job's queue, but not its kind.
     Queue,
-    /// The kind also matches.
+    /// The workers accept the job's queue and kind, but not its schema version.
     Kind,
-    /// The schema version also matches.
+    /// The workers accept the job's queue, kind and schema version, but lack a required label.
     Version,
-    /// The required labels also match.
+    /// The workers accept the job and have its required labels, but have too few slots.
     Labels,
-    /// The class also has enough slots, so the match is complete.
+    /// The workers meet every requirement of the job, including its number of slots.
     Slots,
 }
 
-/// Returns how closely a class matches a route, ignoring the class's tenant filter.
+/// Returns how closely a class of workers matches a job's requirements, ignoring the class's tenant filter.
 pub(crate) fn fit(class: &WorkerClass, route: &RouteKey) -> Fit {
     if !class.queues.is_empty() && !class.queues.iter().any(|pattern| fits(pattern, &route.queue)) {
         return Fit::No;
@@ -150,7 +153,7 @@ pub(crate) fn fit(class: &WorkerClass, route: &RouteKey) -> Fit {
     Fit::Slots
 }
 
-/// Returns whether a class accepts the jobs of a route, ignoring the class's tenant filter.
+/// Returns whether a class of workers meets all of a job's requirements, ignoring the class's tenant filter.
 pub(crate) fn matches(class: &WorkerClass, route: &RouteKey) -> bool {
     fit(class, route) == Fit::Slots
 }

@@ -13,7 +13,7 @@ pub(crate) fn fits(pattern: &str, name: &str) -> bool {
     }
 }
 
-/// Returns whether the selector matches this level, tenant and name.
+/// Returns whether a limit rule's selector matches this level, tenant and name.
 pub(crate) fn selector_matches(selector: &LimitSelector, level: LimitLevel, tenant: &str, name: &str) -> bool {
     selector.level == level && fits(&selector.tenants, tenant) && fits(&selector.names, name)
 }
@@ -25,7 +25,7 @@ struct Patterns<T> {
     exact: BTreeMap<Name, T>,
     /// The values of wildcard patterns, keyed by the prefix before the `*`.
     prefixes: BTreeMap<Box<str>, T>,
-    /// The number of prefixes of each length.
+    /// The number of wildcard patterns for each prefix length.
     lengths: BTreeMap<usize, u32>,
 }
 
@@ -99,7 +99,8 @@ impl<T> Patterns<T> {
 /// All limit rules.
 #[derive(Debug, Default)]
 pub(crate) struct RuleSet {
-    /// The rules of each level, indexed by tenant pattern and then by name pattern.
+    /// The limit rules of each level (cluster, tenant, queue, kind and key), indexed by tenant pattern and then by name
+    /// pattern.
     levels: [Patterns<Patterns<LimitRule>>; 5],
     len: usize,
 }
@@ -141,7 +142,8 @@ impl RuleSet {
         Some(removed)
     }
 
-    /// Returns the rules that match a name, most specific first. Only the first one applies.
+    /// Returns the limit rules that match the tenant and the name of a queue, kind or limit key, most specific first.
+    /// Only the first one applies.
     pub(crate) fn of<'b>(
         &'b self,
         level: LimitLevel,
@@ -176,7 +178,8 @@ mod tests {
         }
     }
 
-    /// A reference implementation of the lookup that tries every rule.
+    /// A reference implementation of the lookup of the most specific limit rule, which tries every rule. Returns that
+    /// rule's concurrency.
     fn naive(rules: &[LimitRule], tenant: &str, name: &str) -> Option<u32> {
         let rank = |pattern: &str| (!pattern.ends_with('*'), pattern.len());
         let matching = rules

@@ -1,4 +1,4 @@
-//! Groups sessions into classes and tracks which sessions have free slots.
+//! Groups equivalent worker sessions into classes, and tracks which sessions have free slots.
 
 use std::sync::Arc;
 
@@ -14,7 +14,8 @@ use crate::session::Session;
 use crate::storage::row::{FleetKey, SessionRow};
 
 impl Core {
-    /// Adds a new or restored session to the indexes, creating its class if necessary. Returns the session's number.
+    /// Adds a new or restored worker session to the indexes, creating its class of equivalent sessions if necessary.
+    /// Returns its position in the session table.
     pub(crate) fn add_session(&mut self, row: SessionRow, written: bool) -> SessionRef {
         let class = self.class_number(&row.spec.class);
         let id = row.spec.session;
@@ -46,7 +47,8 @@ impl Core {
         number
     }
 
-    /// Counts a session that is now detached under its worker's name.
+    /// Records that a session has become detached (it has no stream and belongs to a polling worker), and counts it
+    /// under the worker's name.
     pub(crate) fn count_as_polling(&mut self, number: SessionRef) {
         let session = &self.sessions[number];
         let class = &mut self.dispatch.classes[session.class];
@@ -54,8 +56,8 @@ impl Core {
         *class.polling.entry(session.row.spec.worker.clone()).or_default() += 1;
     }
 
-    /// Returns a lower bound on the available jobs that are next in line for the class and take at most `slots` slots.
-    /// Some of them may still be blocked by a limit.
+    /// Returns a lower bound on the number of available jobs that a class of workers would start next and that take at
+    /// most `slots` slots. Some of them may still be blocked by a limit.
     pub(crate) fn startable(&self, class: ClassRef, slots: u32) -> u64 {
         const LANES_MAX: usize = 128;
         let tenant = self.dispatch.classes[class].next_tenant(slots.into());
@@ -70,7 +72,8 @@ impl Core {
             .sum()
     }
 
-    /// Returns the number of a class. A new class is created and matched against every route and lane.
+    /// Returns the table position of the class of worker sessions that `what` describes. If there is none, creates the
+    /// class and matches it against every route and lane.
     fn class_number(&mut self, what: &WorkerClass) -> ClassRef {
         if let Some(number) = self.dispatch.class_of.get(what) {
             return *number;
@@ -89,7 +92,7 @@ impl Core {
         number
     }
 
-    /// Adds `class` to the classes that serve a lane.
+    /// Starts offering a lane's jobs to the workers of `class`.
     pub(super) fn serve_lane(&mut self, class: ClassRef, number: LaneRef) {
         let lane = &mut self.dispatch.lanes[number];
         lane.classes.push(class);
@@ -111,7 +114,8 @@ impl Core {
         }
     }
 
-    /// Removes a session from its class, and removes the class if that was its last session.
+    /// Removes a worker session from its class of equivalent sessions, and removes the class if that was its last
+    /// session.
     pub(crate) fn leave_class(&mut self, session: &Session) {
         let (number, worker) = (session.class, &session.row.spec.worker);
         let class = &mut self.dispatch.classes[number];
@@ -150,11 +154,11 @@ impl Core {
         } else if !was_draining {
             self.record_departure(&class.what);
         }
-        // Another build may take over.
+        // Workers of another build may take over the jobs that rollouts cover.
         self.match_classes(&self.lanes_in_rollouts());
     }
 
-    /// Removes `class` from the classes that serve a lane.
+    /// Stops offering a lane's jobs to the workers of `class`.
     pub(super) fn leave_lane(&mut self, class: ClassRef, number: LaneRef) {
         let lane = &mut self.dispatch.lanes[number];
         let Some(at) = lane.classes.iter().position(|own| *own == class) else {
@@ -177,7 +181,7 @@ impl Core {
         self.stop_competing(tenant, class);
     }
 
-    /// Modifies a session and updates its position among the ready sessions of its class.
+    /// Modifies a worker session, and updates its position among the sessions of its class that have free slots.
     pub(crate) fn change_session(&mut self, number: SessionRef, change: impl FnOnce(&mut Session)) {
         let session = &mut self.sessions[number];
         let class = session.class;

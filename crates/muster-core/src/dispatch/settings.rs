@@ -9,7 +9,8 @@ use crate::protocol::ids::Name;
 use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 
 impl Core {
-    /// Pauses or resumes a queue. A paused queue is a closed gate, so its lanes are parked lazily as they are rejected.
+    /// Pauses or resumes a queue. A pause closes the queue's gate (limiter), so its lanes are moved to the wait list
+    /// lazily, when they are next selected.
     pub(crate) fn set_queue_paused(&mut self, number: QueueRef, paused: bool, note: Name) {
         let (tenant, name) = (self.queues[number].tenant, self.queues[number].name.clone());
         let gate = self.gate_number(LimitLevel::Queue, tenant, &name);
@@ -24,8 +25,8 @@ impl Core {
         self.entry.recheck_shut_gates = true;
     }
 
-    /// Pauses a kind with the reason `note`, or resumes it if `note` is `None`. Like a paused queue, a paused kind is a
-    /// closed gate.
+    /// Pauses a job kind with the reason `note`, or resumes it if `note` is `None`. As with a queue, a pause closes the
+    /// kind's gate (limiter).
     pub(crate) fn set_kind_paused(&mut self, tenant: TenantRef, kind: &Name, note: Option<Name>) {
         let gate = self.gate_number(LimitLevel::Kind, tenant, kind);
         self.change_gate(gate, |gate| gate.paused = note);
@@ -33,8 +34,8 @@ impl Core {
         self.entry.recheck_shut_gates = true;
     }
 
-    /// Suspends a tenant with the reason `note`, or resumes it if `note` is `None`. A suspended tenant's gate is
-    /// closed, like that of a paused kind.
+    /// Suspends a tenant with the reason `note`, or resumes it if `note` is `None`. A suspension closes the tenant's
+    /// gate (limiter), so none of its jobs start.
     pub(crate) fn pause_tenant(&mut self, tenant: TenantRef, note: Option<Name>) {
         if note.is_none() && self.tenants[tenant].gate.is_none() {
             return;
@@ -44,8 +45,8 @@ impl Core {
         self.entry.recheck_shut_gates = true;
     }
 
-    /// Sets a queue's weight, or removes the weight if `weight` is 0. A weighted queue has its own line; any other
-    /// queue uses the tenant's common line.
+    /// Sets a queue's fair-share weight, or removes the weight if `weight` is 0. A weighted queue has its own share of
+    /// the tenant's time; all other queues use one common share.
     pub(crate) fn apply_queue_weight(&mut self, number: QueueRef, weight: u32) {
         self.reweigh_line(number, weight);
         let queue = &mut self.queues[number];
@@ -64,7 +65,8 @@ impl Core {
         }
     }
 
-    /// Moves a lane to another line of its tenant.
+    /// Moves a lane's jobs to another fair-share group (line) of their tenant, after their queue has gained or lost a
+    /// weight.
     fn move_line(&mut self, number: LaneRef, line: LineRef) {
         let lane = &self.dispatch.lanes[number];
         let (before, slots, lane_state) = (lane.line, lane.slots, lane.state);
@@ -101,7 +103,7 @@ impl Core {
         self.wake_wait_lists_of(number);
     }
 
-    /// Replaces a tenant's settings, and updates its shares, its guarantee and the order of its jobs.
+    /// Replaces a tenant's settings, and updates its fair shares, its slot guarantee and the order of its jobs.
     pub(crate) fn set_tenant_settings(&mut self, number: TenantRef, settings: TenantSettings) {
         self.reweigh_tenant(number, settings.weight);
         let was_below = self.is_below_guarantee(number);
@@ -137,7 +139,7 @@ impl Core {
         removed
     }
 
-    /// Looks up the limit again for every gate that `selector` matches. Scans all gates once.
+    /// Looks up the applicable limit rule again for every limiter that `selector` matches. Scans all limiters once.
     fn refresh_limits(&mut self, selector: &LimitSelector) {
         let gates = self.dispatch.gates.iter_from(GateRef::FIRST);
         let affected = gates.filter(|(_, gate)| {

@@ -1,4 +1,4 @@
-//! Event commands and their replies.
+//! The commands that publish application events and manage event rules, and their replies.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,10 +18,10 @@ pub enum EventCommand {
     /// If any of the jobs is rejected, the whole command is. A duplicate id has no effect if the name, key and payload
     /// are the same, and is otherwise rejected with [`crate::Refusal::EventConflict`].
     Publish(NewEvent),
-    /// Creates a rule, or replaces the rule with the same name. Proposed by the API. Rejected if the tenant has too
-    /// many rules.
+    /// Creates an event rule, which enqueues a job for each matching event, or replaces the rule with the same name.
+    /// Proposed by the API. Rejected if the tenant has too many rules.
     SetRule(EventRule),
-    /// Deletes a rule. Proposed by the API. Rejected if the rule does not exist.
+    /// Deletes an event rule. Proposed by the API. Rejected if the rule does not exist.
     DeleteRule {
         /// The tenant that owns the rule.
         tenant: Name,
@@ -56,15 +56,17 @@ impl NewEvent {
         }
     }
 
-    /// Returns the hash of the name, key and payload. Events published before `THIRD_RELEASE` are stored with the
-    /// fingerprint of `call`, which omits the key.
+    /// Returns the hash of the event's name, key and payload, which distinguishes a retry from a different event with
+    /// the same id. Events published before `THIRD_RELEASE` are stored with the fingerprint of `call`, which omits the
+    /// key.
     pub fn fingerprint(&self) -> u64 {
         digest(&(self.call.fingerprint(), &self.key))
     }
 }
 
 impl EventCommand {
-    /// Returns the job specs in the command, which stand in for the jobs that it can create.
+    /// Returns the job specs that the command carries: the event's record or the rule's job template. They stand in for
+    /// the jobs that the command can create.
     pub(crate) fn jobs(&self) -> &[JobSpec] {
         match self {
             Self::Publish(event) => std::slice::from_ref(&event.call),
@@ -83,13 +85,13 @@ impl From<EventCommand> for Command {
 /// The result of publishing an event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Published {
-    /// The tenant that owns the event.
+    /// The tenant that owns the published event.
     pub tenant: TenantId,
     /// The id that the publisher gave the event.
     pub id: Name,
-    /// The name of each matching rule and the job that it enqueued. If a job is reported as already existing, it is the
-    /// holder of the rule's unique key.
+    /// The name of each event rule that matched, and the job that it enqueued. If a job is reported as already
+    /// existing, it is the holder of the rule's unique key.
     pub jobs: Vec<(Name, Enqueued)>,
-    /// The jobs that were waiting for the event.
+    /// The jobs that were waiting for the published event and have now received it.
     pub woken: Vec<JobId>,
 }

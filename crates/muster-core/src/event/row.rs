@@ -10,9 +10,9 @@ use crate::protocol::ids::{Millis, Name, TenantId, Timestamp};
 /// A job's wait for an event, whether pending or finished.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventWait {
-    /// The event's name.
+    /// The name of the event that the job waits for.
     pub name: Name,
-    /// The event's key. May be empty.
+    /// The key that the awaited event must have. May be empty.
     pub key: Name,
     /// How long the job waits, or 0 for no timeout. The time starts once nothing other than its ordering key blocks the
     /// job.
@@ -21,7 +21,7 @@ pub struct EventWait {
     pub run_on_timeout: bool,
     /// Whether to ignore an event that was published before the job was accepted.
     pub only_new: bool,
-    /// Whether the wait has finished.
+    /// Whether the wait has finished, because the event arrived or the wait timed out.
     pub over: bool,
     /// The event that the job received, if any.
     pub event: Option<Arc<ReceivedEvent>>,
@@ -47,19 +47,19 @@ pub struct KeptEventRow {
     pub key: Name,
     /// The event as delivered to jobs.
     pub event: Arc<ReceivedEvent>,
-    /// When the event expires.
+    /// When the event stops being retained for later jobs.
     pub until: Timestamp,
 }
 
 impl ReceivedEvent {
-    /// Returns the size of the event's id and payload.
+    /// Returns the size of the event's id and payload, in bytes.
     pub fn bytes(&self) -> usize {
         self.id.len() + self.payload.data.len()
     }
 }
 
 impl EventWait {
-    /// Returns the size that counts towards the tenant's quota.
+    /// Returns the bytes of this wait that count towards the tenant's quota: the event key and any received event.
     pub(crate) fn bytes(&self) -> usize {
         self.key.len() + self.event.as_deref().map_or(0, ReceivedEvent::bytes)
     }

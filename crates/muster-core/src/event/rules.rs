@@ -19,10 +19,10 @@ use crate::storage::rows::Rows;
 use crate::storage::stored_text::worded;
 use crate::unique::Unique;
 
-/// The approximate memory usage of a rule, which has no payload.
+/// The approximate memory usage of an event rule, in bytes. A rule has no payload.
 const RULE_MEMORY: u64 = 2_048;
 
-/// In a rule's unique key or ordering key, this text is replaced with the key of each event.
+/// In the unique key or ordering key of an event rule's job template, this text is replaced with the key of each event.
 const EVENT_KEY: &str = "{key}";
 
 /// A rule that creates a job for each matching event.
@@ -39,7 +39,8 @@ pub struct EventRule {
 }
 
 impl EventRule {
-    /// Returns whether the job's unique key or ordering key refers to the event's key.
+    /// Returns whether the unique key or ordering key of the rule's job template contains the placeholder for the
+    /// event's key.
     pub fn uses_event_key(&self) -> bool {
         let unique = self.job.unique().map(|unique| &unique.key);
         let ordering = self.job.ordering.as_ref().map(|ordering| &ordering.key);
@@ -90,7 +91,7 @@ pub struct EventRuleRow {
     pub matched_at: Timestamp,
 }
 
-/// The (event name, rule name) pairs of each tenant.
+/// An index for finding the rules that match an event: the (event name, rule name) pairs of each tenant.
 type Index = BTreeMap<TenantId, BTreeSet<(Name, Name)>>;
 
 /// All event rules.
@@ -171,7 +172,7 @@ impl EventRules {
 }
 
 impl Core {
-    /// Returns a tenant's rules in order of name, starting after `after`.
+    /// Returns a tenant's event rules in order of name, starting after `after`.
     pub fn event_rules(&self, tenant: TenantId, after: Name) -> impl Iterator<Item = &EventRuleRow> {
         let rows = self.event_rules.rows.after(Some((tenant, after)));
         rows.take_while(move |row| row.tenant == tenant)

@@ -18,7 +18,7 @@ fn set(name: &str, filter: &[(&str, &str)], job: JobSpec) -> Command {
     .into()
 }
 
-/// Returns an event that is retained for one second.
+/// Returns an event named `paid` that is retained for one second.
 fn paid(bed: &Harness, id: &str, key: &str) -> NewEvent {
     let mut call = job(u128::from(bed.index + 1) << 64);
     (call.kind, call.payload.data) = ("paid".into(), "42".into());

@@ -18,10 +18,10 @@ use crate::ranges::WAITERS_MAX;
 use crate::storage::rows::{Rows, Stored};
 use crate::storage::stored_text::worded;
 
-/// The memory overhead of a retained event, excluding its key and payload.
+/// The memory overhead of an event that is retained for later jobs, in bytes, excluding its key and payload.
 const RETAINED_EVENT_OVERHEAD: usize = 512;
 
-/// The tenant, event name and event key.
+/// The identity by which a waiting job is matched to an event: the tenant, event name and event key.
 type Topic = (TenantId, Name, Name);
 
 /// The jobs that are waiting for events, and the retained events.
@@ -29,7 +29,8 @@ type Topic = (TenantId, Name, Name);
 pub(crate) struct Waits {
     pub(crate) kept: Rows<KeptEventRow>,
     index: RetainedIndex,
-    /// The sequence and number of each waiting job, by topic. Derived from the live jobs.
+    /// The jobs that wait for each tenant, event name and key, as (sequence number, table position) pairs. Derived from
+    /// the live jobs.
     jobs: BTreeMap<Topic, BTreeSet<(u64, JobRef)>>,
 }
 
@@ -81,7 +82,8 @@ impl Waits {
         self.index.memory_of.get(&tenant).copied().unwrap_or_default()
     }
 
-    /// Returns when the next retained event expires, rounded up to a second so that many events share one tick.
+    /// Returns when the next retained event expires, rounded up to a second so that one `Tick` command removes many
+    /// events.
     pub(crate) fn first_end(&self) -> Option<Timestamp> {
         self.index
             .expiries
@@ -89,7 +91,7 @@ impl Waits {
             .map(|(until, _)| until.div_ceil(1_000).saturating_mul(1_000))
     }
 
-    /// Removes up to `most` expired events.
+    /// Removes up to `most` retained events that have expired.
     pub(crate) fn forget_due(&mut self, now: Timestamp, most: usize) {
         for _ in 0..most {
             let Some((_, topic)) = self.index.expiries.first().filter(|(until, _)| *until <= now).cloned() else {
@@ -99,7 +101,7 @@ impl Waits {
         }
     }
 
-    /// Removes up to `most` events of a tenant that is being purged. Returns whether any remain.
+    /// Removes up to `most` retained events of a tenant that is being purged. Returns whether any remain.
     pub(crate) fn forget_of(&mut self, tenant: TenantId, most: usize) -> bool {
         let rows = self.kept.after(Some((tenant, Name::default(), Name::default())));
         let own: Vec<Topic> = rows
@@ -113,7 +115,7 @@ impl Waits {
         self.memory_of(tenant) > 0
     }
 
-    /// Stores an event, replacing the one with the same name and key.
+    /// Retains an event for jobs that start waiting later, replacing any retained event with the same name and key.
     pub(crate) fn keep(&mut self, row: KeptEventRow) {
         self.forget(&Stored::key(&row));
         self.index.add(&row);
@@ -126,14 +128,14 @@ impl Waits {
         }
     }
 
-    /// Indexes a job if it is waiting for an event.
+    /// Adds a job to the index of jobs that wait for events, if it is waiting for one.
     pub(crate) fn add(&mut self, tenant: TenantId, job: &Job, number: JobRef) {
         if let Some(topic) = topic(tenant, &job.spec) {
             self.jobs.entry(topic).or_default().insert((job.sequence, number));
         }
     }
 
-    /// Removes a job from the index when the job is removed or is about to stop waiting.
+    /// Removes a job from the index of jobs that wait for events, when the job is removed or is about to stop waiting.
     pub(crate) fn remove(&mut self, tenant: TenantId, job: &Job, number: JobRef) {
         if let Some(topic) = topic(tenant, &job.spec)
             && let Some(jobs) = self.jobs.get_mut(&topic)
@@ -151,8 +153,8 @@ impl Waits {
             .map_or(0, BTreeSet::len)
     }
 
-    /// Checks that a new job does not exceed the limit of waiters for its name and key. `earlier` is the number of such
-    /// jobs that precede it in the same call.
+    /// Checks that a new job does not exceed the limit on jobs that wait for the same event name and key. `earlier` is
+    /// the number of such jobs that precede it in the same call.
     pub(crate) fn check_waiter_limit(&self, tenant: TenantId, spec: &JobSpec, earlier: usize) -> Result<(), Refusal> {
         match spec.awaited() {
             Some(wait) if self.count(tenant, &wait.name, &wait.key) + earlier >= WAITERS_MAX => {
@@ -167,7 +169,7 @@ impl Waits {
         }
     }
 
-    /// Returns the retained event that satisfies a new job's wait, if there is one.
+    /// Returns the retained, previously published event that a new job is waiting for, if there is one.
     pub(crate) fn retained_event_for(
         &self,
         tenant: TenantId,
@@ -198,7 +200,8 @@ impl Job {
         self.spec.awaited().is_some()
     }
 
-    /// Returns when the job's wait for its event times out. The time is not known while the job waits for its parents.
+    /// Returns when the job's wait for its event times out. The time is not known while the job waits for its parents
+    /// in a workflow.
     pub(crate) fn waits_until(&self) -> Option<Timestamp> {
         let wait = self.spec.awaited().filter(|wait| wait.timeout != 0)?;
         self.available_at.checked_add(wait.timeout)
@@ -278,7 +281,7 @@ impl Core {
             let spec = Arc::make_mut(&mut job.spec);
             stop_waiting(spec, event);
             if is_due {
-                // The job's turn and its expiry are measured from now.
+                // The job's position in the start order and its expiry are measured from now.
                 (job.available_at, spec.available_at) = (now, now);
             }
         });
@@ -288,7 +291,8 @@ impl Core {
         self.tenants[tenant].bytes += more;
     }
 
-    /// Checks that the indexes are consistent, and that no job can start while it is waiting for an event.
+    /// Checks that the indexes of waiting jobs and retained events are consistent, and that no job can start while it
+    /// is waiting for an event.
     pub(crate) fn check_waits(&self) -> Result<(), String> {
         let mut rebuilt = Waits::default();
         for (number, job) in self.jobs.iter().filter(|(_, job)| job.awaits_event()) {

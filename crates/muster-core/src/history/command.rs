@@ -1,4 +1,4 @@
-//! Commands for retention and purging.
+//! The commands that set the retention of finished jobs and purge them from the history.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +7,7 @@ use crate::protocol::command::Command;
 use crate::protocol::ids::{JobId, Name, Timestamp};
 use crate::protocol::query::JobFilter;
 
-/// A command that configures the history or removes jobs from it.
+/// A command that configures the history (the store of finished jobs) or removes jobs from it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(clippy::large_enum_variant, reason = "`Command` boxes it")]
 pub enum HistoryCommand {
@@ -22,10 +22,10 @@ pub enum HistoryCommand {
         /// Selects the jobs to remove.
         filter: JobFilter,
     },
-    /// Frees disk space by removing the jobs that expire soonest, up to the time `until`. Proposed by the leader when
-    /// the history exceeds its size limit.
+    /// Frees disk space by removing the finished jobs whose retention ends soonest, up to the time `until`. Proposed by
+    /// the leader when the history exceeds its size limit.
     Trim {
-        /// The latest expiry to remove, in replicated time.
+        /// The latest end of retention among the finished jobs to remove, in replicated time.
         until: Timestamp,
     },
     /// Removes the specified finished jobs from the history, except dead jobs that hold an ordering key. Proposed by
@@ -38,20 +38,21 @@ pub enum HistoryCommand {
     },
 }
 
-/// Changes to the history settings. A field that is `None` leaves its setting unchanged.
+/// Changes to the retention rules and size limits for finished jobs. A field that is `None` leaves its setting
+/// unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetHistory {
-    /// The complete list of retention rules.
+    /// The new retention rules for finished jobs, which replace all existing rules.
     pub retention: Option<Vec<Keep>>,
-    /// The maximum size of the history as a percentage of the smallest member's file system, up to 90, or 0 for no such
-    /// limit.
+    /// The maximum size of the history of finished jobs as a percentage of the smallest file system among the cluster's
+    /// nodes, up to 90, or 0 for no such limit.
     pub disk_percent: Option<u32>,
     /// The maximum size of the history on each node in bytes, or 0 for no such limit.
     pub bytes_max: Option<u64>,
 }
 
 impl SetHistory {
-    /// Returns the initial settings of a new cluster.
+    /// Returns the retention rules and history size limit with which a new cluster starts.
     pub fn of_new_cluster() -> Self {
         Self {
             retention: Some(default_retention()),

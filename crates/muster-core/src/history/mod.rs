@@ -27,16 +27,16 @@ use crate::protocol::query::JobFilter;
 use crate::protocol::reply::{Event, Refusal, Reply};
 use crate::storage::row::{Changes, Row};
 
-/// The maximum number of jobs in one `Delete` command.
+/// The maximum number of finished jobs that one `Delete` command can remove from the history.
 const DELETED_MAX: usize = 1_000;
 
-/// The history settings.
+/// The retention rules and size limits for finished jobs, and whether they need to be stored.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     row: HistoryRow,
     /// Whether the settings have ever been set, and so have a row.
     has_row: bool,
-    /// Whether the row must be written at the next checkpoint.
+    /// Whether the settings have changed, so that the next checkpoint must write their row.
     changed: bool,
 }
 
@@ -70,13 +70,13 @@ impl History {
 }
 
 impl Core {
-    /// Returns the history settings.
+    /// Returns the retention rules and size limits for the history of finished jobs.
     pub fn history(&self) -> &HistoryRow {
         &self.history.row
     }
 
-    /// Returns the expiry cutoff: jobs whose retention ends at or before this time are considered removed. If it is 0,
-    /// no job has expired.
+    /// Returns the history's expiry cutoff: finished jobs whose retention ends at or before this time are considered
+    /// removed. If it is 0, no job has expired.
     pub fn history_time(&self) -> Timestamp {
         self.history.row.time(self.meta.now)
     }
@@ -108,7 +108,8 @@ impl Core {
         }
     }
 
-    /// Returns how long the rules retain a job that finishes in this state. [`Millis::MAX`] means forever.
+    /// Returns how long the retention rules of the tenant, or else of the cluster, retain a job that finishes in this
+    /// state. [`Millis::MAX`] means forever.
     pub(crate) fn retention_of(&self, tenant: TenantId, job: &JobSpec, state: JobState) -> Millis {
         let own = &self.tenants[TenantRef::of(tenant)].row.settings.retention;
         let time =
@@ -116,7 +117,8 @@ impl Core {
         time.filter(|time| *time != 0).unwrap_or(Millis::MAX)
     }
 
-    /// Retains the finished steps of a workflow by their own rules, but at least for `time` from now.
+    /// Retains the finished jobs of a workflow in the history as long as their own retention rules specify, but at
+    /// least for `time` from now.
     pub(crate) fn retain_steps(&mut self, jobs: Vec<JobId>, time: Millis) {
         let at = self.meta.now;
         let until = round_up_expiry(at.saturating_add(time), time).min(HELD);
@@ -179,7 +181,7 @@ impl Core {
         number.map_or_else(Vec::new, |number| self.holders_of_orders(*number))
     }
 
-    /// Returns the dead jobs that hold ordering keys, given the tenant's number.
+    /// Returns the tenant's dead jobs that hold ordering keys, and so block later jobs with those keys.
     fn holders_of_orders(&self, tenant: TenantRef) -> Vec<JobId> {
         let queues = self.tenants[tenant].queues.values();
         let keys = queues.flat_map(|queue| self.queues[*queue].held_orders.iter().map(|key| (*queue, key.clone())));
@@ -222,14 +224,14 @@ fn leaves_at(own: &[Keep], others: &[Keep], job: &JobSpec, state: JobState, now:
     }
 }
 
-/// Rounds an expiry time up by at most 1/64 of the retention period `time`. Dead jobs then expire in batches, and the
-/// jobs of a group that expire together need only one counter.
+/// Rounds the end of a job's retention up by at most 1/64 of the retention period `time`. Dead jobs then expire in
+/// batches, and dead jobs with the same error that expire together need only one counter.
 fn round_up_expiry(leaves_at: Timestamp, time: Millis) -> Timestamp {
     let step = 1 << (time / 64).max(1).ilog2();
     leaves_at.checked_next_multiple_of(step).unwrap_or(leaves_at)
 }
 
-/// Returns the retention period from the most specific rule that matches the job.
+/// Returns the retention period from the most specific retention rule that matches the finished job.
 fn matching_retention(rules: &[Keep], job: &JobSpec, state: JobState) -> Option<Millis> {
     let fits = |rule: &&Keep| {
         (rule.kind.is_empty() || rule.kind == job.kind)

@@ -1,6 +1,7 @@
-//! Quotas on the size of a tenant's history.
+//! Quotas on the total size of a tenant's finished jobs in the history.
 //!
-//! `apply` cannot see the history, so it only counts what is added. The leader uses that count to decide when to measure, and proposes a purge.
+//! The state machine cannot read the history, so it only counts what is added. The leader uses that count to decide
+//! when to measure, and proposes a purge.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,17 +12,18 @@ use crate::protocol::ids::{Name, TenantId};
 use crate::protocol::reply::Refusal;
 use crate::ranges::HISTORY_QUOTA_MIN;
 
-/// The size of a finished job apart from its variable parts.
+/// The bytes that every finished job counts towards its tenant's history quota, in addition to its input, result,
+/// errors and log lines.
 const FIXED_BYTES: u64 = 256;
 
-/// A tenant's history quota.
+/// A tenant's quota on the total size of its finished jobs in the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryQuotaRow {
-    /// The tenant.
+    /// The tenant to which the quota applies.
     pub tenant: TenantId,
-    /// The limit on the sum of [`JobRow::history_bytes`].
+    /// The maximum total size of the tenant's finished jobs, as measured by [`JobRow::history_bytes`].
     pub bytes_max: u64,
-    /// The total size of all jobs that have finished since the tenant's quota was set.
+    /// The total size in bytes of the tenant's jobs that have finished since its quota was set.
     pub added: u64,
 }
 
@@ -36,17 +38,17 @@ impl JobRow {
 }
 
 impl Core {
-    /// Returns a tenant's history quota.
+    /// Returns a tenant's quota on the total size of its finished jobs, if it has one.
     pub fn history_quota(&self, tenant: TenantId) -> Option<&HistoryQuotaRow> {
         self.history_quotas.get(&tenant)
     }
 
-    /// Returns the history quotas of all tenants.
+    /// Returns every tenant's quota on the total size of its finished jobs.
     pub fn history_quotas(&self) -> impl Iterator<Item = &HistoryQuotaRow> {
         self.history_quotas.iter()
     }
 
-    /// Sets a quota, or removes it if `bytes_max` is 0.
+    /// Sets a tenant's quota on the total size of its finished jobs, or removes the quota if `bytes_max` is 0.
     pub(crate) fn set_history_quota(&mut self, tenant: &Name, bytes_max: u64) -> Result<(), Refusal> {
         let tenant = self.owner(tenant)?;
         if (1..HISTORY_QUOTA_MIN).contains(&bytes_max) {

@@ -1,4 +1,4 @@
-//! Removes jobs from the history before they expire.
+//! Describes changes to finished jobs in the history: early removals, changes of retention, and redrives.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,75 +8,79 @@ use crate::jobs::job::JobRow;
 use crate::protocol::ids::{JobId, LogIndex, TenantId, Timestamp};
 use crate::protocol::query::JobFilter;
 
-/// A removal of jobs from the history. It does not affect jobs that finish later.
+/// A removal of finished jobs from the history, or another change to their stored rows. It does not affect jobs that
+/// finish later.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Removal {
-    /// The log index of the command. Only jobs that finished before it are affected.
+    /// The log index of the command that caused the removal. Only jobs that finished before it are affected.
     pub index: LogIndex,
-    /// The affected jobs.
+    /// The finished jobs that are affected, and whether they are removed or otherwise changed.
     pub jobs: Removed,
 }
 
-/// The jobs that a [`Removal`] affects.
+/// The finished jobs that a [`Removal`] affects, and what happens to them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Removed {
     /// The jobs that are stored in a part of the history that expires entirely by `until`. They are removed early
     /// because the history exceeds its size limit.
     Next {
-        /// The latest expiry to remove, in replicated time.
+        /// The latest end of retention among the finished jobs to remove, in replicated time.
         until: Timestamp,
     },
-    /// The jobs that an operator purged or deleted.
+    /// The finished jobs that an operator purged or deleted from the history.
     Matching(Box<Purge>),
     /// No job is removed yet: a dead job no longer holds its ordering key, so its normal retention period starts.
     Released(Box<Release>),
-    /// No job is removed: these jobs were redriven. Sorted by id.
+    /// No job is removed: these finished jobs were redriven, and each is listed with its new job. Sorted by id.
     Revived(Vec<Revived>),
-    /// No job is removed: the retention of a workflow's steps changes, because the workflow finished or is retried.
+    /// No job is removed: the retention of a workflow's finished jobs changes, because the workflow finished or is
+    /// retried.
     Retained(Box<Retained>),
 }
 
 /// A finished job and the new job that redrives it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revived {
-    /// The finished job.
+    /// The finished job that was redriven.
     pub job: JobId,
-    /// The new job.
+    /// The new job that the redrive created.
     pub by: JobId,
 }
 
-/// A dead job that no longer holds its ordering key.
+/// A dead job that no longer holds its ordering key, so that its retention period in the history starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
-    /// The dead job.
+    /// The dead job that released its ordering key.
     pub job: JobId,
-    /// When the key was released.
+    /// When the dead job released its ordering key.
     pub at: Timestamp,
     /// The tenant's retention rules, and the cluster's rules, which apply if none of the tenant's matches.
     pub rules: [Vec<Keep>; 2],
 }
 
 impl Release {
-    /// Returns when the job expires from the history, or 0 for never.
+    /// Returns when the dead job expires from the history, counting from the release of its ordering key, or 0 for
+    /// never.
     pub fn leaves_at(&self, row: &JobRow) -> Timestamp {
         let [own, others] = &self.rules;
         leaves_at(own, others, &row.spec, row.state, self.at)
     }
 }
 
-/// A new retention for the finished steps of a workflow.
+/// A new minimum retention in the history for the finished jobs (steps) of a workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retained {
-    /// The latest run of each step.
+    /// The id of the latest job of each step of the workflow.
     pub jobs: Vec<JobId>,
-    /// When the retention changed.
+    /// When the retention of the workflow's finished jobs changed.
     pub at: Timestamp,
-    /// The steps are retained at least until this time. [`HELD`] retains them until the next change.
+    /// The workflow's finished jobs stay in the history at least until this time. [`HELD`] retains them until the next
+    /// change.
     pub until: Timestamp,
 }
 
 impl Retained {
-    /// Returns when one of the jobs expires from the history, or 0 for never.
+    /// Returns when a finished job of the workflow expires from the history under this new retention, or 0 for never.
     pub fn leaves_at(&self, row: &JobRow) -> Timestamp {
         let own = row.leaves_at % HELD;
         match self.until {

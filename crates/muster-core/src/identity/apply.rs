@@ -10,7 +10,7 @@ use crate::protocol::ids::{Name, TenantId, Timestamp};
 use crate::protocol::reply::{Refusal, Reply};
 use crate::storage::stored_text::worded;
 
-/// The maximum number of API keys in the cluster and per tenant, of grants per key, and of bytes in a key's name.
+/// The maximum number of API keys in the cluster and per tenant, of role grants per key, and of bytes in a key's name.
 const KEYS_MAX: usize = 200_000;
 const TENANT_KEYS_MAX: usize = 1_000;
 const GRANTS_MAX: usize = 64;
@@ -123,8 +123,8 @@ impl Core {
         Ok(())
     }
 
-    /// Removes a tenant's grants from all keys. Returns the number of keys that were deleted because they had no other
-    /// grant.
+    /// Removes a tenant's role grants from all API keys. Returns the number of keys that were deleted because they had
+    /// no other grant.
     pub(crate) fn forget_keys_of(&mut self, tenant: TenantId) -> u64 {
         let named = |row: &&KeyRow| super::tenants(row).any(|named| named == tenant);
         let rows: Vec<KeyRow> = self.keys().filter(named).cloned().collect();
@@ -142,8 +142,8 @@ impl Core {
         gone
     }
 
-    /// Removes the expired keys that `which` selects. Expired keys stay listed until a limit on the number of keys is
-    /// reached.
+    /// Removes the expired API keys that `which` selects. Expired keys stay listed until a limit on the number of keys
+    /// is reached.
     fn forget_expired(&mut self, which: impl Fn(&KeyRow) -> bool, now: Timestamp) {
         let expired = |row: &&KeyRow| row.expires_at != 0 && row.expires_at <= now && which(row);
         let ids: Vec<KeyId> = self.keys().filter(expired).map(|row| row.id).collect();

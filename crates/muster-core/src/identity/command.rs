@@ -19,7 +19,7 @@ pub enum IdentityCommand {
         hash: [u8; 32],
         /// A display name of at most 128 bytes.
         name: Name,
-        /// The key's 1 to 64 grants, with at most one per tenant. A grant for all tenants must be the only one.
+        /// The key's 1 to 64 role grants, with at most one per tenant. A grant for all tenants must be the only one.
         grants: Arc<[Grant]>,
         /// When the key expires, in replicated time, or 0 for never.
         expires_at: Timestamp,
@@ -33,7 +33,7 @@ pub enum IdentityCommand {
     UseKeys {
         /// The keys that were used.
         ids: Vec<KeyId>,
-        /// The start of the hour, in replicated time.
+        /// The start of the hour in which the keys were used, in replicated time.
         hour: Timestamp,
     },
 }

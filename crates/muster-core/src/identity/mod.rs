@@ -20,13 +20,13 @@ use crate::storage::rows::Rows;
 #[derive(Debug, Default)]
 pub(crate) struct Identity {
     pub(crate) keys: Rows<KeyRow>,
-    /// The number of keys with a grant for each tenant.
+    /// The number of API keys that have a role for each tenant.
     of_tenant: BTreeMap<TenantId, usize>,
-    /// The XOR of all key ids, which changes whenever a key is added or removed.
+    /// The XOR of all API key ids. It serves as a revision, because it changes whenever a key is added or removed.
     ids: u64,
 }
 
-/// Returns the tenants that a key's grants name.
+/// Returns the individual tenants for which an API key has a role. A grant for all tenants is not included.
 fn tenants(row: &KeyRow) -> impl Iterator<Item = TenantId> {
     row.grants.iter().filter_map(|grant| grant.tenant)
 }

@@ -13,7 +13,7 @@ pub type KeyId = u64;
 /// A role that is granted for one tenant or for all tenants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Grant {
-    /// The tenant, or `None` for all tenants.
+    /// The tenant for which the role is granted, or `None` for all tenants.
     pub tenant: Option<TenantId>,
     /// The granted role.
     pub role: Role,
@@ -28,7 +28,7 @@ pub struct KeyRow {
     pub hash: [u8; 32],
     /// The key's display name.
     pub name: Name,
-    /// The key's grants, with at most one per tenant.
+    /// The roles that the API key has, with at most one per tenant.
     pub grants: Arc<[Grant]>,
     /// When the key was created, in replicated time.
     pub created_at: Timestamp,

@@ -9,11 +9,11 @@ use crate::jobs::job::JobSpec;
 use crate::protocol::ids::{JobId, Millis, TenantId, Timestamp};
 use crate::ranges::OutOfRange;
 
-/// The maximum time between storing a payload and accepting its job: 12 hours of replicated time. An object that
-/// belongs to no job is removed only after more than this time.
+/// The maximum time between uploading a large payload to the object store and accepting its job: 12 hours of replicated
+/// time. An object that belongs to no job is removed only after more than this time.
 pub const BLOB_WAIT_MAX: Millis = 12 * 3_600_000;
 
-/// The approximate size of a blob reference, in bytes.
+/// The approximate size in bytes of a job's reference to a large payload in the object store.
 pub(crate) const BLOB_BYTES: usize = 128;
 
 /// A reference to a large payload in the object store.
@@ -30,7 +30,7 @@ pub struct Blob {
     pub hash: [u8; 32],
     /// The size of the payload in bytes.
     pub bytes: u64,
-    /// The replicated time at which the payload was stored.
+    /// The replicated time at which the payload was uploaded to the object store.
     pub stored_at: Timestamp,
     /// The [`JobSpec::fingerprint`] that the job has with its payload inline, so that a duplicate is recognised even if
     /// the inline limit has changed.
@@ -38,20 +38,20 @@ pub struct Blob {
 }
 
 impl JobSpec {
-    /// Returns the reference to the payload, or `None` if the payload is inline.
+    /// Returns the reference to the job's payload in the object store, or `None` if the payload is inline.
     pub fn blob(&self) -> Option<&Blob> {
         self.extras.as_ref()?.blob.as_deref()
     }
 
-    /// Sets the reference to the payload. `None` means that the payload is inline.
+    /// Sets the reference to the job's payload in the object store. `None` means that the payload is inline.
     pub fn set_blob(&mut self, blob: Option<Blob>) {
         if blob.is_some() || self.blob().is_some() {
             self.extras.get_or_insert_default().blob = blob.map(Box::new);
         }
     }
 
-    /// Returns the number of payload bytes that must be fetched before the job can run, or 0 if the payload is already
-    /// present.
+    /// Returns the number of payload bytes that must be fetched from the object store before the job can run, or 0 if
+    /// the payload is already present.
     pub fn bytes_to_fetch(&self) -> u64 {
         match self.blob() {
             Some(blob) if self.payload.data.is_empty() => blob.bytes,
@@ -59,8 +59,9 @@ impl JobSpec {
         }
     }
 
-    /// Rejects a stored payload if the conflict policy would move it to another job, because the object is removed
-    /// together with the job it was stored for. The policy can come from defaults, which only `apply` knows.
+    /// Rejects a job whose payload is in the object store if its unique key's conflict policy would move the payload to
+    /// another job, because the object is removed together with the job it was stored for. The policy can come from
+    /// defaults, which only the state machine knows.
     pub(crate) fn check_blob(&self) -> Result<(), OutOfRange> {
         match (self.blob(), self.unique()) {
             (Some(blob), Some(unique)) if unique.on_conflict.changes_holder() => Err(OutOfRange::new(
@@ -72,8 +73,8 @@ impl JobSpec {
         }
     }
 
-    /// Returns whether the payload could be removed before the job is accepted, because it was stored too long ago or
-    /// for another job.
+    /// Returns whether the job's payload could be removed from the object store before the job is accepted, because it
+    /// was stored too long ago or for another job.
     pub(crate) fn may_lose_blob(&self, now: Timestamp) -> bool {
         let may = |blob: &Blob| blob.job != self.id || blob.stored_at.saturating_add(BLOB_WAIT_MAX) < now;
         self.blob().is_some_and(may)

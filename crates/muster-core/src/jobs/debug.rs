@@ -1,4 +1,4 @@
-//! Debug mode. The flag is stored in a job's metadata, so workers and trace exporters see it without a lookup.
+//! Debug mode for jobs. The flag is stored in a job's metadata, so workers and trace exporters see it without a lookup.
 
 use std::sync::Arc;
 
@@ -19,27 +19,27 @@ use crate::storage::rows::Stored;
 
 /// The metadata key whose value is `true` for a job in debug mode.
 pub const DEBUG_KEY: &str = "muster-debug";
-/// The shortest retention of a job in debug mode.
+/// The minimum time for which a finished job in debug mode is retained in the history.
 pub(crate) const DEBUG_RETENTION: Millis = 7 * DAY;
 
-/// Turns on debug mode.
+/// A command that turns on debug mode for one job or for the jobs of a kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DebugCommand {
     /// Turns on debug mode for a live job. The worker sees the change in the next attempt.
     Job {
-        /// The tenant.
+        /// The tenant that owns the job.
         tenant: Name,
-        /// The job.
+        /// The job to put into debug mode.
         job: JobId,
     },
     /// Turns on debug mode for each job of a kind that starts an attempt within `duration`. A duration of 0 turns it
     /// off.
     Kind {
-        /// The tenant.
+        /// The tenant whose jobs are put into debug mode.
         tenant: Name,
-        /// The kind.
+        /// The job kind to put into debug mode.
         kind: Name,
-        /// The length of the period.
+        /// How long the kind stays in debug mode, up to 24 hours.
         duration: Millis,
     },
 }
@@ -50,12 +50,12 @@ impl From<DebugCommand> for Command {
     }
 }
 
-/// A kind that is in debug mode.
+/// A job kind whose jobs are put into debug mode when they start an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DebugRow {
-    /// The tenant.
+    /// The tenant whose jobs are put into debug mode.
     pub tenant: TenantId,
-    /// The kind.
+    /// The job kind that is in debug mode.
     pub kind: Name,
     /// The replicated time at which debug mode ends.
     pub until: Timestamp,
@@ -69,7 +69,8 @@ impl JobSpec {
 }
 
 impl Core {
-    /// Returns the tenant's kinds that are in debug mode, including kinds whose period ended less than a minute ago.
+    /// Returns the tenant's job kinds that are in debug mode, including kinds whose debug mode ended less than a minute
+    /// ago.
     pub fn debug_kinds(&self, tenant: TenantId) -> impl Iterator<Item = &DebugRow> {
         self.debug
             .between((tenant, Name::default()), (TenantId(tenant.0 + 1), Name::default()))

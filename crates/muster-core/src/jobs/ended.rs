@@ -6,12 +6,14 @@ use crate::collections::refs::{EndedRef, Position};
 use crate::protocol::ids::{LogIndex, Millis, Timestamp};
 use crate::storage::row::{EndedJob, EndedRow};
 
-/// The minimum time for which a finished job is remembered, unless `RECENT_JOBS_MAX` is exceeded.
+/// The minimum time for which a finished job is remembered in memory to detect duplicate calls and reports, unless
+/// `RECENT_JOBS_MAX` is exceeded.
 pub(crate) const RECENT_JOB_RETENTION: Millis = 60_000;
-/// The maximum number of finished jobs that are remembered. It can be exceeded until the next entry.
+/// The maximum number of finished jobs that are remembered in memory to detect duplicate calls and reports. It can be
+/// exceeded until the next log entry.
 pub(crate) const RECENT_JOBS_MAX: usize = 200_000;
 
-/// The number of jobs at which the ring reserves memory for `RECENT_JOBS_MAX` jobs.
+/// When the ring buffer of recently finished jobs reaches this size, it reserves memory for `RECENT_JOBS_MAX` jobs.
 const RESERVE_THRESHOLD: usize = 4_096;
 
 const NUMBER_MASK: u32 = 0x7fff_ffff;
@@ -21,11 +23,12 @@ const NUMBER_MASK: u32 = 0x7fff_ffff;
 pub(crate) struct Ring {
     rows: VecDeque<RowHeader>,
     jobs: VecDeque<EndedJob>,
-    /// The number of the oldest job.
+    /// The wrapping 31-bit number that identifies the oldest finished job in the ring.
     base: u32,
-    /// Rows up to this index have been taken for writing.
+    /// The log index up to which the finished jobs have been handed to a checkpoint for writing.
     taken: LogIndex,
-    /// The number of rows that have not been taken for writing. `fresh_jobs` counts the jobs in those rows.
+    /// The number of rows (one per log entry that finished jobs) that no checkpoint has taken yet. `fresh_jobs` counts
+    /// the jobs in those rows.
     fresh: usize,
     fresh_jobs: usize,
 }
@@ -37,23 +40,23 @@ struct RowHeader {
     jobs: usize,
 }
 
-/// A row that was evicted from the ring.
+/// The jobs that finished in one log entry, after their eviction from the ring buffer of recently finished jobs.
 #[derive(Debug)]
 pub(crate) struct EvictedRow {
     pub(crate) index: LogIndex,
-    /// The row's jobs and their numbers.
+    /// The evicted finished jobs, each with its former position in the ring buffer.
     pub(crate) jobs: Vec<(EndedRef, EndedJob)>,
-    /// Whether the row had been taken for writing.
+    /// Whether a checkpoint had already taken this row for writing to disk.
     pub(crate) written: bool,
 }
 
-/// Returns the position of the job that is `offset` jobs after the oldest one.
+/// Returns the ring buffer position of the finished job that is `offset` jobs after the oldest one, which is at `base`.
 fn position(base: u32, offset: usize) -> EndedRef {
     EndedRef::from_raw(base.wrapping_add(offset as u32) & NUMBER_MASK)
 }
 
 impl Ring {
-    /// Adds a job and returns its number.
+    /// Adds a job that finished in the log entry `index`, and returns its position in the ring buffer.
     pub(crate) fn push(&mut self, index: LogIndex, at: Timestamp, job: EndedJob) -> EndedRef {
         match self.rows.back_mut() {
             Some(row) if row.index == index => row.jobs += 1,
@@ -82,7 +85,8 @@ impl Ring {
         self.jobs.len()
     }
 
-    /// Returns whether the oldest row should be evicted at `now`.
+    /// Returns whether the oldest finished jobs should be evicted at `now`, because they are too old or the ring buffer
+    /// is over its limit.
     pub(crate) fn overdue(&self, now: Timestamp) -> bool {
         self.jobs.len() > RECENT_JOBS_MAX
             || self
@@ -121,18 +125,18 @@ impl Ring {
         })
     }
 
-    /// Returns the number of rows that have not been taken for writing.
+    /// Returns the number of rows (one per log entry that finished jobs) that no checkpoint has taken yet.
     pub(crate) fn fresh(&self) -> usize {
         self.fresh
     }
 
-    /// Returns the number of jobs in the rows that have not been taken for writing.
+    /// Returns the number of recently finished jobs that no checkpoint has taken yet.
     pub(crate) fn fresh_jobs(&self) -> usize {
         self.fresh_jobs
     }
 
-    /// Takes the oldest unwritten rows until they contain at least `max` jobs. Must not be called while an entry is
-    /// being applied.
+    /// Takes the oldest unwritten rows of finished jobs for a checkpoint, until they contain at least `max` jobs. Must
+    /// not be called while a log entry is being applied.
     pub(crate) fn take_fresh(&mut self, max: usize) -> Vec<EndedRow> {
         let mut rows = Vec::new();
         let mut taken = 0;
@@ -152,7 +156,7 @@ impl Ring {
         rows
     }
 
-    /// Returns all jobs with their numbers.
+    /// Returns all recently finished jobs with their positions in the ring buffer.
     pub(crate) fn numbered(&self) -> impl Iterator<Item = (EndedRef, &EndedJob)> {
         self.jobs
             .iter()
@@ -195,7 +199,8 @@ mod tests {
         assert!(ring.overdue(1_000));
     }
 
-    /// An entry evicts a few thousand jobs plus twice the number that finished in it, so memory stays bounded.
+    /// A log entry evicts a few thousand recently finished jobs plus twice the number that finished in it, so memory
+    /// stays bounded.
     #[test]
     fn eviction_rate_grows_with_finish_rate() {
         let mut bed = Harness::new();

@@ -17,7 +17,7 @@ use crate::protocol::ids::LeaseId;
 use crate::protocol::reply::Event;
 use crate::storage::row::EndedJob;
 
-/// The identifying details of the report with which a job succeeded.
+/// Identifies the worker's report with which a job succeeded, so that a duplicate of the report can be recognised.
 pub(crate) struct LastReport {
     pub(crate) lease: LeaseId,
     pub(crate) digest: u64,
@@ -60,7 +60,8 @@ impl Core {
         self.job_gone(id, lane, waited);
     }
 
-    /// Releases the job's bytes, and adds the job to its tenant's totals and charts.
+    /// Subtracts a finished job's size from the memory and quota usage, and counts the job in its tenant's totals and
+    /// charts.
     fn count_as_finished(&mut self, number: TenantRef, job: &Job) {
         let (tenant, state) = (&mut self.tenants[number], job.state);
         tenant.bytes -= job.spec.bytes();
@@ -80,8 +81,8 @@ impl Core {
         });
     }
 
-    /// Builds the job's row for the history, except for its result. Moves the job's notes into the row, and adds a dead job
-    /// to its group.
+    /// Builds a finished job's row for the history, except for its result. Moves the job's notes, such as progress and
+    /// log lines, into the row, and assigns a dead job to the group of jobs with the same error.
     fn final_row(&mut self, tenant: TenantRef, job: &Job, report: Option<LastReport>) -> JobRow {
         let (id, state, order) = (job.spec.id, job.state, job.order);
         let mut row = job.row(self.tenants[tenant].row.id);

@@ -1,4 +1,4 @@
-//! Jobs that the core creates itself from stored templates.
+//! Jobs that the state machine creates itself from stored templates, such as the jobs of schedules and event rules.
 
 use std::sync::Arc;
 
@@ -45,7 +45,7 @@ impl JobSpec {
 
 impl Core {
     /// Creates a job specification from a template, with a new id. `seed` distinguishes it from the other jobs created
-    /// in this entry.
+    /// in the same log entry.
     pub(crate) fn job_from(&self, template: &JobSpec, origin: Origin, seed: u64) -> JobSpec {
         let mut id = JobId::made_in(self.entry.index ^ self.meta.now.rotate_left(32), seed);
         while self.known_number(id).is_some() {
@@ -73,14 +73,15 @@ impl Core {
         self.emit_job_made(made);
     }
 
-    /// Enqueues one job of a group that has already been admitted as a whole.
+    /// Enqueues one of several jobs that have already passed the admission checks, such as quotas, together.
     pub(crate) fn enqueue_admitted(&mut self, spec: JobSpec) -> Option<Enqueued> {
         let made = self.as_admitted(|core| core.enqueue(spec));
         debug_assert!(made.is_ok(), "a job was admitted and then refused: {made:?}");
         made.ok().inspect(|made| self.emit_job_made(*made))
     }
 
-    /// Emits an event for a new job that does not appear in any reply.
+    /// Emits `JobMade` for a job that the state machine created itself, because such a job does not appear in any
+    /// reply.
     pub(crate) fn emit_job_made(&mut self, made: Enqueued) {
         if let Some(number) = self.live_number(made.job).filter(|_| !made.existed) {
             let spec = Arc::clone(&self.jobs[number].spec);

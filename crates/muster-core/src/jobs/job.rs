@@ -63,24 +63,27 @@ impl JobState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Priority {
-    /// Scheduled by the time at which the job became available, without a penalty.
+    /// The most urgent priority. The job is ordered by the time at which it became available, without a penalty.
     Critical = 0,
-    /// Scheduled as if the job had become available one aging step later.
+    /// The job is ordered as if it had become available one aging step (a per-tenant duration) later.
     High = 1,
-    /// Scheduled two aging steps later. This is the default.
+    /// The job is ordered as if it had become available two aging steps (a per-tenant duration) later. This is the
+    /// default.
     #[default]
     Normal = 2,
-    /// Scheduled three aging steps later.
+    /// The job is ordered as if it had become available three aging steps (a per-tenant duration) later.
     Low = 3,
-    /// Scheduled four aging steps later.
+    /// The least urgent priority. The job is ordered as if it had become available four aging steps (a per-tenant
+    /// duration) later.
     Bulk = 4,
 }
 
 impl Priority {
-    /// All levels, most urgent first.
+    /// All priorities, most urgent first.
     pub const ALL: [Self; 5] = [Self::Critical, Self::High, Self::Normal, Self::Low, Self::Bulk];
 
-    /// Returns the number of aging steps by which a job with this priority is set back.
+    /// Returns the number of aging steps (a per-tenant duration) by which a job with this priority is set back in the
+    /// start order.
     pub fn level(self) -> u64 {
         self as u64
     }
@@ -90,31 +93,32 @@ impl Priority {
 /// attempt, starting at 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Backoff {
-    /// Always `delay`.
+    /// The same `delay` after every failed attempt.
     Fixed {
-        /// The delay.
+        /// The delay after each failed attempt.
         delay: Millis,
     },
-    /// `base × attempt`, at most `cap`.
+    /// A delay of `base × attempt`, limited to `cap`.
     Linear {
         /// The delay after the first failure.
         base: Millis,
         /// The maximum delay.
         cap: Millis,
     },
-    /// `base × 2^(attempt − 1)`, limited to `cap`, with a jitter of up to ± `jitter_percent`. The result never exceeds
-    /// `cap`.
+    /// A delay of `base × 2^(attempt − 1)`, limited to `cap`, with a jitter of up to ± `jitter_percent`. The result
+    /// never exceeds `cap`.
     Exponential {
         /// The delay after the first failure.
         base: Millis,
         /// The maximum delay.
         cap: Millis,
-        /// The maximum jitter, from 0 to 100. The actual jitter depends only on the job's seed and the attempt number.
+        /// The maximum jitter as a percentage of the delay, from 0 to 100. The actual jitter depends only on the job's
+        /// seed and the attempt number.
         jitter_percent: u8,
     },
-    /// One delay per failure. Accepted from [`crate::THIRD_RELEASE`] on.
+    /// An explicit list with one delay per failed attempt. Accepted from [`crate::THIRD_RELEASE`] on.
     List {
-        /// The delays in order. The last one repeats.
+        /// The delays after the first, second and later failures, in order. The last one repeats.
         delays: Box<[Millis]>,
     },
 }
@@ -150,7 +154,8 @@ pub struct Payload {
     pub content_type: Name,
     /// The compression of `data`.
     pub encoding: Encoding,
-    /// The caller's digest of the plaintext of an encrypted payload. If it is 0, payloads are compared by `data`.
+    /// The caller's digest of the plaintext of an encrypted payload, used to recognise a duplicate enqueue. If it is 0,
+    /// payloads are compared by `data`.
     pub digest: u64,
 }
 
@@ -159,7 +164,8 @@ pub struct Payload {
 pub struct JobOptions {
     /// The number of failures and timeouts after which the job is dead. The default is 20.
     pub max_attempts: u32,
-    /// The number of attempts that can be lost with their worker before the job is considered poison. The default is 3.
+    /// The number of attempts that can be lost because their worker crashed or disappeared before the job is considered
+    /// poison. The default is 3.
     pub max_crashes: u32,
     /// The delay between attempts.
     pub backoff: Backoff,
@@ -171,7 +177,7 @@ pub struct JobOptions {
     pub expires_in: Millis,
     /// The labels that a worker must have, sorted by key.
     pub required_labels: Vec<(Name, Name)>,
-    /// The job's cost and limit keys.
+    /// The job's cost in rate limit tokens, and its limit keys.
     pub limits: JobLimits,
     /// The labels that a worker should preferably have, sorted by key. Among the workers that are next in line, the one
     /// with the most matching labels gets the job. The job never waits for a preferred worker.
@@ -206,31 +212,31 @@ impl Default for JobOptions {
 pub struct OrderingKey {
     /// The key, e.g. `account:17`; at most 256 bytes.
     pub key: Name,
-    /// The policy for the jobs behind this job if it becomes dead.
+    /// Whether later jobs with this key continue or wait if this job becomes dead.
     pub policy: OrderingPolicy,
 }
 
-/// The policy for the jobs behind a dead job with the same ordering key.
+/// Determines whether later jobs with the same ordering key continue or wait when a job becomes dead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum OrderingPolicy {
-    /// The jobs continue.
+    /// Later jobs with the same ordering key continue to run.
     #[default]
     SkipDead = 0,
-    /// The jobs wait until the dead job is redriven and finishes in another state, or until an operator releases the
-    /// key.
+    /// Later jobs with the same ordering key wait until the dead job is redriven and finishes in another state, or
+    /// until an operator releases the key.
     Strict = 1,
 }
 
 /// A job's start time, as specified by the caller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Start {
-    /// At [`JobSpec::available_at`].
+    /// The job can start at [`JobSpec::available_at`].
     #[default]
     Available,
-    /// After this delay from the time at which the job is accepted.
+    /// The job can start after this delay from the time at which it is accepted.
     After(Millis),
-    /// At this wall-clock time, in milliseconds since the Unix epoch.
+    /// The job can start at this wall-clock time, in milliseconds since the Unix epoch.
     At(Timestamp),
 }
 
@@ -244,17 +250,17 @@ pub enum Origin {
     Redrive,
     /// The cancellation of another job, which specified this job as its `on_cancel` job.
     Cancel,
-    /// A schedule.
+    /// A cron or interval schedule created the job.
     Schedule,
-    /// The handler of another job.
+    /// The handler of another job created this job as its child.
     Parent,
-    /// A batch, as its callback.
+    /// A batch created the job as its callback.
     Callback,
-    /// An event rule.
+    /// An event rule created the job for a matching event.
     Event,
     /// The replay of a finished job.
     Replay,
-    /// An alert rule.
+    /// An alert rule created the job.
     Alert,
 }
 
@@ -295,7 +301,8 @@ pub struct JobSpec {
     pub seed: u64,
     /// The source that created the job.
     pub origin: Origin,
-    /// The applied index up to which the history was searched for this id and idempotency key without finding a match.
+    /// The applied log index up to which the history of finished jobs was searched for this id and idempotency key
+    /// without finding a duplicate.
     ///
     /// The core remembers only recently finished jobs. If the search is older than the oldest of them, the proposal is
     /// rejected with [`crate::Refusal::SearchHistoryAgain`].
@@ -314,8 +321,8 @@ pub struct JobExtras {
     pub on_cancel: Option<Box<JobSpec>>,
     /// The job that created this one, as its child or as its `on_cancel` job.
     pub parent: Option<JobId>,
-    /// The steps that are already complete before the first attempt. They are moved out of the specification when the
-    /// job is accepted.
+    /// The saved steps of the handler that are already complete before the first attempt, such as the steps that a
+    /// redrive inherits. They are moved out of the specification when the job is accepted.
     pub steps: Vec<Step>,
     /// The job's unique key and conflict policy.
     pub unique: Option<Unique>,
@@ -327,21 +334,25 @@ pub struct JobExtras {
     pub heartbeat_timeout: Millis,
     /// The maximum time from acceptance until the job finishes, whatever its state; 0 means no deadline.
     pub deadline: Millis,
-    /// The job's membership of a workflow.
+    /// The job's position and dependencies in its workflow, if it belongs to one.
     pub member: Option<Box<WorkflowJob>>,
-    /// The reference to the payload, if the payload is too large for the log.
+    /// The reference to the payload in the object store, if the payload is too large for the Raft log.
     pub blob: Option<Box<Blob>>,
     /// The job's membership of a batch.
     pub batch: Option<Box<BatchJob>>,
     /// The event that the job is or was waiting for.
     pub wait: Option<Box<EventWait>>,
-    /// For a redriven job with an ordering key, the sequence of the original enqueue; otherwise 0.
+    /// For a redriven job with an ordering key, the sequence number of the original enqueue, so that the job can return
+    /// to its original position; otherwise 0.
     pub first_sequence: u64,
-    /// When a later enqueue replaced the payload and restarted the deadline; 0 if the deadline counts from acceptance.
+    /// When a later enqueue with the same unique key replaced the payload and restarted the deadline; 0 if the deadline
+    /// counts from acceptance.
     pub deadline_from: Timestamp,
-    /// An enqueue from outside the job's batch or schedule was merged into it, so that batch or schedule must not cancel it.
+    /// Whether an enqueue from outside the job's batch or schedule was merged into this job. If so, that batch or
+    /// schedule must not cancel it.
     pub shared: bool,
-    /// The job is a workflow step that runs although its dead dependency holds their ordering key.
+    /// Whether the job is a workflow step that bypasses its ordering key, because a dead dependency holds the key and
+    /// would otherwise block it.
     pub outside_order: bool,
 }
 
@@ -407,7 +418,7 @@ pub struct JobError {
 }
 
 impl JobError {
-    /// Returns the total length of the class, message and details.
+    /// Returns the total length of the error's class, message and details, in bytes.
     pub fn bytes(&self) -> usize {
         self.class.len() + self.message.len() + self.details.len()
     }
@@ -437,7 +448,8 @@ pub struct JobRow {
     pub state: JobState,
     /// When the job was accepted.
     pub enqueued_at: Timestamp,
-    /// The earliest time at which the job can or could start. Backoff and returned attempts move it forward.
+    /// The earliest time at which the job can or could start. It moves forward after a backoff, or when an attempt ends
+    /// without a result.
     pub available_at: Timestamp,
     /// A number derived from the log index and position of the enqueue, which breaks scheduling ties and orders the
     /// jobs of an ordering key. It increases from job to job and has no other meaning. A redriven job that takes the
@@ -451,27 +463,29 @@ pub struct JobRow {
     pub crashes: u32,
     /// The current lease, if the job is running.
     pub lease: Option<Lease>,
-    /// The lease of the last accepted report, so that a duplicate of that report is recognised and ignored.
+    /// The lease of the last attempt whose outcome a worker reported, so that a duplicate of that report is recognised
+    /// and ignored.
     pub last_report: Option<LeaseId>,
     /// Whether cancellation was requested while the job was running. If so, the current attempt is the last, and the
     /// job is cancelled unless the attempt succeeds.
     pub cancel_asked: bool,
-    /// Log index of the last change.
+    /// The Raft log index of the job's last change.
     pub changed_index: LogIndex,
-    /// When the last attempt started, even if it was not counted; 0 if the job has never started.
+    /// When the last attempt started, even if it was not counted in `attempts`; 0 if the job has never started.
     pub started_at: Timestamp,
-    /// When the job finished; 0 if it is live.
+    /// When the job finished; 0 if it has not finished.
     pub ended_at: Timestamp,
-    /// The last failure.
+    /// The error of the job's most recent failure.
     pub error: Option<JobError>,
     /// The handler's result, at most 64 KiB.
     pub result: Bytes,
     /// The job that this one is a redrive of.
     pub redriven_from: Option<JobId>,
-    /// The hash of the report for `last_report`, so that a different report for the same lease is rejected; 0 if
-    /// unknown.
+    /// The hash of the worker's report for the lease in `last_report`, so that a different report for the same lease is
+    /// rejected; 0 if unknown.
     pub report_digest: u64,
-    /// Set if the last attempt ended without a result.
+    /// Set if the last attempt ended without a result, because the worker returned the job, postponed it or
+    /// disappeared.
     pub returned: Option<Returned>,
     /// The offset to add to this row's timestamps to get wall-clock time. Set only in query results and for finished
     /// jobs.
@@ -490,9 +504,10 @@ pub struct JobRow {
     pub past: Attempts,
     /// The end of the cancellation grace period, when the job loses its lease; 0 if there is none.
     pub cancel_until: Timestamp,
-    /// The saved steps, which the handler must not run again. Cleared when the job succeeds.
+    /// The steps that the handler has completed and saved, which later attempts must not run again. Cleared when the
+    /// job succeeds.
     pub steps: Vec<Step>,
-    /// Whether the job is next in line for its unique key and is waiting for the current holder.
+    /// Whether the job is waiting for the job that currently holds its unique key, and will take the key next.
     pub awaits_key: bool,
     /// Set if this row records an enqueue that was merged into the given job instead of creating one. Such a row is
     /// used only to look up its id and idempotency key, and is never displayed.
@@ -507,25 +522,27 @@ pub struct JobRow {
     /// If the first attempt succeeded, its worker and the node of that worker's session. All other attempts are
     /// recorded in `past`.
     pub sole_worker: Option<(Name, NodeId)>,
-    /// The build id of that worker.
+    /// If the first attempt succeeded, the build id of the worker that ran it (`sole_worker`).
     pub sole_build: Option<Name>,
-    /// The id of the rollout that marked it as a canary job; 0 for a stable job.
+    /// The id of the rollout that selected this job as a canary for a new worker build; 0 for a job routed to the
+    /// stable build.
     pub canary: LogIndex,
-    /// Set once an attempt has been lost with its worker or its handler's process.
+    /// The evidence that this job may crash its workers. Set once an attempt has been lost with its worker or its
+    /// handler's process.
     pub suspect: Option<Suspect>,
 }
 
 /// Consecutive attempts that ended without a result, because the worker returned the job, postponed it or disappeared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Returned {
-    /// The number of consecutive attempts.
+    /// The number of consecutive attempts that ended without a result.
     pub times: u32,
-    /// The reason why the last of them ended.
+    /// The reason why the most recent attempt ended without a result.
     pub why: JobError,
 }
 
 impl JobRow {
-    /// Returns the job's sort key in listings.
+    /// Returns the job's sort key in listings: its acceptance time and sequence number.
     pub fn accepted(&self) -> Acceptance {
         Acceptance {
             at: self.enqueued_at,
@@ -537,7 +554,7 @@ impl JobRow {
 /// The right to run an attempt, as stored with a running job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
-    /// Fencing token.
+    /// The lease's id, which also serves as its fencing token.
     pub id: LeaseId,
     /// The session that holds the lease.
     pub session: SessionId,
@@ -546,6 +563,6 @@ pub struct Lease {
     /// The slot time (estimated run time multiplied by slots) that was charged to the tenant in advance. The charge is
     /// corrected when the attempt ends.
     pub charged: Millis,
-    /// Whether the attempt started while the tenant was below its guarantee.
+    /// Whether the attempt started while the tenant was using fewer slots than it is guaranteed.
     pub guaranteed: bool,
 }

@@ -1,7 +1,7 @@
 //! The index from job id to live or recently finished job.
 //!
-//! Most lookups are for ids that are absent. The index stores only four bytes of each id's hash and a job number, so
-//! those lookups touch only the index, which is small enough to stay in the CPU cache.
+//! Most lookups are for ids that are absent. The index stores only four bytes of each id's hash and the job's table
+//! position, so those lookups touch only the index, which is small enough to stay in the CPU cache.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -10,7 +10,7 @@ use crate::collections::table::Table;
 use crate::core::Core;
 use crate::protocol::ids::JobId;
 
-/// Maps the hashes of job ids to job numbers.
+/// Maps the hashes of job ids to the in-memory positions of live and recently finished jobs.
 #[derive(Debug, Default)]
 pub(crate) struct JobIndex {
     numbers: Table<(), KnownRef>,
@@ -21,23 +21,24 @@ fn hash(id: JobId) -> u64 {
 }
 
 impl JobIndex {
-    /// Returns the number of a job. `matches` must check whether a candidate number belongs to `id`; it is rarely
-    /// called for other jobs.
+    /// Returns the in-memory position of the job with this id. `matches` must check whether a candidate position
+    /// belongs to `id`; it is rarely called for other jobs.
     fn find(&self, id: JobId, matches: impl Fn(KnownRef) -> bool) -> Option<KnownRef> {
         self.numbers.find(hash(id), |(), number| matches(*number)).copied()
     }
 
-    /// Returns the number that most likely belongs to `id`, without verifying the match.
+    /// Returns the in-memory position that most likely belongs to the job `id`, without verifying the match. Used for
+    /// prefetching.
     pub(crate) fn guess(&self, id: JobId) -> Option<KnownRef> {
         self.find(id, |_| true)
     }
 
-    /// Adds an id, which must not be in the index already.
+    /// Adds a job id and the job's in-memory position. The id must not be in the index already.
     pub(crate) fn insert(&mut self, id: JobId, number: KnownRef) {
         self.numbers.add(hash(id), (), number);
     }
 
-    /// Changes the number of an id that is in the index.
+    /// Changes the in-memory position recorded for a job id that is in the index, for example when the job finishes.
     pub(crate) fn renumber(&mut self, id: JobId, from: KnownRef, to: KnownRef) {
         if let Some(number) = self.numbers.find_mut(hash(id), |(), number| *number == from) {
             *number = to;
@@ -54,7 +55,7 @@ impl JobIndex {
 }
 
 impl Core {
-    /// Returns the position of a live or recently finished job.
+    /// Returns the in-memory position of a live or recently finished job.
     pub(crate) fn known_number(&self, id: JobId) -> Option<KnownRef> {
         self.known.find(id, |number| {
             let found = if let Some(number) = number.live() {

@@ -10,12 +10,12 @@ use crate::protocol::reply::Event;
 use crate::storage::row::EndedJob;
 
 impl Core {
-    /// Returns the number of a live job.
+    /// Returns the table position of the job with this id, if the job has not finished.
     pub(crate) fn live_number(&self, id: JobId) -> Option<JobRef> {
         self.known_number(id)?.live()
     }
 
-    /// Returns a recently finished job.
+    /// Returns the summary of a job that finished recently enough to be remembered in memory.
     pub(crate) fn recently_finished(&self, id: JobId) -> Option<&EndedJob> {
         self.ended.get(self.known_number(id)?.ended()?)
     }
@@ -58,8 +58,8 @@ impl Core {
         self.enter_state(number);
     }
 
-    /// Reverses `index`. The effects on other jobs are applied later, once the job has entered its next state or has
-    /// been removed.
+    /// Removes the job from the counts, indexes and timer for its current state, which reverses `index`. The effects on
+    /// other jobs are applied later, once the job has entered its next state or has been removed.
     pub(crate) fn unindex(&mut self, number: JobRef) {
         self.remove_timer(number);
         self.leave_state(number);
@@ -93,8 +93,8 @@ impl Core {
         });
     }
 
-    /// Removes the current attempt from the job and its session, and charges the time that it used. The job still
-    /// counts as running until it changes state or finishes.
+    /// Removes the current attempt from the job and its session, and charges its run time to the tenant's fair share.
+    /// The job still counts as running until it changes state or finishes.
     pub(crate) fn stop_attempt(&mut self, number: JobRef, learn: bool) {
         self.remove_timer(number);
         let job = &mut self.jobs[number];

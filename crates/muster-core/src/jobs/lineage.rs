@@ -14,7 +14,7 @@ use crate::workflow::UNKNOWN;
 pub const REPLAY_KEY: &str = "muster-replay-of";
 
 impl JobId {
-    /// Returns the id of this job's copy in the replay with the id `replay`.
+    /// Returns the id of the new job that runs this job again in the replay with the id `replay`.
     #[must_use]
     pub fn replayed(self, replay: u64) -> Self {
         Self(xxhash_rust::xxh3::xxh3_128_with_seed(&self.0.to_be_bytes(), replay)).derive_id(1)
@@ -42,8 +42,8 @@ impl JobId {
         self.derive_id(0xd6e8_feb8_6659_fd93_a5a3_5648_95b9_41cb)
     }
 
-    /// Returns the id of a job that the core creates. `entry` identifies the log entry, and `seed` identifies the job
-    /// within that entry.
+    /// Returns the id for a job that the state machine creates itself. `entry` identifies the log entry, and `seed`
+    /// identifies the job within that entry.
     pub(crate) fn made_in(entry: u64, seed: u64) -> Self {
         let both = u128::from(entry) << 64 | u128::from(seed);
         Self(both).scattered()
@@ -54,8 +54,8 @@ impl JobId {
         Self(xxhash_rust::xxh3::xxh3_128(&self.0.to_le_bytes())).derive_id(1)
     }
 
-    /// Derives an id by multiplying by an odd number, which keeps distinct ids distinct. The result is a version 8
-    /// (custom) UUID (RFC 9562).
+    /// Derives another job id from this one by multiplying by an odd number, which keeps distinct ids distinct. The
+    /// result is a version 8 (custom) UUID (RFC 9562).
     fn derive_id(self, odd: u128) -> Self {
         let mixed = self.0.wrapping_mul(odd);
         let id = uuid::Builder::from_custom_bytes(mixed.to_be_bytes()).into_uuid();
@@ -64,28 +64,31 @@ impl JobId {
 }
 
 impl JobSpec {
-    /// Makes this the job that is enqueued when `parent` is cancelled.
+    /// Makes this the job that is enqueued when `parent` is cancelled, by deriving its id from `parent` and recording
+    /// `parent` as its creator.
     pub fn follow_cancel_of(&mut self, parent: JobId) {
         self.id = parent.scattered();
         self.extras.get_or_insert_default().parent = Some(parent);
     }
 
-    /// Returns the sequence of the original enqueue if this is a redriven job with an ordering key, and 0 otherwise.
+    /// Returns the sequence number of the original enqueue if this is a redriven job with an ordering key, and 0
+    /// otherwise.
     pub fn first_sequence(&self) -> u64 {
         self.extras.as_ref().map_or(0, |extras| extras.first_sequence)
     }
 }
 
 impl JobRow {
-    /// Returns the workflow through which the job must be retried, if `id` is the id of an ordinary redrive. A job that
-    /// was redriven on its own would not receive the results of its dependencies, and a retry of the workflow would run
-    /// it again.
+    /// Returns the job's workflow if the job belongs to one and `id` is the id of its ordinary redrive. Such a job must
+    /// be retried through the workflow: if it were redriven on its own, it would not receive the results of its
+    /// dependencies, and a retry of the workflow would run it again.
     pub fn retried_with(&self, id: JobId) -> Option<JobId> {
         let member = self.spec.member().filter(|_| id == self.spec.id.redriven());
         member.map(|member| member.workflow)
     }
 
-    /// Returns the position of the original enqueue within the job's ordering key. Earlier redrives do not change it.
+    /// Returns the sequence number of the job's original enqueue, which is its position among the jobs with its
+    /// ordering key. Earlier redrives do not change it.
     pub fn first_sequence(&self) -> u64 {
         match self.spec.first_sequence() {
             0 => self.sequence,
@@ -132,7 +135,7 @@ impl JobRow {
         if !self.steps.is_empty() {
             extras.get_or_insert_default().steps.clone_from(&self.steps);
         }
-        // Only the first redrive inherits the position; further ones under other ids are copies.
+        // Only the first redrive inherits the position in the ordering key; further ones under other ids are copies.
         if Feature::RedriveKeepsOrder.is_active_at(level) && self.spec.ordering.is_some() && self.redriven_as.is_none()
         {
             extras.get_or_insert_default().first_sequence = self.first_sequence();
@@ -142,7 +145,8 @@ impl JobRow {
             id,
             available_at,
             start,
-            // The key stays with the original job, because a retry of the original enqueue must not return the redrive.
+            // The idempotency key stays with the original job, because a retry of the original enqueue must not return
+            // the redrive.
             idempotency_key: None,
             seed,
             origin: Origin::Redrive,
@@ -152,9 +156,10 @@ impl JobRow {
         }
     }
 
-    /// Builds the job that replays this one from the start, at the feature level `level`. It is outside the original's batch and
-    /// workflow, and joins the end of its ordering key. It never replaces another job, because the holder of its unique key has
-    /// newer data. If the original was still waiting for an event, the replay waits for it too.
+    /// Builds a new job that runs this finished job again from the start (a replay), at the feature level `level`. It
+    /// is outside the original's batch and workflow, and joins the end of its ordering key. It never replaces another
+    /// job, because the holder of its unique key has newer data. If the original was still waiting for an event, the
+    /// replay waits for it too.
     #[must_use]
     pub fn replayed(&self, id: JobId, seed: u64, searched: LogIndex, level: u32) -> JobSpec {
         let original = self.spec.extras.as_deref().cloned().unwrap_or_default();

@@ -26,14 +26,14 @@ pub(crate) struct Job {
     pub(crate) run: Option<Box<Run>>,
     pub(crate) rare: Option<Box<ColdFields>>,
     pub(crate) lane: LaneRef,
-    /// The number of the job's ordering key, or `NO_ORDER`.
+    /// The table position of the job's ordering key, or `NO_ORDER` if it has none.
     pub(crate) order: OrderRef,
     pub(crate) attempts: u32,
     pub(crate) failures: u32,
     pub(crate) crashes: u32,
     pub(crate) state: JobState,
     pub(crate) cancel_asked: bool,
-    /// Whether the job has changed since its row was last taken for writing.
+    /// Whether the job has changed since a checkpoint last took its row for writing.
     pub(crate) dirty: bool,
     pub(crate) kept: Persistence,
 }
@@ -42,19 +42,19 @@ pub(crate) struct Job {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Persistence {
     Nothing,
-    /// A row has been taken for writing, so it must be deleted when the job finishes.
+    /// A checkpoint has taken the job's row for writing, so the row must be deleted when the job finishes.
     Row,
-    /// In addition to the row, the payload has been moved to a mapped file.
+    /// The job has a stored row, and its payload has also been moved from memory to a mapped file.
     Paged,
 }
 
-/// The attempt in progress.
+/// The state of a job's running attempt.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) lease: LeaseId,
     pub(crate) deadline: Timestamp,
     pub(crate) charged: Millis,
-    /// Whether the attempt started while the tenant was below its guarantee.
+    /// Whether the attempt started while the tenant was using fewer slots than it is guaranteed.
     pub(crate) guaranteed: bool,
     pub(crate) holder: SessionId,
     pub(crate) session: SessionRef,
@@ -64,24 +64,26 @@ pub(crate) struct Run {
     pub(crate) until: Timestamp,
 }
 
-/// The fields that most jobs never use.
+/// The fields of a live job that most jobs never use, allocated separately to save memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ColdFields {
     pub(crate) error: Option<JobError>,
     pub(crate) last_report: Option<LeaseId>,
     pub(crate) redriven_from: Option<JobId>,
-    /// The hash of the report for `last_report`.
+    /// The hash of the worker's report for the lease in `last_report`, so that a different report for the same lease is
+    /// rejected.
     pub(crate) report_digest: u64,
     pub(crate) returned: Option<Returned>,
     /// The job's finished attempts.
     pub(crate) past: Attempts,
     /// The end of the cancellation grace period, when the job loses its lease; 0 if there is none.
     pub(crate) cancel_until: Timestamp,
-    /// The saved steps, which the handler must not run again.
+    /// The steps that the handler has completed and saved, which later attempts must not run again.
     pub(crate) steps: Vec<Step>,
     /// Whether the job is waiting for the holder of its unique key.
     pub(crate) awaits_key: bool,
-    /// The id of the rollout that marked it as a canary job; 0 for a stable job.
+    /// The id of the rollout that selected this job as a canary for a new worker build; 0 for a job routed to the
+    /// stable build.
     pub(crate) canary: LogIndex,
     pub(crate) suspect: Option<Suspect>,
 }
@@ -106,7 +108,8 @@ impl Job {
         }
     }
 
-    /// Returns the wall-clock time that the job is waiting for, if any.
+    /// Returns the wall-clock time at which the job is scheduled to start, if the caller specified one and the job is
+    /// still waiting for it.
     pub(crate) fn waits_for(&self) -> Option<Timestamp> {
         match self.spec.start {
             Start::At(at) if self.state == JobState::Scheduled && self.started_at == 0 => Some(at),
@@ -169,7 +172,7 @@ impl Job {
         self.rare.get_or_insert_default()
     }
 
-    /// Returns the lease and the hash of the last accepted report.
+    /// Returns the lease and the hash of the last attempt outcome that a worker reported for this job.
     pub(crate) fn last_report(&self) -> Option<(LeaseId, u64)> {
         let rare = self.rare.as_ref()?;
         Some((rare.last_report?, rare.report_digest))

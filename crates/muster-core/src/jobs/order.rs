@@ -24,9 +24,9 @@ pub(crate) const NO_ORDER: OrderRef = OrderRef::LAST;
 pub(crate) struct Order {
     pub(crate) queue: QueueRef,
     pub(crate) key: Name,
-    /// The key's live jobs, ordered by sequence.
+    /// The unfinished jobs with this ordering key, in the order in which they run.
     pub(crate) line: Fifo,
-    /// The dead job that holds the key, and its sequence.
+    /// The dead job that holds this ordering key and blocks its other jobs, and that job's sequence number.
     pub(crate) held: Option<(JobId, u64)>,
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn place(job: &Job, number: JobRef) -> FifoKey {
 }
 
 impl Core {
-    /// Returns the number of an ordering key in a queue, creating the key if necessary.
+    /// Returns the table position of an ordering key in a queue, creating the key if necessary.
     pub(crate) fn order_number(&mut self, queue: QueueRef, key: &Name) -> OrderRef {
         if let Some(number) = self.order_of.get(&(queue, key.clone())) {
             return *number;
@@ -51,8 +51,9 @@ impl Core {
         number
     }
 
-    /// Returns the sequence with which a new job joins an ordering key, and releases the key if the job is a redrive
-    /// (`from`) of the dead job that holds it. `last` is the sequence that would put the job at the back.
+    /// Returns the sequence number that determines a new job's position among the jobs with its ordering key, and
+    /// releases the key if the job is a redrive (`from`) of the dead job that holds it. `last` is the sequence number
+    /// that would put the job at the back.
     pub(crate) fn sequence_in(&mut self, order: OrderRef, spec: &JobSpec, from: Option<JobId>, last: u64) -> u64 {
         let first = spec.first_sequence();
         let Some((_, place)) = self.orders[order].held.filter(|(holder, _)| Some(*holder) == from) else {
@@ -75,8 +76,8 @@ impl Core {
         sequence
     }
 
-    /// Returns whether a redriven job can return to its original position without overtaking a job that may have
-    /// started.
+    /// Returns whether a redriven job can return to its original position among the jobs with its ordering key without
+    /// overtaking a job that may have started.
     fn may_return_to(&self, order: OrderRef, sequence: u64) -> bool {
         let Order { line, held, .. } = &self.orders[order];
         let is_free = line.before((0, sequence, JobRef::FIRST)) == line.before((0, sequence, JobRef::LAST));
@@ -88,7 +89,8 @@ impl Core {
             }
     }
 
-    /// Returns whether a job that joins the ordering key with this sequence must wait for another job.
+    /// Returns whether a job that joins an ordering key with this sequence number must wait for an earlier job, or for
+    /// a dead job that holds the key.
     pub(crate) fn must_wait(&self, order: OrderRef, sequence: u64) -> bool {
         if order == NO_ORDER {
             return false;
@@ -97,7 +99,7 @@ impl Core {
         order.held.is_some() || order.line.first().is_some_and(|(_, first, _)| first < sequence)
     }
 
-    /// If a dead job holds the ordering key of `spec`, returns the key's number and the dead job.
+    /// If a dead job holds the ordering key of `spec`, returns the key's table position and the dead job.
     pub(crate) fn held_order_of(&self, tenant: TenantRef, spec: &JobSpec) -> Option<(OrderRef, JobId)> {
         let key = spec.ordering.as_ref()?.key.clone();
         let queue = *self.tenants[tenant].queues.get(&spec.queue)?;
@@ -105,7 +107,8 @@ impl Core {
         Some((order, self.orders[order].held?.0))
     }
 
-    /// Returns the state of a job that is due: `Available` or `Blocked`.
+    /// Returns the state of a job whose start time has arrived: `Blocked` if it waits for its unique key, dependencies,
+    /// event or ordering key, or else `Available`.
     pub(crate) fn due_state(&self, number: JobRef) -> JobState {
         let job = &self.jobs[number];
         if job.awaits_key() || job.awaits_parents() || job.awaits_event() {
@@ -114,7 +117,8 @@ impl Core {
         self.order_state(number)
     }
 
-    /// Like `due_state`, but considers only the ordering key.
+    /// Returns `Blocked` if the job must wait for another job with its ordering key, or else `Available`. Unlike
+    /// `due_state`, it ignores other reasons to wait.
     pub(crate) fn order_state(&self, number: JobRef) -> JobState {
         let order = self.jobs[number].order;
         if order == NO_ORDER {
@@ -139,7 +143,8 @@ impl Core {
         }
     }
 
-    /// Holds the ordering key of a job that has just finished, if the job is dead and its policy is strict.
+    /// Blocks the later jobs with the ordering key of a job that has just finished, if the job is dead and its ordering
+    /// policy is strict.
     pub(crate) fn hold_order_if_dead(&mut self, job: &Job) {
         let order = &mut self.orders[job.order];
         let strict = job
@@ -161,7 +166,7 @@ impl Core {
         }
     }
 
-    /// Releases a held ordering key and returns the sequence of the dead job that held it.
+    /// Releases an ordering key that a dead job holds, and returns that job's sequence number.
     pub(crate) fn free_order(&mut self, number: OrderRef) -> Option<u64> {
         let order = &mut self.orders[number];
         let (job, sequence) = order.held.take()?;
@@ -175,7 +180,7 @@ impl Core {
         Some(sequence)
     }
 
-    /// Removes an ordering key if it has no jobs and is not held.
+    /// Removes an ordering key if it has no jobs and no dead job holds it.
     pub(crate) fn drop_order_if_idle(&mut self, number: OrderRef) {
         let order = &self.orders[number];
         if order.line.len() == 0 && order.held.is_none() {
@@ -186,7 +191,7 @@ impl Core {
         }
     }
 
-    /// Returns the row of an ordering key, or `None` if the key is not held.
+    /// Returns the stored form of an ordering key that a dead job holds, or `None` if no dead job holds it.
     pub(crate) fn order_row(&self, number: OrderRef) -> Option<OrderRow> {
         let order = self.orders.get(number)?;
         let (held_by, sequence) = order.held?;

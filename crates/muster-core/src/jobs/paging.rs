@@ -13,7 +13,8 @@ use crate::jobs::job::JobSpec;
 use crate::jobs::live::Persistence;
 
 impl JobSpec {
-    /// Returns a copy that uses `payload`, which must contain the same bytes at a different location.
+    /// Returns a copy of this job specification that uses `payload`, which must contain the same bytes at a different
+    /// memory location.
     #[must_use]
     pub fn with_payload_at(&self, payload: Bytes) -> Self {
         let mut moved = self.clone();
@@ -23,18 +24,18 @@ impl JobSpec {
 }
 
 impl Core {
-    /// Returns the bytes of live jobs that are held in memory.
+    /// Returns the total size of the unfinished jobs in bytes, excluding payloads that have been moved to mapped files.
     pub fn in_memory(&self) -> u64 {
         self.job_bytes - self.paged
     }
 
-    /// Returns the bytes of payloads that are stored in mapped files.
+    /// Returns the total size in bytes of the payloads that have been moved from memory to mapped files.
     pub fn paged(&self) -> u64 {
         self.paged
     }
 
-    /// Replaces the specification `spec` of a waiting job with `moved`, which differs only in the location of the
-    /// payload. The caller builds `moved` in advance to keep this call fast.
+    /// Moves a waiting job's payload to a mapped file, by replacing its specification `spec` with `moved`, which
+    /// differs only in the location of the payload. The caller builds `moved` in advance to keep this call fast.
     ///
     /// Returns false if the job has changed since `spec` was read, or if it has no row on disk to fall back on.
     pub fn page(&mut self, spec: &Arc<JobSpec>, moved: Arc<JobSpec>) -> bool {

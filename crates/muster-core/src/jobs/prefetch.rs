@@ -1,4 +1,4 @@
-//! Prefetches the memory that the next commands and starts will need.
+//! Loads the data that the next commands and job starts will need into the CPU cache.
 //!
 //! A job of an inactive tenant needs dozens of cache lines, each reached through the previous one, and these misses
 //! cost more than the work itself. This module follows the pointers of several jobs in lockstep so that the misses
@@ -16,12 +16,12 @@ use crate::protocol::command::{AttemptReport, Command};
 
 /// The number of jobs that are prefetched together. Their data fits into the caches of one CPU core.
 pub(crate) const PREFETCH_GROUP: usize = 24;
-/// The minimum number of jobs for which prefetching saves more than it costs.
+/// The minimum number of jobs for which prefetching their data into the CPU cache saves more than it costs.
 pub(crate) const PREFETCH_MIN: usize = 8;
 
 impl Core {
-    /// Prefetches for the jobs that the first `PREFETCH_GROUP` commands enqueue. Commands with many jobs do their own
-    /// prefetching.
+    /// Loads the data needed for the jobs that the first `PREFETCH_GROUP` commands enqueue into the CPU cache. Commands
+    /// with many jobs do their own prefetching.
     pub(crate) fn prefetch_commands(&self, commands: &[Command]) {
         if commands.len() < PREFETCH_MIN {
             return;
@@ -34,7 +34,7 @@ impl Core {
         self.prefetch_specs(specs);
     }
 
-    /// Prefetches for jobs that are about to be accepted.
+    /// Loads the index entries and tenants of jobs that are about to be accepted into the CPU cache.
     pub(crate) fn prefetch_specs<'a>(&self, specs: impl Iterator<Item = &'a JobSpec>) {
         let tenants: Vec<TenantRef> = specs
             .take(PREFETCH_GROUP)
@@ -48,7 +48,7 @@ impl Core {
         }
     }
 
-    /// Prefetches for the first `PREFETCH_GROUP` reports.
+    /// Loads the jobs, lanes and tenants that the first `PREFETCH_GROUP` attempt reports refer to into the CPU cache.
     pub(crate) fn prefetch_reports(&self, reports: &[AttemptReport]) {
         if reports.len() < PREFETCH_MIN {
             return;
@@ -62,7 +62,8 @@ impl Core {
         self.read_tenants(&tenants);
     }
 
-    /// Prefetches for the next starts in a class, which are the first jobs of the tenants that are next in line.
+    /// Loads the jobs that a class of workers is likely to start next into the CPU cache: the first job of each tenant
+    /// that is next in line.
     pub(crate) fn prefetch_starts(&self, class: ClassRef) {
         let number = class;
         let class = &self.dispatch.classes()[class];
@@ -83,7 +84,7 @@ impl Core {
         self.read_jobs(&jobs.map(|(_, job)| job).collect::<Vec<_>>());
     }
 
-    /// Loads jobs into the cache and returns their lanes.
+    /// Reads jobs to load them into the CPU cache, and returns their lanes for the next prefetching step.
     fn read_jobs(&self, jobs: &[JobRef]) -> Vec<LaneRef> {
         let found: Vec<_> = jobs.iter().filter_map(|number| self.jobs.get(*number)).collect();
         let mut read = 0;
@@ -99,7 +100,8 @@ impl Core {
         found.iter().map(|job| job.lane).collect()
     }
 
-    /// Loads lanes and their queues into the cache and returns their tenants.
+    /// Reads lanes and their queues to load them into the CPU cache, and returns their tenants for the next prefetching
+    /// step.
     fn read_lanes(&self, lanes: &[LaneRef]) -> Vec<TenantRef> {
         let found: Vec<_> = lanes
             .iter()

@@ -1,11 +1,11 @@
 //! Timers, stored as sets ordered by due time.
 //!
 //! A timer exists only while it has work to do. Its order depends on persisted fields, so a restored core fires the
-//! same timers in the same order. A job has at most one timer, determined by its state. Gates have separate timers,
-//! ordered by name.
+//! same timers in the same order. A job has at most one timer, determined by its state. Limiters (gates) have separate
+//! timers, ordered by name.
 //!
-//! Timers use replicated time. Jobs that wait for a wall-clock time (the *time of day*) are in a separate set, so a
-//! clock reset does not modify them.
+//! Timers use replicated time, the clock that the log entries carry. Jobs that wait for a wall-clock time (the *time of
+//! day*) are in a separate set, so a clock reset does not modify them.
 
 use std::collections::BTreeSet;
 
@@ -24,14 +24,15 @@ pub(crate) enum TimerKind {
     Expiry,
     /// An attempt times out.
     Timeout,
-    /// A fleet without sessions is removed.
+    /// The fair-share state of a fleet of workers that has no sessions is removed.
     Fleet,
     /// A job's wait for an event times out.
     Event,
 }
 
-/// A timer. `order` is the job's sequence or the fleet's id, and is unique among timers of the same kind. `target` is
-/// the job's number. For [`TimerKind::TimeOfDay`], `at` is a wall-clock time.
+/// A timer for a job or a fleet of workers. `order` is the job's sequence number or the fleet's id, and is unique among
+/// timers of the same kind. `target` is the job's table position. For [`TimerKind::TimeOfDay`], `at` is a wall-clock
+/// time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Timer {
     pub(crate) at: Timestamp,

@@ -1,48 +1,52 @@
-//! Commands for leases that are not held by a worker stream.
+//! Commands for job leases outside a worker stream's normal reports: fetches by polling workers, lost sessions and
+//! outages.
 
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::command::{Command, SessionSpec};
 use crate::protocol::ids::{JobId, LeaseId, LogIndex, Millis, Name, SessionId};
 
-/// A command that manages leases. Requires `THIRD_RELEASE`.
+/// A command that grants, extends or ends job leases. Requires the feature level `THIRD_RELEASE`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseCommand {
-    /// Leases jobs to a polling worker: opens the session, fills its slots and detaches it. Proposed by the node that serves
-    /// `FetchJobs`. A duplicate changes nothing.
+    /// Leases jobs to a polling worker: opens a session, fills its slots, and detaches it so that its leases do not
+    /// depend on a connection. Proposed by the node that serves `FetchJobs`. A duplicate changes nothing.
     Fetch {
-        /// A new session. The slots of its class are the worker's free slots.
+        /// The new session that will hold the fetched jobs. The slots of its class are the worker's free slots.
         session: SessionSpec,
         /// How long the leases last without a heartbeat, or 0 if they last until the attempts time out.
         lease_for: Millis,
     },
     /// Returns the jobs of a fetch whose caller never received them, without counting the attempts.
     AbandonFetch {
-        /// The session of that fetch.
+        /// The session that was opened for the abandoned fetch.
         session: SessionId,
     },
-    /// Gives workers time to reach the cluster again. Proposed by the leader after an election or an outage, before any timer fires.
+    /// Extends job leases to give workers time to reach the cluster again. Proposed by the leader after an election or
+    /// an outage, before any timer fires.
     ExtendAfterOutage,
-    /// Ends a session because its node failed. Proposed by that node after a restart, or by the leader.
+    /// Ends a worker session because the node that served it failed. Proposed by that node after a restart, or by the
+    /// leader.
     LoseWithNode {
-        /// The session.
+        /// The worker session whose node failed.
         session: SessionId,
-        /// The last log entry that the node had received. It never delivered later leases, so they do not count as crashes.
+        /// The last log entry that the failed node had received. It never delivered later leases, so they do not count
+        /// as crashes.
         received: LogIndex,
     },
     /// Ends a session because its worker disconnected or stopped responding. Proposed by the session's node.
     LoseWorker {
-        /// The session.
+        /// The session of the worker that was lost.
         session: SessionId,
         /// The last log entry whose leases were sent to the worker. Later leases do not count as crashes.
         delivered: LogIndex,
     },
-    /// Records that a worker is about to run a suspect. Proposed by the API. A duplicate changes nothing. Rejected if the
-    /// lease is no longer valid. Requires [`crate::Feature::Suspects`].
+    /// Records that a worker is about to run a job that is suspected of crashing workers. Proposed by the API. A
+    /// duplicate changes nothing. Rejected if the lease is no longer valid. Requires [`crate::Feature::Suspects`].
     ConfirmStart {
         /// The caller's tenant.
         tenant: Name,
-        /// The job.
+        /// The suspected job that the worker is about to run.
         job: JobId,
         /// The lease of the attempt.
         lease: LeaseId,

@@ -27,7 +27,8 @@ impl Job {
 }
 
 impl Core {
-    /// Rejects a job whose deadline passes before it may start. The API checks only an explicit deadline with a delay.
+    /// Rejects a job whose deadline would pass before its start time. The API makes this check only for an explicit
+    /// deadline combined with a delay.
     pub(crate) fn check_deadline(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let (deadline, wait) = (spec.deadline(), self.start_of(spec) - self.meta.now);
         if deadline == 0 || deadline > wait {
@@ -58,8 +59,8 @@ impl Core {
         was_pending.then(|| at.saturating_add(DEADLINE_GRACE))
     }
 
-    /// Handles the earliest deadline that has passed, and returns whether there was one. A waiting job expires. A
-    /// running job is asked to stop, and loses its lease after a grace period.
+    /// Handles the job with the earliest deadline that has passed, and returns whether there was one. A waiting job
+    /// expires. A running job is asked to stop, and loses its lease after a grace period.
     pub(crate) fn end_overdue(&mut self) -> bool {
         let first = self.long.deadlines.first().copied();
         let Some((_, _, number)) = first.filter(|(at, ..)| *at <= self.meta.now) else {

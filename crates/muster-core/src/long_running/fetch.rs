@@ -17,15 +17,17 @@ use crate::protocol::reply::{Assignment, Refusal};
 use crate::storage::row::SessionRow;
 use crate::workflow::ParentEnd;
 
-/// How long a poller is retained after its last fetch command. A worker without jobs renews its poller after half of
-/// this time.
+/// How long the session that represents a polling worker between calls (its poller) is retained after its last fetch
+/// command. A worker without jobs renews its poller after half of this time.
 const POLLER_TTL: Millis = 60_000;
-/// The memory limit for all pollers. Above it, the oldest pollers are removed early.
+/// The memory limit for all pollers (the sessions that represent polling workers between calls). Above it, the oldest
+/// pollers are removed early.
 const POLLERS_BYTES_MAX: usize = 16 << 20;
-/// The maximum total size of the jobs in one fetch. The first job is returned even if it is larger.
+/// The maximum total size of the jobs in one `FetchJobs` response. The first job is returned even if it is larger.
 const FETCH_BYTES_MAX: u64 = 1 << 20;
 
-/// An index of the sessions that are pollers.
+/// The expiry times and memory usage of pollers: the sessions without slots that represent polling workers between
+/// calls.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Pollers {
     by_expiry: BTreeSet<(Timestamp, SessionId)>,
@@ -52,12 +54,14 @@ impl Pollers {
     }
 }
 
-/// Estimates a poller's memory usage. The row, the class and the fleet each have a list of the worker's kinds.
+/// Estimates the memory usage of the session that represents a polling worker. The row, the class and the fleet each
+/// have a list of the worker's kinds.
 fn memory(row: &SessionRow) -> usize {
     1_024 + 4 * session_bytes(&row.spec)
 }
 
-/// Returns the session id of a worker's poller. The id ignores the number of slots, which changes from call to call.
+/// Returns the id of the session that represents a polling worker between calls (its poller). The id ignores the number
+/// of slots, which changes from call to call.
 pub fn poller_id(worker: &Name, class: &WorkerClass) -> SessionId {
     let identity = (worker, &class.tenants, &class.queues, &class.kinds, &class.labels);
     SessionId(u128::from(digest(&(0_u8, identity))) << 64 | u128::from(digest(&(1_u8, identity))))
@@ -95,8 +99,8 @@ impl Core {
         fitting.map(|(_, job)| job.lease).collect()
     }
 
-    /// Creates or renews the worker's poller. Returns the slots of its class: the most that the worker has offered, so that a worker
-    /// whose free slots vary still has one class.
+    /// Creates or renews the session that represents a polling worker between calls. Returns the slots of its class:
+    /// the most that the worker has offered, so that a worker whose free slots vary still has one class.
     fn renew_poller(&mut self, fetch: &SessionSpec) -> u32 {
         let (id, now) = (poller_id(&fetch.worker, &fetch.class), self.meta.now);
         self.effects.note(Effect::Vouched, id.0 as u64, now);
@@ -132,7 +136,8 @@ impl Core {
         fetch.class.slots
     }
 
-    /// Removes the oldest poller if it expires by `now`. Returns whether a poller was removed.
+    /// Removes the oldest session that represents a polling worker between calls, if it expires by `now`. Returns
+    /// whether a session was removed.
     pub(crate) fn expire_poller(&mut self, now: Timestamp) -> bool {
         let due = self.long.pollers.by_expiry.first().filter(|(at, _)| *at <= now);
         let number = due.and_then(|(_, id)| self.session_of.get(id).copied());
@@ -152,8 +157,8 @@ impl Core {
         }
     }
 
-    /// Returns a lower bound on the jobs that a fetch with `slots` slots could try to start. Returns `None` if the
-    /// worker's poller must first be created or renewed by a fetch.
+    /// Returns a lower bound on the number of jobs that a polling worker's fetch with `slots` slots could try to start.
+    /// Returns `None` if `poller`, the session that represents the worker, must first be created or renewed by a fetch.
     pub fn fetchable(&self, poller: SessionId, slots: u32, now: Timestamp) -> Option<u64> {
         let session = &self.sessions[*self.session_of.get(&poller)?];
         let is_current = now < session.row.vouched_at + POLLER_TTL / 2 && session.row.spec.class.slots >= slots;

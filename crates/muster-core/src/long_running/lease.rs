@@ -1,4 +1,4 @@
-//! Leases with a heartbeat timeout, and leases without a session.
+//! Job leases that expire without a heartbeat, and leases that outlive a worker's connection (detached leases).
 
 use serde::{Deserialize, Serialize};
 
@@ -14,14 +14,15 @@ use crate::protocol::reply::{Event, Refusal, Reply};
 use crate::ranges::{DETACHED_MAX, LEASE_FOR};
 use crate::storage::stored_text::worded;
 
-/// The heartbeat timeout of a detached lease that has no other timeout, and would otherwise never end.
+/// The heartbeat timeout of a polling worker's (detached) lease that has no other timeout, and would otherwise never
+/// end.
 const DEFAULT_DETACHED_TIMEOUT: Millis = 600_000;
 
 /// Detaches a session through which a worker without a stream received jobs. The session ends, but the jobs keep their
 /// leases.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Detachment {
-    /// The session to detach.
+    /// The worker session that ends while its jobs keep their leases.
     pub session: SessionId,
     /// The leases that are delivered to the worker. The session's other jobs become available again, as if they had
     /// never started.
@@ -31,8 +32,8 @@ pub struct Detachment {
 }
 
 impl Core {
-    /// Returns the number of the tenant's job that runs under `lease`. Another tenant's job is reported as a lost
-    /// lease.
+    /// Returns the table position of the tenant's job that runs under `lease`. Another tenant's job is reported as a
+    /// lost lease.
     pub(crate) fn leased_job(&self, tenant: &Name, job: JobId, lease: LeaseId) -> Result<JobRef, Refusal> {
         let owner = self.tenant_number(tenant)?;
         let is_held = |number: &JobRef| {
@@ -91,7 +92,7 @@ impl Core {
         }
     }
 
-    /// Removes a job's lease row when the attempt or the job has finished.
+    /// Removes a job's additional lease state, such as its heartbeat timeout, when the attempt or the job has finished.
     pub(crate) fn forget_lease(&mut self, job: JobId) {
         if self.long.leases.len() > 0 {
             self.long.leases.remove(&job);
@@ -104,8 +105,8 @@ impl Core {
         number.map_or(0, |number| self.jobs[number].lease_ends())
     }
 
-    /// Returns whether the session is detached. Commands that close or lose a session have no effect on a detached one,
-    /// so its leases remain valid.
+    /// Returns whether the session is detached: it holds the leases of a polling worker and has no connection. Commands
+    /// that close or lose a session have no effect on a detached one, so its leases remain valid.
     pub(crate) fn is_detached(&self, session: SessionId) -> bool {
         let number = self.session_of.get(&session);
         number.is_some_and(|number| self.sessions[*number].row.detached)
@@ -171,7 +172,8 @@ impl Core {
         self.undo_attempt(number);
     }
 
-    /// Undoes an attempt that no worker received, and returns the job to its previous position in its lane.
+    /// Undoes an attempt that no worker received, and returns the job to its previous position among the available
+    /// jobs.
     fn undo_attempt(&mut self, number: JobRef) {
         let id = self.jobs[number].spec.id;
         self.stop_attempt(number, false);
@@ -201,7 +203,7 @@ impl Core {
         self.unless_expired(number, JobState::Available);
     }
 
-    /// Removes the detached sessions whose last lease has ended.
+    /// Removes the sessions of polling workers (detached sessions) whose last lease has ended.
     pub(crate) fn drop_detached(&mut self) {
         for number in std::mem::take(&mut self.entry.detached) {
             let session = self.sessions.get(number);

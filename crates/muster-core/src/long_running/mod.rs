@@ -39,19 +39,20 @@ use crate::protocol::reply::{Refusal, Reply};
 use crate::storage::restore::{RestoreError, wrong};
 use crate::storage::rows::Rows;
 
-/// The state for long-running jobs that is not stored in the jobs themselves.
+/// The state for long-running jobs that is not stored in the jobs themselves: heartbeat timeouts, the index of
+/// deadlines, and the sessions that represent polling workers.
 #[derive(Debug, Default)]
 pub(crate) struct Long {
     /// The extra lease state of running jobs that have a heartbeat timeout or are past their deadline.
     pub(crate) leases: Rows<LeaseRow>,
-    /// The deadline, sequence and number of each job that has a deadline, excluding jobs that have already been asked
-    /// to stop.
+    /// The deadline, sequence number and table position of each job that has a deadline, excluding jobs that have
+    /// already been asked to stop.
     deadlines: BTreeSet<(Timestamp, u64, JobRef)>,
     pub(crate) pollers: Pollers,
 }
 
 impl Long {
-    /// Returns when the next deadline passes or the next poller expires.
+    /// Returns when the next job deadline passes, or when the next session that represents a polling worker expires.
     pub(crate) fn first_timer(&self) -> Option<Timestamp> {
         let deadline = self.deadlines.first().map(|(at, ..)| *at);
         deadline.into_iter().chain(self.pollers.first_expiry()).min()
@@ -95,7 +96,7 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// Applies the restored lease rows to their running jobs.
+    /// After a restore, sets the heartbeat expiry of each running job from its stored lease row.
     pub(crate) fn restore_leases(&mut self) -> Result<(), RestoreError> {
         let rows: Vec<LeaseRow> = self.long.leases.iter().cloned().collect();
         for row in rows {

@@ -5,7 +5,8 @@ use crate::core::Core;
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::Millis;
 
-/// The minimum time that an attempt has left after an outage, unless its own timeout is shorter.
+/// The minimum time that a running attempt has left before it times out after a cluster outage, unless its own timeout
+/// is shorter.
 pub const OUTAGE_GRACE: Millis = 10_000;
 
 impl Core {
@@ -13,7 +14,7 @@ impl Core {
     /// during the outage.
     pub(super) fn extend_after_outage(&mut self) {
         let mut running: Vec<JobRef> = self.running_jobs().collect();
-        // Job numbers differ between replicas, and effects are hashed in order.
+        // The table positions of jobs differ between replicas, and effects are hashed in order.
         running.sort_by_cached_key(|number| self.jobs[*number].spec.id);
         for number in running {
             self.extend_lease(number);
@@ -40,7 +41,7 @@ impl Core {
         self.mark_job(number);
     }
 
-    /// Returns the numbers of all running jobs, in an order that differs between replicas.
+    /// Returns the table positions of all running jobs, in an order that differs between replicas.
     pub(crate) fn running_jobs(&self) -> impl Iterator<Item = JobRef> {
         self.sessions
             .iter()

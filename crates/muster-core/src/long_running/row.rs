@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::protocol::ids::{JobId, Millis, Timestamp};
 
-/// The lease state of a running job, if there is more to it than the session and the attempt timeout.
+/// The additional lease state of a running job that has a heartbeat timeout or is past its deadline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRow {
-    /// The job.
+    /// The running job that holds the lease.
     pub job: JobId,
     /// How long the lease lasts without a heartbeat, or 0 if it does not need heartbeats.
     pub silence: Millis,

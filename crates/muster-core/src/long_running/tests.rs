@@ -3,7 +3,7 @@ use crate::*;
 
 const SECOND: u64 = 1_000;
 
-/// Returns a job with a heartbeat timeout and a deadline, both in seconds. 0 disables either.
+/// Returns a job with a heartbeat timeout and a deadline, both in seconds. A value of 0 disables that option.
 fn long(id: u128, heartbeat_timeout: u64, deadline: u64) -> JobSpec {
     let mut spec = job(id);
     spec.extras = Some(Box::new(JobExtras {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::command::Command;
 use crate::protocol::ids::{JobId, Name, SessionId};
 
-/// A manual operation by an operator.
+/// A command with which an operator runs waiting jobs immediately or drains a worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperateCommand {
     /// Makes jobs due immediately if they are waiting for a delay, a scheduled time or a backoff. Limits, ordering keys
@@ -16,13 +16,13 @@ pub enum OperateCommand {
     RunNow {
         /// The caller's tenant, taken from its credentials.
         tenant: Name,
-        /// The jobs to run.
+        /// The waiting jobs to make due immediately.
         jobs: Vec<JobId>,
     },
     /// Stops granting leases to a session and notifies its worker. Existing leases remain valid. Proposed by the API.
     /// Rejected with [`crate::Refusal::SessionClosed`] if the session is not open.
     DrainWorker {
-        /// The session to drain.
+        /// The worker session that should receive no more jobs.
         session: SessionId,
     },
 }

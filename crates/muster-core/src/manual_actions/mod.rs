@@ -17,7 +17,7 @@ use crate::protocol::hash::Effect;
 use crate::protocol::ids::{JobId, Name, SessionId};
 use crate::protocol::reply::{Event, Refusal, Reply};
 
-/// The maximum number of jobs in one command.
+/// The maximum number of jobs that one `RunNow` command can make due.
 const JOBS_MAX: usize = 1_000;
 
 impl Core {

@@ -1,8 +1,8 @@
 //! Memory admission: the single check that everything a command creates must pass.
 //!
-//! Only `apply` knows what a command expands to, because that depends on stored events, rules and schedules. Available
-//! memory differs between machines, so the leader records a [`MemoryBudget`] in each log entry, and all replicas use
-//! that budget.
+//! Only the state machine knows what a command expands to, because that depends on stored events, rules and schedules.
+//! Available memory differs between machines, so the leader records a [`MemoryBudget`] in each log entry, and all
+//! replicas use that budget.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,8 +16,9 @@ use crate::protocol::reply::Refusal;
 /// thresholds, as in network switch buffers). One greedy tenant gets four fifths, ten get 98 % together, and small
 /// tenants are admitted until almost nothing is left.
 const SHARE: u64 = 4;
-/// Jobs share a copied payload in memory, but a checkpoint encodes it once per job and buffers it again in the store. Until it is
-/// written, a copy is charged this many extra times. Payloads that a command carries are paced by the log instead.
+/// The number of extra times that a payload copied from an event or schedule is charged to the memory budget until a
+/// checkpoint has written it. Jobs share such a payload in memory, but a checkpoint encodes it once per job and buffers
+/// it again in the store. Payloads that a command carries are paced by the log instead.
 const COPY_SURCHARGE: u64 = 2;
 
 /// How much memory the commands of a log entry may use.
@@ -25,7 +26,8 @@ const COPY_SURCHARGE: u64 = 2;
 pub struct MemoryBudget {
     /// The number of bytes that live jobs may use on the smallest node.
     pub limit: u64,
-    /// The replicated memory count at which the leader would reach that limit.
+    /// The value of the memory count that all replicas share (`replicated_memory`) at which the leader's actual usage
+    /// would reach `limit`.
     pub ceiling: u64,
 }
 
@@ -36,7 +38,7 @@ pub struct MemoryBudget {
      holds {held} and requests {wanted} more"
 )]
 pub struct MemoryShortage {
-    /// The tenant.
+    /// The tenant whose request was rejected.
     pub tenant: Name,
     /// The memory that the tenant is using.
     pub held: u64,
@@ -44,28 +46,29 @@ pub struct MemoryShortage {
     pub wanted: u64,
     /// The total memory that the tenant may use.
     pub allowed: u64,
-    /// The memory that is free.
+    /// The part of the memory limit that no tenant is using.
     pub free: u64,
     /// The memory limit for all live jobs.
     pub limit: u64,
 }
 
-/// The memory that a command needs.
+/// The number of bytes of the memory budget that a command needs.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Demand(u64);
 
 impl Demand {
-    /// Returns the demand for `bytes` that the command itself carries.
+    /// Returns the memory needed to store `bytes` that the command itself carries.
     pub(crate) fn carried(bytes: u64) -> Self {
         Self(bytes)
     }
 
-    /// Returns the demand for `bytes` that `apply` copies into jobs from an event or a schedule.
+    /// Returns the memory needed for `bytes` that the state machine copies into jobs from an event or a schedule,
+    /// including the extra memory for writing the copies to disk.
     pub(crate) fn copied(bytes: u64) -> Self {
         Self(bytes * (1 + COPY_SURCHARGE))
     }
 
-    /// Returns the remaining demand if the command also frees `bytes`.
+    /// Returns the memory that the command still needs if it also frees `bytes`.
     pub(crate) fn less(self, bytes: u64) -> Self {
         Self(self.0.saturating_sub(bytes))
     }
@@ -80,7 +83,7 @@ impl std::ops::Add for Demand {
 }
 
 impl JobSpec {
-    /// Returns the number of payload bytes that `apply` copied into this job.
+    /// Returns the number of payload bytes that the state machine copied into this job from an event or a schedule.
     fn copied_bytes(&self) -> u64 {
         let is_copy = matches!(self.origin, Origin::Schedule | Origin::Event);
         let event = self.wait().and_then(|wait| wait.event.as_ref());
@@ -89,22 +92,22 @@ impl JobSpec {
 }
 
 impl Core {
-    /// Returns the budget as this node sees it, given the cluster's `limit` for live jobs. Returns `None` if `limit` is
-    /// 0, which means unlimited.
+    /// Returns the memory budget for new commands, based on this node's usage and the cluster's memory `limit` for live
+    /// jobs. Returns `None` if `limit` is 0, which means unlimited.
     pub fn memory_budget(&self, limit: u64) -> Option<MemoryBudget> {
         let used = self.memory() + self.dirty.copied * COPY_SURCHARGE;
         let ceiling = (limit + self.replicated_memory()).saturating_sub(used);
         (limit != 0).then_some(MemoryBudget { limit, ceiling })
     }
 
-    /// Returns the budget that a leader records in its next entry, or `None` below `THIRD_RELEASE`, because release 0.2
-    /// cannot decode a budget.
+    /// Returns the memory budget that a leader records in its next log entry, or `None` below the feature level
+    /// `THIRD_RELEASE`, because release 0.2 cannot decode a budget.
     pub fn memory_budget_for_entry(&self, limit: u64) -> Option<MemoryBudget> {
         self.memory_budget(limit)
             .filter(|_| self.has(Feature::ReplicatedMemoryBudget))
     }
 
-    /// Returns the bytes that accepting this job requires, including a stored event that it would receive.
+    /// Returns the bytes of memory that accepting this job requires, including a retained event that it would receive.
     pub fn memory_needed(&self, tenant: TenantId, spec: &JobSpec) -> u64 {
         let event = self.waits.retained_event_for(tenant, spec, self.meta.now);
         let event = Demand::copied(event.map_or(0, |event| event.bytes() as u64));
@@ -115,7 +118,7 @@ impl Core {
         Demand(self.memory_needed(tenant, spec))
     }
 
-    /// Checks whether the tenant may use `wanted` more bytes.
+    /// Checks whether the tenant may use `wanted` more bytes of memory under `budget`.
     pub fn admit_memory(&self, budget: MemoryBudget, tenant: TenantId, wanted: u64) -> Result<(), Refusal> {
         let MemoryBudget { limit, ceiling } = budget;
         let free = ceiling.saturating_sub(self.replicated_memory());
@@ -138,7 +141,8 @@ impl Core {
         })))
     }
 
-    /// Checks a demand against the budget of the entry that is being applied.
+    /// Checks that the tenant may use the memory that a command needs, under the memory budget of the log entry that is
+    /// being applied.
     pub(crate) fn check_memory(&self, tenant: TenantId, demand: Demand) -> Result<(), Refusal> {
         match self.entry.memory {
             Some(budget) if !self.entry.admitted => self.admit_memory(budget, tenant, demand.0),
@@ -146,7 +150,8 @@ impl Core {
         }
     }
 
-    /// Runs `create` for jobs that were admitted together. They may take slightly more than estimated, and must not fail halfway.
+    /// Runs `create` with memory checks disabled, for jobs that have already passed admission together. They may take
+    /// slightly more than estimated, and must not fail halfway.
     pub(crate) fn as_admitted<T>(&mut self, create: impl FnOnce(&mut Self) -> T) -> T {
         let before = std::mem::replace(&mut self.entry.admitted, true);
         let created = create(self);
@@ -154,7 +159,8 @@ impl Core {
         created
     }
 
-    /// Charges the budget for the payloads that were copied into a job that is being accepted.
+    /// Charges the memory budget for the payloads that were copied from an event or a schedule into a job that is being
+    /// accepted.
     pub(crate) fn charge_copies_in(&mut self, spec: &JobSpec) {
         self.charge_copies(spec.copied_bytes());
     }
@@ -166,8 +172,8 @@ impl Core {
         }
     }
 
-    /// Returns whether no memory is left at all. Reports are still accepted, because they finish jobs, but less of
-    /// their data is stored.
+    /// Returns whether the current log entry's memory budget is completely used. Attempt reports are still accepted,
+    /// because they finish jobs, but less of their data is stored.
     pub(crate) fn is_memory_exhausted(&self) -> bool {
         self.entry
             .memory

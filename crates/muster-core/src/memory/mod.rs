@@ -1,8 +1,8 @@
 //! Memory accounting. Usage is computed from the state instead of being measured, and every total is maintained
 //! incrementally.
 //!
-//! From `THIRD_RELEASE` on, `apply` rejects commands based on [`Core::replicated_memory`]. Changing what it counts
-//! therefore changes how log entries replay, and needs a new feature level.
+//! From the feature level `THIRD_RELEASE` on, the state machine rejects commands based on [`Core::replicated_memory`].
+//! Changing what it counts therefore changes how log entries replay, and needs a new feature level.
 
 mod budget;
 #[cfg(test)]
@@ -20,35 +20,39 @@ use crate::jobs::live::Job;
 use crate::protocol::ids::TenantId;
 use crate::step::Step;
 
-/// The overhead of a live job, excluding its variable-length data: the job itself and its index entries, as measured by
-/// `examples/core_speed`.
+/// The memory overhead of a live job in bytes, excluding its variable-length data: the job itself and its index
+/// entries, as measured by `examples/core_speed`.
 const JOB_MEMORY: u64 = 448;
-/// The overhead of an idempotency key's index entry.
+/// The memory overhead of an idempotency key's index entry, in bytes.
 const KEY_MEMORY: u64 = 128;
-/// The overhead of recording the holder of a unique key.
+/// The memory overhead of recording which job holds a unique key, in bytes.
 const UNIQUE_KEY_MEMORY: u64 = 192;
-/// The overhead of a workflow step: its name, and its parents and children, assuming about two of them.
+/// The additional bytes of memory for a job in a workflow: its step name, and its parents and children, assuming about
+/// two of them.
 const MEMBER_MEMORY: u64 = 256;
-/// The overhead of belonging to a batch or having a parent.
+/// The additional bytes of memory for a job that belongs to a batch or has a parent job.
 const RELATED_MEMORY: u64 = 256;
-/// The overhead of waiting for an event, including the index entry.
+/// The additional bytes of memory for a job that waits for an event, including the index entry.
 const WAIT_MEMORY: u64 = 576;
-/// The overhead of an ordering key that has live jobs or is held by a dead job: its list of jobs and its index entry.
+/// The memory overhead in bytes of an ordering key that has live jobs or is held by a dead job: its list of jobs and
+/// its index entry.
 const ORDER_MEMORY: u64 = 288;
-/// The overhead of a lane. There is one for each combination of queue, kind, limit keys and so on among the live jobs.
+/// The memory overhead of a lane, in bytes. There is one lane for each combination of queue, kind, limit keys and so on
+/// among the live jobs.
 const LANE_MEMORY: u64 = 320;
-/// The overhead of a metadata pair or a label, in addition to its text.
+/// The memory overhead of a job's metadata pair or label in bytes, in addition to its text.
 const PAIR_MEMORY: u64 = 80;
-/// The overhead of a queue that is in use.
+/// The memory overhead of a queue that is in use, in bytes.
 const QUEUE_MEMORY: u64 = 256;
-/// The overhead of a gate. There is one for each limit key in use, and for each queue and kind that has a limit.
+/// The memory overhead of a limiter (gate), in bytes. There is one for each limit key in use, and for each queue and
+/// kind that has a limit.
 const GATE_MEMORY: u64 = 384;
 
 // With the reference counts of its `Arc`, a `JobSpec` takes 256 bytes, and the allocator's next size class is 320
 // bytes. Fields that few jobs use belong in `extras`.
 const _: () = assert!(size_of::<JobSpec>() <= 240, "each job would take more memory");
 
-/// A running total, overall and per tenant.
+/// A running total of memory usage in bytes, overall and per tenant.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct TenantTotals {
     total: u64,
@@ -86,8 +90,8 @@ impl Core {
         self.replicated_memory() - self.paged + self.dispatch.gates().of_jobs() as u64 * GATE_MEMORY
     }
 
-    /// Returns the part of the count that is identical on all replicas at the same log index. It includes paged
-    /// payloads.
+    /// Returns the part of the memory usage that is identical on all replicas at the same log index. It includes
+    /// payloads that this node has moved to mapped files.
     pub(crate) fn replicated_memory(&self) -> u64 {
         self.live.total() * JOB_MEMORY
             + self.job_bytes
@@ -103,7 +107,7 @@ impl Core {
             + self.queues.len() as u64 * QUEUE_MEMORY
     }
 
-    /// Returns the approximate memory usage of one tenant, excluding its queues, gates and key indexes, and the data
+    /// Returns the approximate memory usage of one tenant, excluding its queues, limiters and key indexes, and the data
     /// that its attempts reported.
     pub fn memory_of(&self, tenant: TenantId) -> u64 {
         let Some(tenant) = self.tenant_by_id(tenant) else {
@@ -121,8 +125,8 @@ impl Core {
             + self.unique.memory.of(id)
     }
 
-    /// Returns the memory usage of a lane, including its labels and limit keys. A job with distinct labels has its own
-    /// lane.
+    /// Returns the memory overhead of a lane (a group of jobs with the same routing and limits), including its labels
+    /// and limit keys. A job with distinct labels has its own lane.
     pub(crate) fn memory_of_lane(&self, lane: &Lane) -> u64 {
         let route = &self.dispatch.routes().get(lane.route).key;
         let labels = route.labels.iter().chain(&route.preferred);
@@ -157,8 +161,8 @@ impl JobSpec {
         plain + on_cancel + unique + member + related + wait
     }
 
-    /// Returns the memory usage that this job would have if it had a parent. A job can always be replaced with a child
-    /// of this size.
+    /// Returns the memory usage that this job would have if it had a parent. A finishing job may always create one
+    /// child of this size, which takes its place.
     pub(crate) fn memory_as_child(&self) -> u64 {
         self.memory() + if self.is_related() { 0 } else { RELATED_MEMORY }
     }

@@ -51,7 +51,8 @@ fn is_memory_full(reply: &Reply) -> bool {
     }
 }
 
-/// Asserts that the first tenant holds at most four fifths of the limit, and that a second tenant can still enqueue.
+/// Asserts that the first tenant holds at most four fifths of the memory limit, and that a second tenant can still
+/// enqueue.
 fn assert_others_are_admitted(bed: &mut Harness) {
     assert!(bed.core.memory() <= LIMIT * 81 / 100, "{}", bed.core.memory());
     bed.set_tenant("other", TenantSettings::default());

@@ -1,4 +1,4 @@
-//! Applies notes from running attempts.
+//! Applies notes from running attempts: heartbeats, progress reports, job checkpoints and log lines.
 
 use bytes::Bytes;
 
@@ -11,8 +11,8 @@ use crate::protocol::ids::{JobId, LeaseId, Timestamp};
 use crate::protocol::reply::{Event, Reply};
 
 impl Core {
-    /// Applies notes. `said_at` is the time at which the proposing node sent them, by its own clock, and increases with
-    /// each command from that node.
+    /// Applies heartbeats, progress, job checkpoints and log lines from running attempts. `said_at` is the time at
+    /// which the proposing node sent them, by its own clock, and increases with each command from that node.
     pub(crate) fn apply_notes(&mut self, said_at: Timestamp, notes: Vec<Note>) -> Reply {
         let replies = notes.into_iter().map(|note| self.apply_note(said_at, note));
         Reply::Noted(replies.collect())
@@ -35,7 +35,7 @@ impl Core {
         self.note_reply(number)
     }
 
-    /// Returns the number of the job if it is running under this lease.
+    /// Returns the table position of the job if it is running under this lease.
     fn number_if_leased(&self, job: JobId, lease: LeaseId) -> Option<JobRef> {
         let number = self.live_number(job)?;
         let run = self.jobs[number].run.as_ref()?;
@@ -50,8 +50,9 @@ impl Core {
         }
     }
 
-    /// Returns the reply to a note that would change nothing, so that the note does not have to be written to the log.
-    /// Returns `None` for a lease that this node does not know, because the lease may be new.
+    /// Returns the reply to a plain heartbeat for a job without a heartbeat timeout, which changes nothing and so does
+    /// not have to be written to the Raft log. Returns `None` for any other update, and for a lease that this node does
+    /// not know, because the lease may be new.
     pub fn reply_to_idle_note(&self, note: &Note) -> Option<NoteReply> {
         let number = self.number_if_leased(note.job, note.lease)?;
         let changes = self.jobs[number].run.as_ref().is_some_and(|run| run.until != 0);

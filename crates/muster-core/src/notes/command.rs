@@ -1,4 +1,4 @@
-//! The notes that a running attempt can send.
+//! The status updates (notes) that a running attempt can send: heartbeats, progress, job checkpoints and log lines.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -9,9 +9,9 @@ use crate::protocol::ids::{JobId, LeaseId, Name, Timestamp};
 /// A status update from a running attempt. A note without a checkpoint, progress or log lines is a plain heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
-    /// The job.
+    /// The running job that the update is about.
     pub job: JobId,
-    /// The attempt's lease. If the lease is no longer valid, the note has no effect.
+    /// The attempt's lease. If the lease is no longer valid, the update has no effect.
     pub lease: LeaseId,
     /// The job checkpoint for the next attempt, at most 64 KiB. `None` keeps the previous checkpoint.
     pub checkpoint: Option<Bytes>,
@@ -24,27 +24,27 @@ pub struct Note {
 /// The progress of an attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// The number of completed units. It never decreases within an attempt: a lower value is ignored as stale.
+    /// The number of completed units of work. It never decreases within an attempt: a lower value is ignored as stale.
     pub done: u64,
-    /// The total number of units, or 0 if it is unknown.
+    /// The total number of units of work, or 0 if it is unknown.
     pub total: u64,
-    /// The name of the unit, such as `rows`. At most 32 bytes.
+    /// The name of the unit in which progress is counted, such as `rows`. At most 32 bytes.
     pub unit: Name,
     /// A one-line status message for users. At most 256 bytes.
     pub message: Name,
 }
 
-/// The reply to a note.
+/// The reply to a heartbeat or other status update from a running attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NoteReply {
-    /// The lease is valid.
+    /// The attempt's lease is valid, and the update was accepted.
     Taken {
         /// Whether cancellation of the job was requested, in which case the attempt should stop.
         cancel_asked: bool,
-        /// When the lease expires unless another note arrives, in replicated time, or 0 for never.
+        /// When the attempt's lease expires unless another update extends it, in replicated time, or 0 for never.
         until: Timestamp,
     },
-    /// The lease is no longer valid, so the note had no effect.
+    /// The attempt's lease is no longer valid, so the update had no effect.
     LeaseLost,
 }
 
@@ -60,12 +60,12 @@ impl Note {
         }
     }
 
-    /// Returns whether the note is a plain heartbeat.
+    /// Returns whether this update is a plain heartbeat, without a job checkpoint, progress or log lines.
     pub fn is_heartbeat(&self) -> bool {
         self.checkpoint.is_none() && self.progress.is_none() && self.lines.is_none()
     }
 
-    /// Merges a later note from the same attempt into this one, so that one note has the effect of both.
+    /// Merges a later status update from the same attempt into this one, so that one update has the effect of both.
     pub fn add(&mut self, later: Self) {
         if later.checkpoint.is_some() {
             self.checkpoint = later.checkpoint;
@@ -81,7 +81,7 @@ impl Note {
         }
     }
 
-    /// Returns the approximate size of the note in bytes.
+    /// Returns the approximate size of this status update in bytes.
     pub fn bytes(&self) -> usize {
         const FIXED: usize = 64;
         let progress = self.progress.as_ref();

@@ -31,7 +31,7 @@ pub struct LogLine {
 /// The most recent log lines of an attempt, without gaps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Log {
-    /// The number of earlier lines that were dropped.
+    /// The number of earlier log lines of the attempt that were dropped.
     pub before: u64,
     /// The lines, oldest first.
     pub lines: Vec<LogLine>,
@@ -40,9 +40,9 @@ pub struct Log {
 /// Lines that an attempt adds to its log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewLines {
-    /// Whether the worker numbers its lines. If so, `log.before` is the number of lines that the attempt logged before
-    /// these, and a retry adds nothing. Otherwise these lines follow the stored ones, and `log.before` is the number of
-    /// lines that were dropped in between.
+    /// Whether the worker numbers its log lines. If so, `log.before` is the number of lines that the attempt logged
+    /// before these, and a retry adds nothing. Otherwise these lines follow the stored ones, and `log.before` is the
+    /// number of lines that were dropped in between.
     pub counted: bool,
     /// The new lines.
     pub log: Log,
@@ -60,20 +60,22 @@ pub struct AttemptLog {
 /// The log of one attempt of a live job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobLogRow {
-    /// The job.
+    /// The job whose handler logged the lines.
     pub job: JobId,
     /// The lease of the attempt.
     pub lease: LeaseId,
-    /// The log index of the last change.
+    /// The Raft log index of the entry that last changed this row.
     pub changed_index: LogIndex,
-    /// When the proposing node sent the latest lines. Used to detect a retry of lines that are not numbered.
+    /// When the proposing node sent the latest log lines. Used to detect a retry if the worker does not number its
+    /// lines.
     pub said_at: Timestamp,
     /// The attempt's log lines.
     pub log: Log,
 }
 
 impl LogLine {
-    /// The size that each line counts in addition to its text, so that the number of short lines is limited too.
+    /// The bytes that each log line counts towards the size limit in addition to its text, so that the number of short
+    /// lines is limited too.
     pub const BASE: usize = 16;
 
     fn bytes(&self) -> usize {
@@ -82,12 +84,12 @@ impl LogLine {
 }
 
 impl Log {
-    /// Returns the size that counts towards [`LOG_BYTES_MAX`].
+    /// Returns the size of the retained log lines, as counted towards [`LOG_BYTES_MAX`].
     pub fn bytes(&self) -> usize {
         self.lines.iter().map(LogLine::bytes).sum()
     }
 
-    /// Returns the total number of lines, including dropped ones.
+    /// Returns the total number of lines that the attempt has logged, including dropped ones.
     pub fn end(&self) -> u64 {
         self.before.saturating_add(self.lines.len() as u64)
     }
@@ -136,8 +138,8 @@ impl NewLines {
         self.log.join(later.after(self.log.end()));
     }
 
-    /// Returns the lines with `before` counted from the attempt's first line, given that `known` lines have already
-    /// been received.
+    /// Returns the new log lines with their offset (`before`) counted from the attempt's first line, given that `known`
+    /// lines have already been received.
     fn after(self, known: u64) -> Log {
         let before = if self.counted { 0 } else { known };
         Log {
@@ -173,7 +175,8 @@ impl Notes {
         rows.take_while(move |row| row.job == job)
     }
 
-    /// Drops a job's oldest lines and attempts until its logs are within the limits.
+    /// Drops a job's oldest log lines, and the logs of its oldest attempts, until its logs are within the per-job
+    /// limits.
     fn trim_logs(&mut self, job: JobId) {
         let rows: Vec<(LeaseId, usize)> = self.logs_of(job).map(|row| (row.lease, row.log.bytes())).collect();
         let mut over = rows.iter().map(|(_, bytes)| bytes).sum::<usize>();

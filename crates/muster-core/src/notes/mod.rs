@@ -24,19 +24,19 @@ use crate::storage::restore::{RestoreError, wrong};
 use crate::storage::row::{Changes, Row};
 use crate::storage::rows::Rows;
 
-/// The progress, checkpoints and logs of live jobs. Every job that has any of them also has `ColdFields`, so no lookup
-/// is needed for other jobs.
+/// The progress, job checkpoints and log lines that running attempts have reported for live jobs. Every job that has
+/// any of them also has `ColdFields`, so no lookup is needed for other jobs.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     progress: Rows<SaidRow>,
     checkpoints: Rows<JobCheckpointRow>,
     logs: Rows<JobLogRow>,
-    /// The total size of all checkpoints, progress texts and log lines.
+    /// The total size of all job checkpoints, progress texts and log lines, in bytes.
     bytes: u64,
 }
 
 impl Notes {
-    /// Returns the approximate memory usage of all notes.
+    /// Returns the approximate memory usage of the progress, checkpoints and log lines of all live jobs.
     pub(crate) fn memory(&self) -> u64 {
         const ROW: u64 = 192;
         self.bytes + (self.progress.len() + self.checkpoints.len() + self.logs.len()) as u64 * ROW
@@ -119,7 +119,8 @@ impl Notes {
 }
 
 impl Core {
-    /// Allocates the rarely used fields of the restored jobs that have notes.
+    /// After a restore, allocates the `ColdFields` of each job that has stored progress, a checkpoint or log lines.
+    /// Those rows are looked up only for jobs that have these fields.
     pub(crate) fn restore_notes(&mut self) -> Result<(), RestoreError> {
         let with_progress = self.notes.progress.iter().map(|row| row.job);
         let with_checkpoint = self.notes.checkpoints.iter().map(|row| row.job);

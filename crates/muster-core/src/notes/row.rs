@@ -1,4 +1,4 @@
-//! The stored form of notes.
+//! The stored form of the progress and job checkpoints that running attempts report.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -9,17 +9,17 @@ use crate::protocol::ids::{JobId, LogIndex, Timestamp};
 /// The progress that the latest attempt of a live job has reported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SaidRow {
-    /// The job.
+    /// The job whose attempt reported the progress.
     pub job: JobId,
-    /// The log index of the last change.
+    /// The Raft log index of the entry that last changed this row.
     pub changed_index: LogIndex,
-    /// When the proposing node sent the note. Used to ignore notes that arrive out of order.
+    /// When the proposing node sent this progress report. Used to ignore reports that arrive out of order.
     pub said_at: Timestamp,
-    /// The latest progress.
+    /// The progress that the attempt reported most recently.
     pub progress: Progress,
-    /// When that progress was recorded, in replicated time.
+    /// When the latest progress was recorded, in replicated time.
     pub progress_at: Timestamp,
-    /// The number of units that were done at `first_at`. It is the baseline for the rate of progress.
+    /// The number of units of work that were done at `first_at`. It is the baseline for the rate of progress.
     pub first_done: u64,
     /// The time from which the rate of progress is measured.
     pub first_at: Timestamp,
@@ -36,12 +36,12 @@ impl SaidRow {
     }
 }
 
-/// The checkpoint that an attempt saved for the next attempt.
+/// The state that an attempt of a job saved so that the next attempt can resume from it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobCheckpointRow {
-    /// The job.
+    /// The job whose attempt saved the checkpoint.
     pub job: JobId,
-    /// When the proposing node sent the note, or 0 if an earlier attempt saved the checkpoint. Used to ignore notes
+    /// When the proposing node sent this checkpoint, or 0 if an earlier attempt saved it. Used to ignore checkpoints
     /// that arrive out of order.
     pub said_at: Timestamp,
     /// The checkpoint data, at most 64 KiB. Empty means that there is no checkpoint.

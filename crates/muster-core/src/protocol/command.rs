@@ -41,7 +41,7 @@ pub struct CommandBatch {
     pub stamped_at: Timestamp,
     /// The commands, in the order in which they are applied. Each gets its own reply.
     pub commands: Vec<Command>,
-    /// The memory that the commands may use; `None` means unlimited.
+    /// The memory budget that the leader set for the commands of this entry; `None` means unlimited.
     pub memory: Option<MemoryBudget>,
 }
 
@@ -77,16 +77,16 @@ pub enum Command {
     Cancel {
         /// The tenant that owns the job, according to the caller's credential.
         tenant: Name,
-        /// The job.
+        /// The job to cancel.
         job: JobId,
     },
     /// Runs a dead, cancelled or expired job again, as a new job that refers to the old one and has its full number of
     /// attempts. Proposed by the API, which reads the old job from memory or the history. The new id, `spec.id`, is
     /// generated once per request, so a retry returns the same job. Rejected if the tenant does not own the old job.
     Redrive {
-        /// The old job.
+        /// The finished job that is redriven.
         from: JobId,
-        /// The new job.
+        /// The new job that runs in place of the finished one.
         spec: Box<JobSpec>,
         /// The bulk redrive that this command is part of, which must still be in progress; 0 for a direct call.
         by: RedriveId,
@@ -95,13 +95,14 @@ pub enum Command {
     // ---- sessions and their reports ----
     /// Opens a session for a worker that has connected. Proposed by the node that holds the stream.
     OpenSession(Box<SessionSpec>),
-    /// One frame from a worker, containing attempt results and credits. Proposed by the node that holds the stream.
+    /// Records one message from a worker: the results of finished attempts, and the free slots that it offers. Proposed
+    /// by the node that holds the stream.
     ///
     /// Each result is checked separately against its lease id, even if the session has since closed. A late result gets
     /// the reply [`crate::ReportReply::LeaseLost`]. The command is rejected with [`crate::Refusal::SessionClosed`] only
     /// if the session is not open and there are no results.
     Report {
-        /// The session.
+        /// The session of the worker that sent the report.
         session: SessionId,
         /// The results of finished attempts.
         results: Vec<AttemptReport>,
@@ -113,24 +114,26 @@ pub enum Command {
     /// Stops granting leases to a session, which keeps the leases that it holds. Proposed by the session's node when
     /// the worker drains, or by the leader when that node is unresponsive.
     QuietSession {
-        /// The session.
+        /// The worker session that should receive no more jobs.
         session: SessionId,
     },
     /// Closes the session of a worker that disconnected cleanly. Its leases are revoked, and the attempts are treated
     /// as preempted and do not count.
     CloseSession {
-        /// The session.
+        /// The worker session to close.
         session: SessionId,
     },
     /// Closes the session of a worker that has disappeared. Its leases are revoked, and the attempts count as crashes.
-    /// Proposed by the leader when the TTL expires, or by the session's node when the stream fails permanently.
+    /// Proposed by the leader when the session has been silent for its TTL, or by the session's node when the stream
+    /// fails permanently.
     LoseSession {
-        /// The session.
+        /// The session of the worker that has disappeared.
         session: SessionId,
     },
-    /// Records that sessions are still alive. The leader proposes this at most once per TTL for each session.
+    /// Records that worker sessions are still alive. The leader proposes this at most once per session timeout (TTL)
+    /// for each session.
     Vouch {
-        /// The sessions that have been seen since they were last recorded.
+        /// The worker sessions that have been seen alive since their liveness was last recorded.
         sessions: Vec<SessionId>,
     },
 
@@ -147,13 +150,13 @@ pub enum Command {
     /// Pauses or resumes a queue. Running jobs are not affected. Proposed by the API. Rejected if the tenant already
     /// has 10,000 paused queues.
     PauseQueue {
-        /// The tenant.
+        /// The tenant that owns the queue.
         tenant: Name,
-        /// The queue, which does not need to contain jobs.
+        /// The queue to pause or resume, which does not need to contain jobs.
         queue: Name,
         /// `true` to pause the queue, `false` to resume it.
         paused: bool,
-        /// The reason, for other operators.
+        /// The reason for the pause, shown to other operators.
         note: Name,
     },
 
@@ -172,19 +175,19 @@ pub enum Command {
     /// Clears the throttle that a worker reported for a limit key, so that the key's jobs can start again. Proposed by
     /// the API.
     OpenKey {
-        /// The tenant.
+        /// The tenant whose jobs use the limit key.
         tenant: Name,
-        /// The limit key.
+        /// The limit key whose throttle is cleared.
         key: Name,
     },
     /// Unblocks the jobs that wait behind a dead job with the same ordering key. Proposed by the API for an operator
     /// who does not want to redrive the dead job. Succeeds even if the key is not held.
     ReleaseOrder {
-        /// The tenant.
+        /// The tenant that owns the queue.
         tenant: Name,
-        /// The queue.
+        /// The queue that contains the blocked jobs.
         queue: Name,
-        /// The ordering key.
+        /// The ordering key to release.
         key: Name,
     },
 
@@ -196,36 +199,38 @@ pub enum Command {
     /// [`crate::Refusal::RequestReused`] if the id was used for a different command, and with
     /// [`crate::Refusal::RequestForgotten`] if it is too old to determine whether it is a retry.
     Once {
-        /// The id of the request.
+        /// The id of the administrative request. A retry has the same id.
         request: RequestId,
-        /// The [`Command::fingerprint`] of the wrapped command.
+        /// The [`Command::fingerprint`] of the wrapped command, which distinguishes a retry from a different command
+        /// with the same request id.
         fingerprint: u64,
-        /// The node's applied index when it first received the request.
+        /// The proposing node's applied log index when it first received the request. It shows whether the request is
+        /// too old for a retry to be recognised.
         proposed_after: LogIndex,
-        /// The wrapped command.
+        /// The administrative command to apply at most once.
         command: Box<Command>,
     },
-    /// A command for nodes and the membership.
+    /// A command that manages the cluster's nodes and membership.
     Cluster(Box<ClusterCommand>),
 
     /// Activates a feature level on all replicas at this entry. Proposed by the first leader of a new cluster, or by
     /// the API for an operator once every member supports the level. Setting the current level again succeeds; a lower
     /// level is rejected with [`crate::Refusal::LevelFalls`].
     SetLevel {
-        /// The new level, at least [`crate::LEVEL_MIN`].
+        /// The feature level to activate, at least [`crate::LEVEL_MIN`].
         level: u32,
     },
 
-    /// Pauses or resumes a kind. Running jobs are not affected. Proposed by the API. Rejected if the tenant already has
-    /// 1,024 paused kinds.
+    /// Pauses or resumes a job kind. Running jobs are not affected. Proposed by the API. Rejected if the tenant already
+    /// has 1,024 paused kinds.
     PauseKind {
-        /// The tenant.
+        /// The tenant whose jobs are paused or resumed.
         tenant: Name,
-        /// The kind, which does not need to have jobs.
+        /// The job kind to pause or resume, which does not need to have jobs.
         kind: Name,
         /// `true` to pause the kind, `false` to resume it.
         paused: bool,
-        /// The reason, for other operators.
+        /// The reason for the pause, shown to other operators.
         note: Name,
     },
     /// Changes the priority of live jobs, skipping jobs that have finished or belong to another tenant. For a running
@@ -233,19 +238,19 @@ pub enum Command {
     SetPriority {
         /// The tenant that owns the jobs, according to the caller's credential.
         tenant: Name,
-        /// The jobs.
+        /// The jobs whose priority changes.
         jobs: Vec<JobId>,
         /// The new priority.
         priority: Priority,
     },
-    /// Sets or removes a queue's weight within its tenant. Proposed by the API. Rejected if the tenant already has 64
-    /// weighted queues.
+    /// Sets or removes a queue's fair-share weight within its tenant. Proposed by the API. Rejected if the tenant
+    /// already has 64 weighted queues.
     SetQueueWeight {
-        /// The tenant.
+        /// The tenant that owns the queue.
         tenant: Name,
-        /// The queue, which does not need to contain jobs.
+        /// The queue whose weight is set. It does not need to contain jobs.
         queue: Name,
-        /// The new weight; 0 removes it.
+        /// The queue's new fair-share weight; 0 removes the weight.
         weight: u32,
     },
     /// Changes some of a tenant's settings, without overwriting concurrent changes to the others. Proposed by the API.
@@ -256,38 +261,40 @@ pub enum Command {
         /// The settings to change.
         changes: Box<TenantChanges>,
     },
-    /// A command for callers and their API keys.
+    /// A command that creates or revokes an API key, or records that keys were used.
     Identity(Box<IdentityCommand>),
-    /// A command for the history of finished jobs.
+    /// A command that sets the retention of finished jobs or removes them from the history.
     History(Box<HistoryCommand>),
-    /// Records notes from running attempts. The node that received them proposes one command per second for all of its
-    /// jobs. Each note is checked separately against its lease.
+    /// Records heartbeats, progress, job checkpoints and log lines (notes) from running attempts. The node that
+    /// received them proposes one command per second for all of its jobs. Each note is checked separately against its
+    /// lease.
     Notes {
-        /// A timestamp from the node's clock. It increases with each of these commands, so a command that arrives out
-        /// of order has no effect.
+        /// When the proposing node sent these updates, by its own clock. It increases with each of these commands, so a
+        /// command that arrives out of order has no effect.
         said_at: Timestamp,
-        /// The notes, one per attempt.
+        /// The status updates (heartbeat, progress, job checkpoint and log lines), one per running attempt.
         notes: Vec<Note>,
     },
-    /// A command for bulk cancellation and grace periods.
+    /// A command that cancels several jobs, or sets the grace period that running jobs have to stop after a
+    /// cancellation.
     Cancelling(Box<CancelCommand>),
-    /// Saves the result of a step. Proposed by the API for the attempt's handler, which continues once the result is
-    /// durable. A duplicate succeeds. Rejected if the lease is no longer valid, if the step was already saved with a
-    /// different result, or if there is no space for it.
+    /// Saves the result of a step of a job's handler, so that later attempts do not run the step again. Proposed by the
+    /// API for the handler, which continues once the result is durable. A duplicate succeeds. Rejected if the lease is
+    /// no longer valid, if the step was already saved with a different result, or if there is no space for it.
     KeepStep(Box<StepReport>),
-    /// A command for dead jobs.
+    /// A command that starts, advances or stops a bulk redrive of dead jobs.
     Dead(Box<DeadCommand>),
-    /// A command for schedules.
+    /// A command that manages cron and interval schedules.
     Schedule(Box<ScheduleCommand>),
     /// Applies a command and writes an audit record in the same entry, even if the command is rejected. The API wraps
     /// every command of an audited call in this one.
     Audited {
-        /// The caller and the request.
+        /// The caller and the request to record in the audit log.
         call: Box<AuditedCall>,
-        /// The wrapped command.
+        /// The command to apply and audit.
         command: Box<Command>,
     },
-    /// A command for the audit log.
+    /// A command that configures the audit log or adds records to it.
     Audit(Box<AuditCommand>),
     /// A command for suspending and purging tenants.
     Tenancy(Box<TenancyCommand>),
@@ -297,23 +304,25 @@ pub enum Command {
     /// session's node proposes this before it responds to the worker. A duplicate succeeds. Rejected with
     /// [`crate::Refusal::SessionClosed`] if the session and its leases no longer exist.
     Detach(Box<Detachment>),
-    /// A manual operation on individual jobs or workers.
+    /// A command with which an operator runs waiting jobs immediately or drains a worker.
     Operate(Box<OperateCommand>),
-    /// A command for workflows.
+    /// A command that manages workflows, which are graphs of dependent jobs.
     Workflow(Box<WorkflowCommand>),
     /// A command for batches of jobs.
     Batch(Box<BatchCommand>),
-    /// A command for application events.
+    /// A command that publishes an application event or manages the rules that turn events into jobs.
     Event(Box<EventCommand>),
-    /// A command for leases that are not tied to a worker stream.
+    /// A command that grants, extends or ends job leases outside a worker stream's reports, for example for a polling
+    /// worker or after an outage.
     Lease(Box<LeaseCommand>),
     /// Changes an alert rule or its state.
     Alert(Box<AlertCommand>),
-    /// Changes a rollout.
+    /// Changes a rollout, which gradually routes jobs to a new worker build.
     Rollout(Box<RolloutCommand>),
-    /// Turns on debug mode.
+    /// Turns on debug mode for one job or for the jobs of a kind.
     Debug(Box<DebugCommand>),
-    /// Changes prices, the key for watch tokens or a history quota.
+    /// Changes the prices for usage reports, the key for watch tokens, or a tenant's quota on the size of its finished
+    /// jobs.
     Settings(Box<SettingsCommand>),
 }
 
@@ -361,7 +370,7 @@ impl Command {
 /// A worker's report of a finished attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttemptReport {
-    /// The job.
+    /// The job whose attempt has finished.
     pub job: JobId,
     /// The lease under which the attempt ran.
     pub lease: LeaseId,
@@ -379,7 +388,7 @@ pub enum AttemptOutcome {
     },
     /// The attempt failed.
     Failed {
-        /// The error.
+        /// The error that the handler reported.
         error: JobError,
         /// If false, the job becomes dead without further attempts.
         retryable: bool,
@@ -392,9 +401,9 @@ pub enum AttemptOutcome {
     /// The handler postponed the job, for example because a service that it calls is throttling. The attempt does not
     /// count, and the job is available again after `delay`.
     Snoozed {
-        /// The delay, which is at least one second; 0 uses the job's backoff.
+        /// How long the job is postponed, which is at least one second; 0 uses the job's backoff.
         delay: Millis,
-        /// The reason.
+        /// The handler's reason for postponing the job.
         why: JobError,
     },
     /// The handler stopped after cancellation was requested. If no cancellation was requested, this counts as a
@@ -404,11 +413,11 @@ pub enum AttemptOutcome {
     /// for `retry_after`. The attempt does not count, and the job becomes available again behind the waiting jobs. If
     /// the job does not have the key, only this job is delayed.
     Throttled {
-        /// One of the job's limit keys.
+        /// The limit key to throttle, which should be one of the job's limit keys.
         key: Name,
         /// The duration of the throttle, which is at least one second; 0 uses the job's backoff.
         retry_after: Millis,
-        /// The error that the service returned.
+        /// The error that the throttling service returned to the handler.
         why: JobError,
     },
     /// The attempt succeeded, and its child jobs are enqueued atomically. If any child is rejected, none is enqueued
@@ -420,8 +429,8 @@ pub enum AttemptOutcome {
         /// batch unless they specify one.
         children: Vec<JobSpec>,
     },
-    /// The process that ran the handler exited or was killed, possibly because of another job. Counts as a crash and makes
-    /// the job a suspect. Requires [`crate::Feature::Suspects`].
+    /// The process that ran the handler exited or was killed, possibly because of another job. Counts as a crash, and
+    /// marks the job as suspected of crashing workers. Requires [`crate::Feature::Suspects`].
     Crashed {
         /// A description of how the process terminated.
         error: JobError,
@@ -433,28 +442,29 @@ pub enum AttemptOutcome {
 pub struct SessionSpec {
     /// The session's id.
     pub session: SessionId,
-    /// The node that holds the stream.
+    /// The node to which the worker's stream is connected.
     pub node: NodeId,
     /// The worker's display name, such as its host and process id.
     pub worker: Name,
     /// The jobs that the worker accepts.
     pub class: WorkerClass,
-    /// How long the session can be silent before the leader declares it lost. The default is 10 s.
+    /// How long the worker can be silent before the leader declares its session lost. The default is 10 s.
     pub ttl: Millis,
     /// The node's applied index when it proposed the session. Sessions are never reused, and this index is used to
     /// reject an open that arrives after the session was closed.
     pub proposed_after: LogIndex,
-    /// Whether the worker confirms the start of every suspect. Requires [`crate::Feature::Suspects`].
+    /// Whether the worker notifies the cluster before it runs a job that is suspected of crashing workers. Requires
+    /// [`crate::Feature::Suspects`].
     pub confirms_starts: bool,
 }
 
-/// The subscription, labels and slots that identical workers have in common. Classes are interned, so sessions with
-/// equal classes share one copy.
+/// The accepted tenants, queues and kinds, and the labels and slots, that identical workers have in common. Classes are
+/// interned, so sessions with equal classes share one copy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct WorkerClass {
-    /// Tenants served, sorted; empty = all.
+    /// The tenants whose jobs the worker accepts, sorted; empty means all.
     pub tenants: Vec<Name>,
-    /// Queues served, sorted; a trailing `*` matches any ending; empty = all.
+    /// The queues whose jobs the worker accepts, sorted. A trailing `*` matches any ending; empty means all.
     pub queues: Vec<Name>,
     /// The accepted job kinds and their schema versions, sorted.
     pub kinds: Vec<KindVersions>,
@@ -474,7 +484,7 @@ impl WorkerClass {
 /// The wildcard with which a worker accepts every kind. No job has this kind.
 pub const ANY_KIND: &str = "*";
 
-/// One job kind that a worker handles, or [`ANY_KIND`].
+/// A job kind that a worker handles, or [`ANY_KIND`], with the range of payload schema versions that it accepts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KindVersions {
     /// Name of the kind.
@@ -495,30 +505,31 @@ impl KindVersions {
         }
     }
 
-    /// Returns whether this subscription matches `kind`.
+    /// Returns whether this entry in a worker's list of accepted kinds matches `kind`, either exactly or as the
+    /// wildcard.
     pub fn matches_kind(&self, kind: &str) -> bool {
         &*self.kind == kind || &*self.kind == ANY_KIND
     }
 }
 
-/// The aging value for strict priority order, in which a job starts before all jobs of lower priority, however long
-/// they have waited. It exceeds every other aging value and every possible wait.
+/// The value of a tenant's `aging` setting for strict priority order, in which a job starts before all jobs of lower
+/// priority, however long they have waited. It exceeds every other aging value and every possible wait.
 pub const AGING_STRICT: Millis = 1 << 56;
 
 /// Settings of a tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantSettings {
-    /// The tenant's share relative to other tenants. The default is 100.
+    /// The tenant's fair share of the workers, relative to other tenants. The default is 100.
     pub weight: u32,
-    /// The waiting time that is equivalent to one priority level: 0 to 31 days, or [`AGING_STRICT`]. With 0, priorities
-    /// are ignored. The default is 30 s.
+    /// How long a job must wait to gain the equivalent of one priority level: 0 to 31 days, or [`AGING_STRICT`]. With
+    /// 0, priorities are ignored. The default is 30 s.
     pub aging: Millis,
     /// The maximum payload size in bytes, which is checked before a job is proposed. The default is 1 MiB.
     pub payload_bytes_max: u32,
     /// The quota on the jobs that the tenant enqueues. By default there is none.
     pub quota: Quota,
-    /// The number of slots, across all fleets, that the tenant is guaranteed while it has jobs to fill them. Other
-    /// tenants can use the unused slots. The default is 0.
+    /// The number of worker slots, summed over all groups of workers, that the tenant is guaranteed while it has jobs
+    /// to fill them. Other tenants can use the unused slots. The default is 0.
     pub guaranteed_slots: u32,
     /// The retention rules for the tenant's finished jobs. Jobs that match no rule use the cluster's rules.
     pub retention: Vec<Keep>,
@@ -527,9 +538,9 @@ pub struct TenantSettings {
 /// A partial update of [`TenantSettings`]. Fields that are `None` are left unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantChanges {
-    /// The tenant's share relative to other tenants.
+    /// The tenant's fair share of the workers, relative to other tenants.
     pub weight: Option<u32>,
-    /// The waiting time that is equivalent to one priority level.
+    /// How long a job must wait to gain the equivalent of one priority level.
     pub aging: Option<Millis>,
     /// The maximum payload size in bytes.
     pub payload_bytes_max: Option<u32>,
@@ -539,9 +550,9 @@ pub struct TenantChanges {
     pub bytes_max: Option<u64>,
     /// The quota on the enqueue rate; `Some(None)` removes it.
     pub enqueue_rate: Option<Option<RateLimit>>,
-    /// The number of guaranteed slots.
+    /// The number of worker slots that the tenant is guaranteed while it has jobs to fill them.
     pub guaranteed_slots: Option<u32>,
-    /// The complete list of retention rules.
+    /// The new retention rules for the tenant's finished jobs, which replace all of its existing rules.
     pub retention: Option<Vec<Keep>>,
     /// The quota on the number of schedules; 0 restores the default.
     pub schedules_max: Option<u32>,

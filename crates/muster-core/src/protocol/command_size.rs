@@ -12,9 +12,9 @@ use crate::protocol::command::{AttemptOutcome, Command, SessionSpec};
 use crate::protocol::ids::Name;
 use crate::step::Step;
 
-/// The estimated fixed size of a command, and of each outcome in a report.
+/// The estimated fixed size in bytes of an encoded command, and of each attempt outcome in a report.
 const BASE_BYTES: usize = 48;
-/// The encoded size of an id in a list.
+/// The encoded size in bytes of a job, session or lease id in a command's list of ids.
 const ID_BYTES: usize = 17;
 
 impl Command {
@@ -167,7 +167,7 @@ impl AttemptOutcome {
             }
     }
 
-    /// Removes the stack trace of the error, which release 0.2 cannot decode.
+    /// Removes the stack trace from the outcome's error, because nodes that run release 0.2 cannot decode it.
     pub fn remove_details(&mut self) {
         if let Self::Failed { error, .. } | Self::Snoozed { why: error, .. } | Self::Throttled { why: error, .. } = self
         {

@@ -11,9 +11,9 @@ use crate::tenants::limit::{LimitLevel, LimitRule};
 /// The reasons why a live job is not running, as far as the replicated state shows them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
-    /// The job.
+    /// The current record of the job being explained.
     pub job: Arc<JobRow>,
-    /// The replicated time of this explanation.
+    /// The replicated time at which this explanation was computed.
     pub now: Timestamp,
     /// Everything that prevents the job from starting, with the decisive reason first. It is empty if the job is
     /// running or will start in one of the next log entries. Transient reasons (exhausted rates, full concurrency
@@ -21,64 +21,68 @@ pub struct Explanation {
     pub reasons: Vec<WaitReason>,
     /// The worker that is running the job.
     pub holder: Option<Holder>,
-    /// The job's position in its lane, if the job is available.
+    /// The job's position among the available jobs with the same tenant, routing and limits (its lane), if the job is
+    /// available.
     pub position: Option<LanePosition>,
-    /// The tenant's jobs that are ahead of this one. `None` if the job is not available, if no worker accepts it, or if
-    /// there is too much to scan.
+    /// The number of the tenant's jobs that will start before this one, and the estimated wait. `None` if the job is
+    /// not available, if no worker accepts it, or if there is too much to scan.
     pub backlog: Option<Backlog>,
     /// The tenant's fair share of the workers that accept the job; `None` if there are no such workers.
     pub share: Option<ShareView>,
-    /// How closely the open sessions match the job.
+    /// How many of the connected workers meet each of the job's requirements.
     pub workers: WorkerMatch,
-    /// The worker that is reserving free slots for the tenant's next job with the same number of slots.
+    /// The worker that is holding back free slots until it has enough for the tenant's next job that needs as many
+    /// slots as this one.
     pub gatherer: Option<Holder>,
     /// The expected start time, assuming that no job is enqueued ahead of this one and that workers still have free
     /// slots. `None` if the time is unknown or the job is running.
     pub expected_start: Option<Timestamp>,
-    /// Why the connected workers for its kind do not receive it.
+    /// Why the connected workers that handle the job's kind do not receive the job.
     pub routing: Option<RoutingProblem>,
 }
 
-/// Jobs have no worker, although workers for their kind are connected.
+/// Explains why jobs have no worker, although workers for their kind are connected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoutingProblem {
-    /// The jobs' kind.
+    /// The kind of the jobs that no worker receives.
     pub kind: Name,
-    /// The cause.
+    /// Why the connected workers for this kind do not receive the jobs.
     pub cause: RoutingCause,
 }
 
-/// The cause of a [`RoutingProblem`].
+/// The reason why connected workers that handle a job kind do not receive its jobs, as reported in a
+/// [`RoutingProblem`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RoutingCause {
-    /// The workers for the kind serve other queues only.
+    /// The workers that handle the jobs' kind serve only other queues.
     OtherQueues {
-        /// The jobs' queue.
+        /// The queue that contains the jobs without a worker.
         queue: Name,
-        /// The first few queues or patterns that those workers serve.
+        /// The first few queues or queue patterns that the workers for the jobs' kind serve instead.
         served: Vec<Name>,
     },
-    /// A rollout excludes the workers that accept the jobs.
+    /// A rollout of a new worker build excludes the workers that would otherwise accept the jobs.
     Rollout {
-        /// The rollout.
+        /// Identifies the rollout that excludes the workers.
         key: RolloutKey,
-        /// The new build, or the build that was rolled back.
+        /// The worker build that is being rolled out, or the build that was rolled back.
         build: Name,
-        /// The rule that excludes them.
+        /// The reason why the rollout excludes the workers.
         rule: RolloutRule,
     },
 }
 
-/// The rule by which a rollout excludes workers.
+/// The reason why a rollout of a new worker build keeps jobs away from the connected workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RolloutRule {
-    /// Stable jobs do not run on the new build.
+    /// The jobs are routed to the stable build, which no connected worker runs, and may not fall back to the new build.
     NoStableWorker,
-    /// The build was rolled back.
+    /// The connected workers run a build that was rolled back.
     RolledBack,
-    /// The jobs wait for workers of the new build until this time.
+    /// The canary jobs wait for workers of the new build until this time, before they fall back to the stable build.
     AwaitsNewBuild(Timestamp),
-    /// The jobs wait for workers of other builds until this time.
+    /// The jobs routed to the stable build wait for its workers until this time, before they fall back to the new
+    /// build.
     AwaitsStableBuild(Timestamp),
 }
 
@@ -101,9 +105,9 @@ pub enum WaitReason {
     Paused {
         /// Whether the tenant, the queue or the kind is paused.
         level: LimitLevel,
-        /// The name of the paused object.
+        /// The name of the queue, kind or tenant that is paused.
         name: Name,
-        /// The operator's reason.
+        /// The reason that the operator gave for the pause.
         note: Name,
     },
     /// A limit prevents the job from starting.
@@ -123,80 +127,82 @@ pub enum WaitReason {
     Event {
         /// The awaited event.
         wait: EventWait,
-        /// The time at which the wait times out; 0 if it never does or the time is not known yet.
+        /// The time at which the job's wait for the event times out; 0 if it never does or the time is not known yet.
         until: Timestamp,
     },
 }
 
-/// The holder of a unique key that a job is next in line to acquire.
+/// Describes the unique key that a job is waiting for, and the job that currently holds it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyWait {
-    /// The key.
+    /// The unique key that the job is waiting for.
     pub key: Name,
-    /// The job that holds the key.
+    /// The job that currently holds the unique key.
     pub holder: JobId,
-    /// The holder's state. `None` if the holder has succeeded but keeps the key for a fixed period.
+    /// The state of the job that holds the unique key. `None` if that job has succeeded but keeps the key for a fixed
+    /// period.
     pub state: Option<JobState>,
-    /// The latest time at which the key is released; 0 if it is released when the holder finishes.
+    /// The latest time at which the unique key is released; 0 if it is released when the job that holds it finishes.
     pub until: Timestamp,
 }
 
-/// The jobs that are ahead of a job with the same ordering key.
+/// Describes the earlier jobs with the same ordering key that a job is waiting for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OrderWait {
-    /// The key.
+    /// The ordering key that the job is waiting for.
     pub key: Name,
-    /// The dead job that holds the key.
+    /// The dead job that holds the ordering key and blocks its other jobs, if any.
     pub held_by: Option<JobId>,
-    /// The first live job of the key, and its state.
+    /// The earliest unfinished job with the ordering key, and its state.
     pub first: Option<(JobId, JobState)>,
-    /// The number of live jobs with this key that are ahead of the job.
+    /// The number of unfinished jobs with the same ordering key that must run before the job being explained.
     pub before: u64,
 }
 
-/// The reason why a limit prevents a start.
+/// The reason why a limit prevents a job from starting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LimitCause {
     /// The concurrency limit has been reached.
     Full,
     /// The rate limit does not have enough tokens.
     Rate,
-    /// A worker reported that a service is throttling.
+    /// A worker reported that the external service behind the limit key is throttling.
     Throttled,
-    /// The job's cost exceeds the burst, so the job can never start under this rule.
+    /// The job's cost exceeds the burst of the rate limit, so the job can never start under this rule.
     TooCostly,
 }
 
 /// A limit that prevents a job from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimitWait {
-    /// The level of the limit.
+    /// Whether the limit applies to the cluster, a tenant, a queue, a kind or a limit key.
     pub level: LimitLevel,
-    /// The queue, kind or key; empty at the cluster and tenant levels.
+    /// The queue, kind or limit key that is limited; empty at the cluster and tenant levels.
     pub name: Name,
     /// The reason why the limit prevents the start.
     pub cause: LimitCause,
     /// The time at which the limit admits the next start; 0 if that depends on a running job finishing, or will never
     /// happen.
     pub opens_at: Timestamp,
-    /// The rule that applies; `None` for a throttled key that has no rule.
+    /// The limit rule that applies; `None` for a throttled limit key that has no rule.
     pub rule: Option<LimitRule>,
     /// The number of rate tokens that a start of the job consumes.
     pub cost: u32,
-    /// The number of tokens available now; `None` if there is no rate limit.
+    /// The number of tokens that the rate limit has available now; `None` if there is no rate limit.
     pub tokens: Option<u32>,
     /// The number of running jobs that are subject to the limit.
     pub running: u64,
     /// The number of available jobs that are subject to the limit, whatever they are waiting for.
     pub waiting: u64,
-    /// Whether the job's lane is parked in this limit's wait list. If false, the limit is an additional obstacle.
+    /// Whether the job is in this limit's wait list, so that it is reconsidered when the limit allows a start. If
+    /// false, the limit is an additional obstacle.
     pub parked: bool,
 }
 
 /// The worker that runs a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
-    /// The session.
+    /// The worker's session.
     pub session: SessionId,
     /// The worker's name.
     pub worker: Name,
@@ -210,18 +216,18 @@ pub struct Holder {
 /// and limit keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LanePosition {
-    /// The number of jobs ahead of it.
+    /// The number of available jobs with the same routing and limits that will start before the job being explained.
     pub before: u64,
-    /// The number of available jobs in the lane.
+    /// The total number of available jobs with the same tenant, routing and limits as the job being explained.
     pub available: u64,
 }
 
-/// The jobs that are ahead of a job for the workers that accept it. It covers the job's queue if the queue has a
-/// weight, and otherwise its tenant.
+/// The jobs that the eligible workers will start before the job being explained. It covers the job's queue if the queue
+/// has a weight, and otherwise its tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backlog {
-    /// The number of available jobs of any kind that are ahead. Jobs that are waiting for a limit are counted only if
-    /// they are in the same lane.
+    /// The number of available jobs of any kind that will start before the job being explained. Jobs that are waiting
+    /// for a limit are counted only if they have the same routing and limits as that job.
     pub before: u64,
     /// The estimated time until the job starts, based on mean run times and on either the tenant's current share of the
     /// workers or the concurrency of a full limit. `None` if the job is delayed by anything other than busy workers or
@@ -229,64 +235,70 @@ pub struct Backlog {
     pub wait: Option<Millis>,
 }
 
-/// A tenant's position in fair sharing, for the class with the most workers that accept the job.
+/// A tenant's standing in the fair sharing of workers, for the largest class of identical workers that accepts the job
+/// being explained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareView {
-    /// The tenant's weight.
+    /// The tenant's fair-share weight.
     pub weight: u32,
-    /// The number of competing tenants, including this one.
+    /// The number of tenants that compete for the same workers, including this one.
     pub tenants: u64,
-    /// The sum of their weights; `None` if there are too many tenants to scan.
+    /// The sum of the weights of the tenants that compete for the same workers; `None` if there are too many tenants to
+    /// scan.
     pub weights: Option<u64>,
     /// The number of tenants that are served before this one; `None` if there are too many tenants to scan.
     pub before: Option<u64>,
-    /// The number of tenants that are served first because they are below their guarantees and this tenant is not;
-    /// `None` if there are too many tenants to scan.
+    /// The number of tenants that are served first because they are using fewer slots than they are guaranteed and this
+    /// tenant is not; `None` if there are too many tenants to scan.
     pub before_by_guarantee: Option<u64>,
     /// The tenant's guaranteed slots and the slots that its running jobs use, if it has a guarantee.
     pub guarantee: Option<(u32, u64)>,
-    /// The weight of the job's line and the total weight of the lines with available jobs, if the tenant has weighted
-    /// queues.
+    /// If the tenant has weighted queues: the weight of the job's queue, and the total weight of the tenant's queues
+    /// with available jobs. All unweighted queues together count as one queue.
     pub line: Option<(u32, u64)>,
 }
 
-/// How closely the open sessions match a job. From `open` to `accept`, each count narrows the previous one by one more
-/// requirement.
+/// How many of the open worker sessions meet each of a job's requirements. From `open` to `accept`, each count narrows
+/// the previous one by one more requirement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WorkerMatch {
-    /// The number of open sessions.
+    /// The total number of open worker sessions.
     pub open: u64,
-    /// Sessions that also serve the job's tenant.
+    /// The number of open sessions that serve the job's tenant.
     pub tenant: u64,
-    /// Sessions that also serve the job's queue.
+    /// The number of sessions that serve the job's tenant and queue.
     pub queue: u64,
-    /// Sessions that also handle the job's kind.
+    /// The number of sessions that serve the job's tenant and queue, and handle its kind.
     pub kind: u64,
-    /// Sessions that also accept the job's schema version.
+    /// The number of sessions that match the job's tenant, queue and kind, and accept its schema version.
     pub version: u64,
-    /// Sessions that also have the job's required labels.
+    /// The number of sessions that match the job's tenant, queue, kind and schema version, and have its required
+    /// labels.
     pub labels: u64,
-    /// Sessions that also have enough slots in total, and therefore accept the job.
+    /// The number of sessions that meet every requirement of the job, including enough slots in total, and therefore
+    /// accept it.
     pub accept: u64,
-    /// Accepting sessions that take no new jobs because they are draining.
+    /// The number of sessions that accept the job but take no new jobs because they are draining.
     pub quiet: u64,
-    /// The number of jobs that the accepting sessions are running.
+    /// The number of jobs running in the sessions that accept the job.
     pub running: u64,
-    /// The total number of free slots in the accepting sessions.
+    /// The total number of free slots in the sessions that accept the job.
     pub free: u64,
-    /// The largest number of free slots in any one accepting session.
+    /// The largest number of free slots in any one session that accepts the job.
     pub most_free: u64,
-    /// Workers that meet every requirement, but whose build a rollout excludes. They are not counted in `accept`.
+    /// The number of workers that meet every requirement of the job, but whose build a rollout excludes. They are not
+    /// counted in `accept`.
     pub other_build: u64,
 }
 
-/// A job under a rollout that no undrained worker serves. Test runs record these for their checkers.
+/// An available job that a rollout of a worker build covers, and that no worker can receive except workers that are
+/// draining. Test runs record these for their checkers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnservedJob {
-    /// The job.
+    /// The job that no worker can receive.
     pub job: JobId,
-    /// The rollout's wait before a fallback.
+    /// How long the rollout makes a job wait for workers of its own build before it may fall back to the other build.
     pub fallback_after: Millis,
-    /// The new build, if the rollout does not let stable jobs fall back to it.
+    /// The worker build that is being rolled out, if jobs routed to the stable build may not fall back to it.
     pub canary_only: Option<Name>,
 }

@@ -26,7 +26,8 @@ pub(crate) fn fingerprint(spec: &JobSpec) -> u64 {
     xxh3_64_with_seed(&spec.payload.data, form)
 }
 
-/// Hashes the contents of a report. The result is never 0.
+/// Hashes the outcome that a worker reported for an attempt, to distinguish a duplicate report from a different one.
+/// The result is never 0.
 pub(crate) fn report(outcome: &AttemptOutcome) -> u64 {
     let failure = |kind: u64, error: &JobError, wait: Millis| {
         let class = xxh3_64_with_seed(error.class.as_bytes(), kind);
@@ -59,7 +60,8 @@ pub(crate) struct Effects {
     words: Vec<u8>,
 }
 
-/// The kinds of effect other than job state changes.
+/// The kinds of state change, other than a job changing state, that are included in the state hash by which replicas
+/// verify that they agree.
 #[derive(Clone, Copy)]
 #[repr(u64)]
 pub(crate) enum Effect {
@@ -137,7 +139,7 @@ impl Effects {
         self.push(&[effect as u64, a, b]);
     }
 
-    /// Records that a job entered a state.
+    /// Adds a job's change of state to the input of the state hash.
     pub(crate) fn job(&mut self, id: JobId, state: JobState, attempts: u32, detail: u64) {
         self.push(&[
             (state as u64) | u64::from(attempts) << 16,
@@ -153,8 +155,8 @@ impl Effects {
         }
     }
 
-    /// Returns the state hash after this entry and clears the buffer. The buffer keeps its capacity unless the entry
-    /// was unusually large.
+    /// Folds the effects of the current log entry into the previous state hash `before`, returns the new hash, and
+    /// clears the buffer. The buffer keeps its capacity unless the entry was unusually large.
     pub(crate) fn fold(&mut self, before: u64) -> u64 {
         let after = xxh3_64_with_seed(&self.words, before);
         self.words.clear();
@@ -163,8 +165,8 @@ impl Effects {
     }
 }
 
-/// Hashes a value for use as the detail of an effect. The hash covers the stored encoding, so adding a field does not
-/// change it as long as the field is unused.
+/// Hashes a value, for example to include it in the state hash that replicas compare. The hash covers the stored
+/// encoding, so adding a field does not change it as long as the field is unused.
 pub(crate) fn digest<T: Serialize>(value: &T) -> u64 {
     let mut bytes = Vec::new();
     // A value that cannot be encoded could not have been in the log.
@@ -173,7 +175,7 @@ pub(crate) fn digest<T: Serialize>(value: &T) -> u64 {
     xxh3_64(&bytes)
 }
 
-/// Hashes a string for use as the detail of an effect.
+/// Hashes a string, for example to include it in the state hash that replicas compare.
 pub(crate) fn text(text: &str) -> u64 {
     xxh3_64(text.as_bytes())
 }

@@ -91,7 +91,7 @@ pub type NodeId = u64;
 pub struct LeaseId {
     /// Log index of the entry in which the lease was granted.
     pub index: LogIndex,
-    /// Position among the grants of that entry, from 0.
+    /// The position of this lease among the leases granted in the same log entry, from 0.
     pub position: u32,
 }
 

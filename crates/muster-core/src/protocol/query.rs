@@ -43,7 +43,7 @@ pub struct TenantView {
     pub name: Name,
     /// The tenant's settings.
     pub settings: TenantSettings,
-    /// The totals since the tenant was created.
+    /// The tenant's cumulative job counts and run time since it was created.
     pub totals: Totals,
     /// The number of live jobs in each state.
     pub live: LiveCounts,
@@ -67,7 +67,8 @@ pub struct QueueView {
     pub paused: bool,
     /// The reason for the pause.
     pub note: Name,
-    /// The queue's weight among its tenant's lines; 0 if it is in the common line.
+    /// The queue's fair-share weight within its tenant; 0 if it has none and shares with the tenant's other unweighted
+    /// queues.
     pub weight: u32,
     /// The number of live jobs in each state.
     pub live: LiveCounts,
@@ -82,58 +83,61 @@ pub struct QueueView {
 /// A list of queues that is built in several steps, so that the state is never locked for long.
 #[derive(Debug, Default)]
 pub struct QueueListing {
-    /// The queues so far, by name.
+    /// The queues that have been listed so far, sorted by name.
     pub queues: Vec<QueueView>,
-    /// The first lane of the last queue that is not counted yet.
+    /// The cursor within the last listed queue: the index of its first lane (group of similar jobs) that has not been
+    /// counted yet.
     pub(crate) next_lane: Option<usize>,
 }
 
-/// The usage of a limit rule, summed over the names that it applies to.
+/// The usage of a limit rule, summed over the tenants, queues, kinds or limit keys that it applies to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LimitUse {
-    /// The number of matching names that have live jobs or retained limiter state.
+    /// The number of tenants, queues, kinds or limit keys that match the rule and have live jobs or retained limiter
+    /// state.
     pub names: u64,
-    /// The number of running jobs.
+    /// The number of running jobs that the limit rule covers.
     pub running: u64,
-    /// The number of available jobs.
+    /// The number of available jobs that the limit rule covers.
     pub waiting: u64,
-    /// The number of names whose limiter currently admits no start.
+    /// The number of the rule's limiters (one per matching tenant, queue, kind or key) that currently let no job start.
     pub closed: u64,
 }
 
-/// The limiter of one name.
+/// The state of the limiter for the cluster or for one tenant, queue, kind or limit key, as returned by queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimiterView {
-    /// The rules that match the name, most specific first. Only the first rule applies. If the list is empty, the name
-    /// is not limited.
+    /// The limit rules that match this limiter, most specific first. Only the first rule applies. If the list is empty,
+    /// there is no limit.
     pub rules: Vec<LimitRule>,
-    /// The number of tokens available now; `None` if there is no rate limit.
+    /// The number of tokens that the rate limit has available now; `None` if there is no rate limit.
     pub tokens: Option<u32>,
-    /// The number of running jobs.
+    /// The number of running jobs that the limiter covers.
     pub running: u64,
-    /// The number of available jobs.
+    /// The number of available jobs that the limiter covers.
     pub waiting: u64,
     /// Whether the concurrency limit has been reached, so that the next start must wait for a running job to finish.
     pub full: bool,
-    /// The estimated time at which the first running job finishes, based on mean run times; 0 if the limiter is not
-    /// full or a kind's run time is not known yet.
+    /// The estimated time at which the first running job finishes and frees capacity, based on mean run times; 0 if the
+    /// concurrency limit has not been reached or a kind's run time is not known yet.
     pub ends_about: Timestamp,
     /// Whether the queue or kind is paused.
     pub paused: bool,
-    /// The time until which no job starts because there are not enough tokens; 0 if not applicable.
+    /// The time until which no job starts because the rate limit does not have enough tokens; 0 if not applicable.
     pub shut_until: Timestamp,
     /// The time until which no job starts because a worker reported throttling; 0 if not applicable.
     pub throttled_until: Timestamp,
     /// The first few jobs that are waiting for this limiter and not for another, in scheduling order.
     pub waiters: Vec<JobId>,
-    /// The first few jobs whose cost exceeds the burst, and which can therefore never start under this rule.
+    /// The first few jobs whose cost exceeds the burst of the rate limit, and which can therefore never start under
+    /// this rule.
     pub too_costly: Vec<JobId>,
 }
 
 /// The usage of limit rules, computed from one page of limiters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LimitUses {
-    /// The usage of each rule. Rules that have no limiter in this page are omitted.
+    /// The usage of each limit rule, by selector. Rules that have no limiter in this page are omitted.
     pub uses: Vec<(LimitSelector, LimitUse)>,
     /// The cursor for the next page; `None` if all limiters have been scanned.
     pub next: Option<u32>,
@@ -161,53 +165,53 @@ pub struct KindView {
 /// A group of available jobs that have the same requirements and that no open session accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnroutableView {
-    /// The jobs' requirements.
+    /// The requirements of these jobs, which no connected worker meets.
     pub what: UnroutableKey,
-    /// The number of jobs.
+    /// The number of available jobs in this group.
     pub jobs: u64,
-    /// When the oldest of the jobs became available.
+    /// When the oldest job in this group became available.
     pub oldest_available_at: Timestamp,
-    /// How closely the open sessions match the jobs.
+    /// How many of the connected workers meet each requirement of these jobs.
     pub workers: WorkerMatch,
-    /// Why the connected workers for their kind do not receive them.
+    /// Why the connected workers that handle the kind of these jobs do not receive them.
     pub routing: Option<RoutingProblem>,
-    /// The last time at which a polling worker finished an attempt of such a job; 0 if unknown. A polling worker has no
-    /// session until it fetches again.
+    /// The last time at which a polling worker finished an attempt of a job with these requirements; 0 if unknown. A
+    /// polling worker has no session until it fetches again.
     pub fetcher_seen_at: Timestamp,
 }
 
 /// The requirements that a worker must meet to receive a job.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct UnroutableKey {
-    /// The queue.
+    /// The queue that the worker must serve.
     pub queue: Name,
-    /// The kind.
+    /// The job kind that the worker must handle.
     pub kind: Name,
-    /// The schema version.
+    /// The payload schema version that the worker must accept.
     pub schema_version: u32,
-    /// The required labels.
+    /// The labels that the worker must have.
     pub labels: Vec<(Name, Name)>,
     /// The number of slots that each job needs.
     pub slots: u32,
 }
 
-/// An ordering key.
+/// The state of an ordering key, whose jobs run one at a time, as returned by queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OrderView {
-    /// The key.
+    /// The ordering key.
     pub key: Name,
-    /// The dead job that blocks the other jobs.
+    /// The dead job that blocks the other jobs with this ordering key, if any.
     pub held_by: Option<JobId>,
-    /// The first live job.
+    /// The earliest unfinished job with this ordering key.
     pub first: Option<JobId>,
-    /// The number of live jobs.
+    /// The number of unfinished jobs with this ordering key.
     pub jobs: u64,
 }
 
-/// A session, as returned by queries.
+/// A worker session, as returned by queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionView {
-    /// The session's row.
+    /// The replicated state of the worker session.
     pub row: SessionRow,
     /// The number of leases that the session holds.
     pub running: u32,
@@ -216,9 +220,9 @@ pub struct SessionView {
 /// The sort key of a job in listings: the time at which it was accepted, with ties broken by its sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Acceptance {
-    /// `JobRow::enqueued_at`.
+    /// When the job was accepted (`JobRow::enqueued_at`).
     pub at: Timestamp,
-    /// `JobRow::sequence`.
+    /// The job's sequence number (`JobRow::sequence`), which breaks ties between jobs accepted at the same time.
     pub sequence: u64,
 }
 
@@ -239,7 +243,8 @@ pub struct JobFilter {
     pub ended_from: Timestamp,
     /// Only jobs that finished before this replicated time; 0 means no limit.
     pub ended_before: Timestamp,
-    /// Only dead jobs in this group that have not been redriven; 0 matches all jobs.
+    /// Only dead jobs that have not been redriven and belong to this group of jobs with the same error; 0 matches all
+    /// jobs.
     pub group: GroupId,
     /// Whether to exclude jobs that have been redriven.
     pub unrevived: bool,
@@ -247,22 +252,23 @@ pub struct JobFilter {
     pub stuck_at: Timestamp,
     /// Only jobs in this batch or in a batch nested in it.
     pub batch: Option<JobId>,
-    /// Only jobs that this job created.
+    /// Only jobs that the job with this id created, as its children or its `on_cancel` job.
     pub parent: Option<JobId>,
-    /// Only jobs with this origin.
+    /// Only jobs created by this source, such as the API or a schedule.
     pub origin: Option<Origin>,
     /// Only jobs that finished at or before this log index; 0 means no limit.
     pub as_of: LogIndex,
-    /// The idempotency key. This and the next two fields are only used in lists, and are never stored.
+    /// Only jobs with this idempotency key. This and the next two fields are used only to list jobs, and are never
+    /// stored.
     pub idempotency_key: Option<Name>,
-    /// The unique key.
+    /// Only jobs with this unique key.
     pub unique_key: Option<Name>,
-    /// The last hexadecimal digits of the id, as their value and their number of bits.
+    /// Only jobs whose id ends in these hexadecimal digits, given as their value and their number of bits.
     pub id_suffix: Option<(u64, u32)>,
 }
 
 impl JobFilter {
-    /// Returns whether a job matches, ignoring the conditions that apply only to finished jobs.
+    /// Returns whether a job matches the filter, ignoring the conditions that apply only to finished jobs.
     pub fn fits(&self, spec: &JobSpec, state: JobState) -> bool {
         self.queue.as_ref().is_none_or(|queue| *queue == spec.queue)
             && self.kind.as_ref().is_none_or(|kind| *kind == spec.kind)

@@ -1,4 +1,4 @@
-//! The replies and events that `apply` returns.
+//! The replies and events that result from applying a log entry.
 
 use std::sync::Arc;
 
@@ -29,12 +29,13 @@ use crate::workflow::ParentEnd;
 pub struct Applied {
     /// The replies, one per command and in the same order.
     pub replies: Vec<Reply>,
-    /// The events. Every node receives all events and handles only those relevant to it.
+    /// The state changes of this log entry that nodes may need to act on. Every node receives all events and handles
+    /// only those relevant to it.
     pub events: Vec<Event>,
     /// For each command, the number of events that had been emitted when it completed. Events after the last mark come
     /// from the end of the entry, when available jobs are assigned to sessions.
     pub marks: Vec<u32>,
-    /// The positions of duplicate administrative requests, which had no effect.
+    /// The positions, among the entry's commands, of duplicate administrative requests, which had no effect.
     pub repeated: Vec<u32>,
 }
 
@@ -53,16 +54,16 @@ pub enum Reply {
     Cancelled(JobState),
     /// The reply to `Report`, with one item per result in the same order.
     Reported(Vec<ReportReply>),
-    /// The reply to `SetTenant`.
+    /// The reply to `SetTenant`, with the id of the tenant.
     Tenant(TenantId),
     /// The command was rejected and changed nothing.
     Refused(Refusal),
-    /// The reply to `CreateJoinToken`.
+    /// The reply to `CreateJoinToken`, which creates a token with which a node can join the cluster.
     JoinToken {
         /// The replicated time at which the token expires.
         expires_at: Timestamp,
     },
-    /// The reply to `Join` and `Change`.
+    /// The reply to `Join` and `Change`, the commands that start a change of the cluster's membership.
     ChangeBegun {
         /// The id of the membership change that started, or 0 if no change was needed.
         id: LogIndex,
@@ -74,17 +75,19 @@ pub enum Reply {
     },
     /// The reply to `ChangeTenant`, with the tenant's new settings.
     TenantChanged(Box<TenantSettings>),
-    /// The reply to `Notes`, with one item per note in the same order.
+    /// The reply to `Notes`, with one item per heartbeat or other status update, in the same order.
     Noted(Vec<NoteReply>),
     /// The reply to `CancelCommand::Jobs`, with each job's resulting state as for `Cancel`. `None` means that the
     /// tenant has no such live or recently finished job.
     CancelledEach(Vec<Option<JobState>>),
-    /// The reply to one step of an operation that takes several commands.
+    /// The reply to a command that stops or removes only some of a tenant's jobs and must be repeated until none
+    /// remain. It is also the reply to `StopBackfill`.
     Left {
-        /// The number of items that remain.
+        /// The number of the tenant's jobs and related items that remain to be stopped or removed. For `StopBackfill`,
+        /// the number of runs that were dropped.
         count: u64,
     },
-    /// The reply to `Remove`, which describes what the purge removed.
+    /// The reply to `Remove`, the command that deletes a purged tenant, with a summary of the removed data.
     Purged(Box<PurgeReceipt>),
     /// The reply to `SetDefaults`, with the complete new defaults of the queue or kind.
     DefaultsSet(Box<JobDefaults>),
@@ -94,30 +97,31 @@ pub enum Reply {
     /// The reply to `WorkflowCommand::Run`. If any of the workflow's jobs is rejected, the reply is the same as for
     /// `EnqueueMany` instead.
     WorkflowRun {
-        /// Whether the workflow had already been accepted.
+        /// Whether the workflow had already been accepted, so that this command was a duplicate.
         existed: bool,
     },
     /// The reply to `WorkflowCommand::Cancel`.
     WorkflowCancelled {
         /// The number of waiting jobs that were cancelled.
         cancelled: u32,
-        /// The number of running jobs, whose workers are being notified.
+        /// The number of the workflow's running jobs, whose workers are being notified of the cancellation.
         running: u32,
     },
     /// The reply to `WorkflowCommand::Retry`. If any of the workflow's jobs is rejected, the reply is the same as for
     /// `EnqueueMany` instead.
     WorkflowRetried {
-        /// The number of jobs that run again.
+        /// The number of the workflow's jobs that the retry runs again.
         jobs: u32,
     },
     /// The reply to `EventCommand::Publish`. `None` means that the event had already been published.
     Published(Option<Arc<Published>>),
-    /// The reply to `LeaseCommand::Fetch`.
+    /// The reply to `LeaseCommand::Fetch`, which leases jobs to a polling worker.
     Fetched {
         /// The log index of the fetch. A node knows the session's leases once it has applied this index.
         index: LogIndex,
     },
-    /// The reply to `LeaseCommand::ConfirmStart`.
+    /// The reply to `LeaseCommand::ConfirmStart`, with which a worker announces that it is about to run a job that is
+    /// suspected of crashing workers.
     StartConfirmed {
         /// When the attempt times out; 0 means never.
         deadline: Timestamp,
@@ -163,17 +167,18 @@ pub enum Refusal {
         "job {first} was already enqueued with the same {what}, but with a different kind, schema version or payload"
     )]
     Conflict {
-        /// The original job.
+        /// The job that was enqueued earlier with the same id or idempotency key.
         first: JobId,
         /// The conflicting field: `id` or `idempotency_key`.
         what: Name,
     },
-    /// The history search is too old to rule out a duplicate. The caller must search again and retry.
+    /// The search of the finished jobs for the same id or idempotency key is too old to rule out a duplicate. The
+    /// caller must search again and retry.
     #[error("the history search covered log index {searched}, but must cover {needed}; retry the call")]
     SearchHistoryAgain {
-        /// The log index that the search covered.
+        /// The log index up to which the finished jobs were searched for a duplicate.
         searched: LogIndex,
-        /// The log index that the search must cover.
+        /// The log index up to which the finished jobs must be searched for a duplicate.
         needed: LogIndex,
     },
     /// Another item of an all-or-nothing call was rejected.
@@ -206,7 +211,7 @@ pub enum Refusal {
     /// The id of an administrative request was already used for a different command.
     #[error("request id {request} was already used for a different command; use a unique id for each command")]
     RequestReused {
-        /// The request id.
+        /// The request id that was already used for a different command.
         request: RequestId,
     },
     /// The request is too old to determine whether it was applied, because too many requests have been made since.
@@ -215,7 +220,7 @@ pub enum Refusal {
          new request"
     )]
     RequestForgotten {
-        /// The request id.
+        /// The id of the request whose outcome is no longer known.
         request: RequestId,
     },
     /// A membership command was rejected.
@@ -224,15 +229,15 @@ pub enum Refusal {
     /// The feature level cannot be lowered.
     #[error("the feature level is {current} and cannot be lowered to {asked}")]
     LevelFalls {
-        /// The active level.
+        /// The cluster's active feature level.
         current: u32,
-        /// The requested level.
+        /// The lower feature level that was requested.
         asked: u32,
     },
     /// The tenant would exceed one of its quotas.
     #[error("rejected for tenant {tenant:?}: {excess}")]
     QuotaExceeded {
-        /// The tenant.
+        /// The tenant that would exceed its quota.
         tenant: Name,
         /// The quota, the amount by which it would be exceeded, and the retry delay.
         excess: Excess,
@@ -240,12 +245,12 @@ pub enum Refusal {
     /// The attempt's lease is no longer valid.
     #[error("lease {lease} of job {job} is no longer valid; stop the attempt")]
     LeaseLost {
-        /// The job.
+        /// The job whose lease was lost.
         job: JobId,
-        /// The attempt's lease.
+        /// The lease that is no longer valid.
         lease: LeaseId,
     },
-    /// The step was already saved with a different result.
+    /// A step of the job's handler with this name was already saved with a different result.
     #[error("step {name:?} of this job was already saved with a different result; use a unique name for each step")]
     StepKept {
         /// The step's name.
@@ -254,9 +259,9 @@ pub enum Refusal {
     /// Another job holds the unique key.
     #[error("job {holder} holds the unique key {key:?}")]
     UniqueConflict {
-        /// The job that holds the key.
+        /// The job that holds the unique key.
         holder: JobId,
-        /// The key.
+        /// The unique key that is already held.
         key: Name,
     },
     /// The tenant has no schedule with this name.
@@ -271,9 +276,9 @@ pub enum Refusal {
     /// The tenant is suspended and accepts no jobs.
     #[error("tenant {tenant:?} is suspended{}{note}", if note.is_empty() { "" } else { ": " })]
     TenantSuspended {
-        /// The tenant.
+        /// The suspended tenant.
         tenant: Name,
-        /// The operator's reason.
+        /// The operator's reason for the suspension.
         note: Name,
     },
     /// A tenant must be suspended before it can be purged.
@@ -312,9 +317,9 @@ pub enum Refusal {
     /// An alert rule or a rollout does not exist.
     #[error("{what} {name:?} does not exist")]
     NotFound {
-        /// The type of the object, with its article.
+        /// The type of the missing object as it appears in the message, such as `the alert rule`.
         what: Name,
-        /// The object's name.
+        /// The name of the missing alert rule or rollout.
         name: Name,
     },
 }
@@ -334,7 +339,7 @@ pub enum Event {
     CancelAsked {
         /// The session that holds the lease.
         session: SessionId,
-        /// The job.
+        /// The running job whose cancellation was requested.
         job: JobId,
         /// The attempt's lease.
         lease: LeaseId,
@@ -344,93 +349,93 @@ pub enum Event {
     LeaseRevoked {
         /// The session that held the lease.
         session: SessionId,
-        /// The job.
+        /// The job whose lease was revoked.
         job: JobId,
-        /// The attempt's lease.
+        /// The lease that was revoked.
         lease: LeaseId,
     },
     /// A live job entered another state.
     JobChanged {
-        /// The tenant.
+        /// The tenant that owns the job.
         tenant: TenantId,
-        /// The job.
+        /// The job that changed state.
         job: JobId,
         /// The job's new state.
         state: JobState,
-        /// The number of attempts started.
+        /// The number of attempts that the job has started.
         attempts: u32,
     },
     /// A live job's priority changed. Its state is unchanged.
     PriorityChanged {
-        /// The tenant.
+        /// The tenant that owns the job.
         tenant: TenantId,
-        /// The job.
+        /// The job whose priority changed.
         job: JobId,
         /// The job's state.
         state: JobState,
-        /// The number of attempts started.
+        /// The number of attempts that the job has started.
         attempts: u32,
     },
     /// A running job reported progress or log lines. Its state is unchanged.
     ProgressMade {
-        /// The job.
+        /// The job that reported progress or log lines.
         job: JobId,
     },
     /// A job finished and is no longer live. Its row must be written to the history.
     JobEnded(Arc<JobRow>),
-    /// A limiter closed, because a start would have exceeded its rate or because a worker reported the key as
-    /// throttled.
+    /// A limiter started blocking jobs, because a start would have exceeded its rate or because a worker reported its
+    /// limit key as throttled.
     LimitClosed {
-        /// The limiter's level.
+        /// Whether the limiter applies to the cluster, a tenant, a queue, a kind or a limit key.
         level: LimitLevel,
-        /// The tenant; 0 at the cluster level.
+        /// The tenant that the limiter belongs to; 0 at the cluster level.
         tenant: TenantId,
-        /// The queue, kind or key; empty at the cluster and tenant levels.
+        /// The queue, kind or limit key that is limited; empty at the cluster and tenant levels.
         name: Name,
         /// The time until which the limiter admits no starts.
         until: Timestamp,
-        /// Whether the cause is a worker's report of throttling.
+        /// Whether the limiter closed because a worker reported throttling, rather than because of its rate limit.
         throttled: bool,
     },
     /// A dead job now blocks the other jobs with its ordering key.
     OrderHeld {
-        /// The tenant.
+        /// The tenant that owns the dead job.
         tenant: TenantId,
-        /// The queue.
+        /// The queue in which the ordering key is blocked.
         queue: Name,
-        /// The ordering key.
+        /// The ordering key whose jobs are blocked.
         key: Name,
-        /// The dead job.
+        /// The dead job that blocks the ordering key.
         job: JobId,
     },
     /// A dead job no longer blocks its ordering key, because it was redriven or an operator released the key.
     OrderReleased {
-        /// The tenant.
+        /// The tenant that owns the dead job.
         tenant: TenantId,
-        /// The dead job.
+        /// The dead job that no longer blocks its ordering key.
         job: JobId,
     },
-    /// A session was opened.
+    /// A worker session was opened.
     SessionOpened {
-        /// The session.
+        /// The worker session that was opened.
         session: SessionId,
         /// The node that holds the session.
         node: NodeId,
     },
-    /// A session was closed or lost.
+    /// A worker session was closed or lost.
     SessionClosed {
-        /// The session.
+        /// The worker session that was closed or lost.
         session: SessionId,
         /// The node that held the session.
         node: NodeId,
     },
-    /// A node's row changed.
+    /// A cluster node's replicated record changed, such as its membership state or whether it is drained.
     NodeChanged {
-        /// The node.
+        /// The node whose record changed.
         node: NodeId,
         /// The node's new membership state.
         state: NodeState,
-        /// Whether it is drained now.
+        /// Whether the node is now drained.
         drained: bool,
     },
     /// A membership change started, is being aborted, or finished.
@@ -441,22 +446,22 @@ pub enum Event {
     Audited(Arc<AuditRecord>),
     /// A job was created indirectly, by a workflow, a batch, a rule or the completion of another job.
     JobMade {
-        /// The job's state.
+        /// The initial state of the created job.
         state: JobState,
-        /// The job.
+        /// The specification of the created job.
         spec: Arc<JobSpec>,
     },
     /// A later enqueue with the same unique key replaced a waiting job's payload, and possibly its start time.
     JobReplaced {
-        /// The tenant.
+        /// The tenant that owns the job.
         tenant: TenantId,
-        /// The job.
+        /// The job whose payload was replaced.
         job: JobId,
         /// The job's state before the replacement.
         previous: JobState,
         /// The job's new state.
         state: JobState,
-        /// The number of attempts started.
+        /// The number of attempts that the job has started.
         attempts: u32,
         /// The earliest time at which the job can start.
         available_at: Timestamp,
@@ -469,29 +474,30 @@ pub enum Event {
     /// An enqueue was merged into the job that holds its unique key. The row is written to the history, so that a retry
     /// of the enqueue is recognised.
     CallMerged(Arc<JobRow>),
-    /// The outcome of one or more ticks of a schedule was decided.
+    /// A schedule decided what happens for one or more of its scheduled times (ticks), for example that a job is
+    /// enqueued.
     Ticked(Box<Ticked>),
     /// An operator drained a worker. The worker receives no more jobs and must be notified.
     WorkerDrained {
         /// The worker's session.
         session: SessionId,
     },
-    /// A batch changed.
+    /// A batch of jobs changed.
     BatchChanged(Box<BatchChanged>),
     /// An application event was published. The events for its jobs precede this one.
     Published(Arc<Published>),
 }
 
-/// The outcome of a tick, or of several ticks with the same outcome.
+/// The outcome of one scheduled time (tick) of a schedule, or of several ticks with the same outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticked {
-    /// The tenant.
+    /// The tenant that owns the schedule.
     pub tenant: TenantId,
-    /// The schedule.
+    /// The schedule whose tick was due.
     pub schedule: ScheduleId,
-    /// The tick times and their outcome.
+    /// The scheduled times and what happened for them.
     pub tick: TickRecord,
-    /// The job that was enqueued, and its state.
+    /// The job that the schedule enqueued for this tick, if any, and its state.
     pub job: Option<(Arc<JobSpec>, JobState)>,
 }
 
@@ -502,7 +508,7 @@ pub struct Assignment {
     pub session: SessionId,
     /// Node that holds the session.
     pub node: NodeId,
-    /// Fencing token.
+    /// The lease of the attempt, which also serves as its fencing token.
     pub lease: LeaseId,
     /// When the attempt times out; 0 = never.
     pub deadline: Timestamp,
@@ -512,16 +518,17 @@ pub struct Assignment {
     pub available_at: Timestamp,
     /// The job's position among the jobs with its ordering key.
     pub sequence: u64,
-    /// The job.
+    /// The specification of the job to run, including its payload.
     pub spec: Arc<JobSpec>,
-    /// The offset in milliseconds to add to these timestamps to get wall-clock time.
+    /// The offset in milliseconds to add to this assignment's timestamps to get wall-clock time.
     pub clock_offset: i64,
     /// The job checkpoint that an earlier attempt saved; empty if there is none.
     pub checkpoint: Bytes,
-    /// The steps that earlier attempts completed.
+    /// The saved results of the handler's steps that earlier attempts completed, and that must not run again.
     pub steps: Vec<Step>,
     /// For a workflow job, the outcomes of its dependencies.
     pub parents: Vec<ParentEnd>,
-    /// The precaution that the worker must take before it runs the job. `None` unless the job is a suspect.
+    /// The precaution that the worker must take before it runs the job. `None` unless the job is suspected of crashing
+    /// workers.
     pub precaution: Option<Precaution>,
 }

@@ -9,7 +9,7 @@ use crate::protocol::ids::{LogIndex, RequestId};
 use crate::protocol::reply::Reply;
 use crate::storage::rows::{Rows, Stored};
 
-/// The number of requests that are remembered.
+/// The number of recent administrative requests that are remembered, so that a retry is recognised.
 const REQUESTS_MAX: usize = 4_096;
 
 /// An administrative request that was applied, and its reply.
@@ -17,13 +17,13 @@ const REQUESTS_MAX: usize = 4_096;
 pub struct RequestRow {
     /// The log index of the entry that applied the request.
     pub index: LogIndex,
-    /// Position among the requests of that entry.
+    /// The position of this request among the administrative requests of the same log entry.
     pub position: u32,
     /// The request's id.
     pub request: RequestId,
     /// The command's fingerprint, which distinguishes a retry from a different command with the same id.
     pub fingerprint: u64,
-    /// The original reply.
+    /// The reply to the original request, which a retry also receives.
     pub reply: Reply,
 }
 
@@ -38,7 +38,7 @@ impl Requests {
         self.rows.get(self.places.get(&request)?)
     }
 
-    /// Returns the log index from which requests are remembered, or 0 if all of them are.
+    /// Returns the log index from which administrative requests are still remembered, or 0 if none has been forgotten.
     pub(crate) fn floor(&self) -> LogIndex {
         if self.rows.len() < REQUESTS_MAX {
             return 0;

@@ -1,21 +1,23 @@
-//! The feature that must be active before a node proposes a command.
+//! Determines which feature level the cluster must have activated before a node proposes a command.
 
 use crate::{
     AuditCommand, Backoff, BatchCommand, Command, DeadCommand, EventCommand, Feature, JobSpec, LeaseCommand,
     RolloutAction, ScheduleCommand, SettingsCommand, TenancyCommand, WorkflowCommand, WorkflowJob,
 };
 
-/// The feature that a request needs.
+/// The feature that the cluster must have activated before it can accept a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequiredLevel {
-    /// The feature, which determines the level.
+    /// The required feature, which determines the minimum feature level of the cluster.
     pub feature: Feature,
-    /// The part of the request that the error names. It is `None` if every node can decode the command, so that `apply` can reject it.
+    /// The part of the request to name in the error if the feature is not active. It is `None` if every node can decode
+    /// the command, so that the state machine can reject it instead.
     pub field: Option<&'static str>,
 }
 
 impl RequiredLevel {
-    /// A request that must be rejected before it is proposed, because older nodes could not decode its command.
+    /// Creates a requirement for a request that must be rejected before it is proposed if the feature is not active,
+    /// because older nodes could not decode its command. The error names `field`.
     pub const fn for_field(feature: Feature, field: &'static str) -> Self {
         Self {
             feature,
@@ -25,8 +27,9 @@ impl RequiredLevel {
 }
 
 impl Command {
-    /// Returns the newest feature that a caller's command needs. A command that only acts on an existing object, such as sealing a batch,
-    /// needs none, because the object cannot exist before its feature is active.
+    /// Returns the newest feature that the cluster must have activated to accept this command. A command that only acts
+    /// on an existing object, such as sealing a batch, needs none, because the object cannot exist before its feature
+    /// is active.
     pub fn required_level(&self) -> Option<RequiredLevel> {
         let field = |feature, field| Some(RequiredLevel::for_field(feature, field));
         let in_apply = |feature| Some(RequiredLevel { feature, field: None });
@@ -132,7 +135,8 @@ impl Command {
 }
 
 impl JobSpec {
-    /// Returns the first option of the job, or of its `on_cancel` job, that needs a feature.
+    /// Returns the feature that the cluster must have activated to accept the job, and the first option of the job, or
+    /// of its `on_cancel` job, that needs it.
     pub fn required_level(&self) -> Option<RequiredLevel> {
         let (feature, field) = if self.unique().is_some_and(|unique| unique.max_wait != 0) {
             (Feature::UniqueMaxWait, "unique.max_wait")

@@ -1,4 +1,5 @@
-//! Cluster-wide values that `apply` only stores: prices, and the key that signs watch tokens.
+//! Cluster-wide values that the state machine stores but does not use: prices for usage reports, and the key that signs
+//! watch tokens.
 
 use std::fmt;
 
@@ -11,24 +12,24 @@ use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::Name;
 use crate::protocol::reply::{Refusal, Reply};
 
-/// The prices of usage, each in millionths of the currency.
+/// The prices with which tenants' usage is converted to costs, each in millionths of a currency unit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Prices {
     /// The currency's code, which is only displayed.
     pub currency: Name,
-    /// Per million jobs.
+    /// The price per million jobs.
     pub million_jobs: u64,
-    /// Per million attempts.
+    /// The price per million attempts.
     pub million_attempts: u64,
-    /// Per hour of one worker slot.
+    /// The price per hour of one worker slot.
     pub slot_hour: u64,
-    /// Per GiB of payloads.
+    /// The price per GiB of payloads.
     pub payload_gib: u64,
-    /// Per GiB that is stored for a day.
+    /// The price per GiB that is stored for a day.
     pub stored_gib_day: u64,
 }
 
-/// A secret key. Its debug output hides the bytes.
+/// The secret key that signs watch tokens. Its debug output hides the bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SigningKey(pub [u8; 32]);
 
@@ -38,33 +39,34 @@ impl fmt::Debug for SigningKey {
     }
 }
 
-/// The single row of these values.
+/// The cluster's single stored row of usage prices and the key that signs watch tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingsRow {
-    /// The prices.
+    /// The prices with which tenants' usage is converted to costs.
     pub prices: Prices,
     /// The key that signs watch tokens, once the first token has been created.
     pub token_key: Option<SigningKey>,
 }
 
-/// Changes a value that does not affect scheduling.
+/// A command that changes a setting that does not affect scheduling: usage prices, the key for watch tokens, or a
+/// tenant's history quota.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SettingsCommand {
-    /// Replaces all prices.
+    /// Replaces all prices with which tenants' usage is converted to costs.
     SetPrices(Prices),
-    /// Stores the key for watch tokens unless there already is one.
+    /// Stores the key that signs watch tokens, unless there already is one.
     InitTokenKey(SigningKey),
-    /// Sets a tenant's history quota.
+    /// Sets a tenant's quota on the total size of its finished jobs in the history.
     SetHistoryQuota {
-        /// The tenant.
+        /// The tenant to which the quota applies.
         tenant: Name,
-        /// The quota; 0 removes it.
+        /// The maximum total size of the tenant's finished jobs, in bytes; 0 removes the quota.
         bytes_max: u64,
     },
 }
 
 impl SettingsCommand {
-    /// Returns the feature that the command belongs to.
+    /// Returns the feature that the cluster must have activated to apply this command.
     pub(crate) fn feature(&self) -> Feature {
         match self {
             Self::SetPrices(_) => Feature::Prices,
@@ -81,7 +83,7 @@ impl From<SettingsCommand> for Command {
 }
 
 impl Core {
-    /// Returns the prices and the signing key.
+    /// Returns the cluster's usage prices and the key that signs watch tokens.
     pub fn settings(&self) -> SettingsRow {
         self.settings.get(&()).cloned().unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! Commands for rollouts.
+//! Commands that manage rollouts, which gradually route jobs to a new worker build.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,20 +6,20 @@ use crate::protocol::command::Command;
 use crate::protocol::ids::{Millis, Name};
 use crate::tenants::limit::LimitLevel;
 
-/// An operator's change to the rollout of one queue or kind.
+/// An operator's change to the rollout of a new worker build for one queue or job kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutCommand {
-    /// The tenant, or `None` for all tenants.
+    /// The tenant whose jobs the rollout covers, or `None` for all tenants.
     pub tenant: Option<Name>,
-    /// [`LimitLevel::Queue`] or [`LimitLevel::Kind`].
+    /// Whether `name` is a queue ([`LimitLevel::Queue`]) or a job kind ([`LimitLevel::Kind`]).
     pub level: LimitLevel,
-    /// The queue or kind.
+    /// The name of the queue or job kind that the rollout covers.
     pub name: Name,
-    /// The change.
+    /// The change to make to the rollout.
     pub action: RolloutAction,
 }
 
-/// A change to a rollout.
+/// A change to a rollout, which gradually routes jobs to a new worker build.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RolloutAction {
     /// Starts a rollout, or changes the active one. It is rejected if another build is being rolled out, or if it starts a rollout of a build
@@ -29,26 +29,30 @@ pub enum RolloutAction {
     Promote,
     /// Sends no more jobs to the new build.
     RollBack,
-    /// Removes the rollout, so that every build receives jobs.
+    /// Removes the rollout, so that workers of every build receive jobs.
     Delete,
 }
 
 /// The settings of a rollout, as in [`super::RolloutRow`]. `None` keeps the current value, or the default in a new rollout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutSettings {
-    /// The new build, which is required to start a rollout.
+    /// The id of the worker build to roll out, which is required to start a rollout.
     pub build: Option<Name>,
-    /// The percentage of canary jobs. Defaults to 0.
+    /// The percentage of jobs that are routed to the new build as canary jobs. Defaults to 0.
     pub percent: Option<u32>,
-    /// The tenants whose jobs are all canary jobs.
+    /// The tenants whose jobs are all routed to the new build as canary jobs.
     pub tenants: Option<Vec<Name>>,
-    /// How long jobs wait before they fall back. Defaults to one minute.
+    /// How long jobs wait after the last worker of the build they are routed to has left, before they may run on the
+    /// other build. Defaults to one minute.
     pub fallback_after: Option<Millis>,
-    /// The threshold for an automatic rollback. Defaults to 0, which disables it.
+    /// The percentage of failed attempts above which the new build is rolled back automatically. Defaults to 0, which
+    /// disables automatic rollback.
     pub max_failure_percent: Option<u32>,
-    /// The number of attempts required before that threshold applies. Defaults to 20.
+    /// The number of attempts that the new build must complete before its failure rate can trigger an automatic
+    /// rollback. Defaults to 20.
     pub min_attempts: Option<u32>,
-    /// Whether stable jobs may fall back to the new build. Defaults to false.
+    /// Whether jobs routed to the stable build may run on the new build when no stable worker has been available for
+    /// `fallback_after`. Defaults to false.
     pub stable_fallback: Option<bool>,
 }
 

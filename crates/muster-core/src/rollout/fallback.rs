@@ -1,4 +1,5 @@
-//! Tracks the workers that have left, so that their jobs wait for them before they fall back to the other side of a rollout.
+//! Tracks the workers that have left during a rollout, so that jobs wait for workers of their own build (new or stable)
+//! before they fall back to the other one.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,24 +10,26 @@ use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::Timestamp;
 use crate::storage::rows::Stored;
 
-/// The maximum number of departures that a rollout stores for each side. The oldest is dropped first.
+/// The maximum number of departed worker classes that a rollout waits for on each side (new or stable build). The
+/// oldest is dropped first.
 const DEPARTURES_MAX: usize = 16;
 /// The maximum number of classes of disconnected workers that a rollout waits for under the rules of release 0.3.
 const AWAITED_MAX: usize = 8;
 
-/// Records that the last undrained worker of a class has disconnected or started to drain.
+/// Records that the last worker of a class (a group of identical workers) has disconnected or started to drain during a
+/// rollout. Jobs that these workers would accept wait for them before falling back to another build.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Departure {
-    /// The class of the workers. `None` represents all stable workers that may have left before the stable fallback was
-    /// turned on.
+    /// The class of the workers that left. `None` represents all workers of the stable build that may have left before
+    /// `stable_fallback` was turned on.
     pub class: Option<WorkerClass>,
-    /// When the workers left.
+    /// When the last of these workers disconnected or started to drain.
     pub at: Timestamp,
 }
 
 impl RolloutRow {
-    /// Returns the time until which jobs of this side wait for the departed workers that `accepts` selects, or `None`
-    /// if they do not wait.
+    /// Returns the time until which jobs routed to `side` (the new or the stable build) wait for the departed workers
+    /// that `accepts` selects, or `None` if they do not wait.
     pub(crate) fn awaits(&self, side: Side, accepts: impl Fn(&WorkerClass) -> bool) -> Option<Timestamp> {
         if side == Side::New && self.awaited.iter().any(&accepts) {
             return Some(self.hold_until);
@@ -46,7 +49,8 @@ impl RolloutRow {
             .map_or(Side::Stable, |class| self.side_of_class(class))
     }
 
-    /// Returns whether the rollout can make a job wait for these workers.
+    /// Returns whether, in the rollout's current state, jobs would wait for these workers to return before falling back
+    /// to another build.
     fn may_await(&self, class: &WorkerClass) -> bool {
         match self.state {
             RolloutState::Active => true,
@@ -68,7 +72,8 @@ impl RolloutRow {
         self.departures.push(departure);
     }
 
-    /// Removes the departures whose wait is over, and sets the timer for the next one.
+    /// Removes the records of departed workers that jobs no longer wait for, and sets the timer for the end of the next
+    /// such wait.
     pub(super) fn expire_departures(&mut self, now: Timestamp) {
         let fallback_after = self.fallback_after;
         let end = |departure: &Departure| departure.at.saturating_add(fallback_after);
@@ -78,7 +83,8 @@ impl RolloutRow {
 }
 
 impl Core {
-    /// Starts the wait for a class that no longer has an undrained worker. The caller must then update the lanes of all rollouts.
+    /// Makes the jobs covered by rollouts wait for a class of workers whose last worker has disconnected or started to
+    /// drain, before they fall back to another build. The caller must then update the lanes of all rollouts.
     pub(crate) fn record_departure(&mut self, class: &WorkerClass) {
         let (now, rows) = (self.meta.now, self.rollouts.rows.iter());
         let affected = rows.filter(|row| row.may_await(class) && self.serves(class, &row.key()));
@@ -91,7 +97,8 @@ impl Core {
         }
     }
 
-    /// Starts the wait for a build whose workers have disconnected, under the rules of release 0.3. A wait in progress is not extended.
+    /// Makes canary jobs wait for disconnected workers of a rollout's new build before they fall back to the stable
+    /// build, under the rules of release 0.3. A wait in progress is not extended.
     pub(crate) fn hold_for_build(&mut self, class: &WorkerClass) {
         let Some(build) = class.build() else { return };
         let of_build = self.rollouts.rows.iter().filter(|row| row.build == *build);
@@ -109,7 +116,8 @@ impl Core {
         }
     }
 
-    /// Ends the earliest wait for workers if it is due. Returns whether there was one.
+    /// Ends the earliest wait of a rollout for departed workers if it is due, so that the waiting jobs can fall back to
+    /// the other build. Returns whether a wait was due.
     pub(crate) fn end_due_hold(&mut self) -> bool {
         let now = self.meta.now;
         let due = self.rollouts.holds.first().filter(|(until, _)| *until <= now);
@@ -124,8 +132,8 @@ impl Core {
         true
     }
 
-    /// Converts the waits of release 0.3 to departures when [`crate::Feature::SafeRollouts`] becomes active. Workers that are already
-    /// draining count as having left now.
+    /// Converts each rollout's wait for disconnected workers from the form of release 0.3 to `Departure` records when
+    /// [`crate::Feature::SafeRollouts`] becomes active. Workers that are already draining count as having left now.
     pub(crate) fn upgrade_rollouts(&mut self) {
         let now = self.meta.now;
         let classes = self.dispatch.classes().iter().map(|(_, class)| class);

@@ -63,7 +63,7 @@ fn rule_of(problem: &RoutingProblem) -> RolloutRule {
     }
 }
 
-/// Returns the rule by which a rollout leaves this job without a worker.
+/// Returns the reason why a rollout leaves this job without a worker, as reported by `explain`.
 fn explained(bed: &Harness, job: u128) -> Option<RolloutRule> {
     bed.core
         .explain(TenantId(1), JobId(job))
@@ -350,7 +350,8 @@ fn stable_departures_are_limited_and_never_displace_canary_departures() {
     );
 }
 
-/// The harness compares every entry with a restored core and recomputes the classes of each lane.
+/// The harness checks determinism: after every log entry, it compares the core with a restored copy and recomputes
+/// which worker classes serve each lane.
 #[test]
 fn random_changes_are_deterministic_and_every_unserved_job_has_a_reason() {
     const BUILDS: [&str; 3] = ["v1", "v2", "v3"];

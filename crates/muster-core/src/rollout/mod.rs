@@ -33,14 +33,15 @@ use crate::stats::{ALL_TENANTS, MINUTE};
 use crate::storage::rows::{Rows, Stored};
 use crate::tenants::limit::LimitLevel;
 
-/// The maximum number of rolled-back builds that are remembered for a queue or kind.
+/// The maximum number of rolled-back worker builds that the rollout of a queue or kind remembers and keeps excluding.
 const REJECTED_MAX: usize = 16;
 
-/// All rollouts.
+/// All rollouts, each of which gradually routes the jobs of a queue or kind to a new worker build.
 #[derive(Debug, Default)]
 pub(crate) struct Rollouts {
     pub(crate) rows: Rows<RolloutRow>,
-    /// The rollouts that are waiting for departed workers, ordered by the end of their earliest wait.
+    /// The rollouts whose jobs are waiting for departed workers before they fall back to another build, ordered by the
+    /// end of their earliest wait.
     holds: BTreeSet<(Timestamp, RolloutKey)>,
 }
 
@@ -188,7 +189,8 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// Returns the rollout that results from applying `settings`.
+    /// Returns the rollout that results from applying `settings` to the `current` one, starting a new rollout if none
+    /// is active.
     fn with_settings(
         &self,
         key: &RolloutKey,
@@ -247,8 +249,8 @@ impl Core {
         Ok(row)
     }
 
-    /// Returns the promoted rollout if `settings` are for the build that is already promoted. A new rollout would
-    /// exclude that build's workers from the stable jobs, which they are already running.
+    /// If `settings` are for the worker build that is already promoted, returns the promoted rollout so that no new one
+    /// starts. A new rollout would exclude that build's workers from the stable jobs, which they are already running.
     fn already_promoted(&self, current: &RolloutRow, settings: &RolloutSettings) -> Option<RolloutRow> {
         let build = settings.build.as_ref();
         match current.state {
@@ -284,7 +286,8 @@ impl Core {
         Ok(self.next_rollout(key, build, previous))
     }
 
-    /// Returns an active rollout with default settings that replaces `previous`.
+    /// Returns an active rollout of `build` with default settings that replaces `previous`, and inherits its record of
+    /// promoted and rolled-back builds.
     fn next_rollout(&self, key: &RolloutKey, build: Name, previous: Option<RolloutRow>) -> RolloutRow {
         let rollback_index = previous.as_ref().map_or(0, |previous| previous.rollback_index);
         let (mut rejected, mut stable) = (Vec::new(), None);
@@ -339,7 +342,8 @@ impl Core {
         }
     }
 
-    /// Counts the running attempt of a job for its rollout, and rolls back a build that fails too often.
+    /// Counts the outcome of a job's attempt in the results of its worker's build, if an active rollout covers the job.
+    /// Rolls back a new build that fails too often.
     pub(crate) fn count_for_rollout(&mut self, number: JobRef, end: AttemptEnd) {
         let job = &self.jobs[number];
         let (Some(key), Some(run)) = (&self.dispatch.lanes()[job.lane].rollout, &job.run) else {

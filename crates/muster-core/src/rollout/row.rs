@@ -1,4 +1,4 @@
-//! The stored form of a rollout, and its routing rules.
+//! The stored form of a rollout of a new worker build, and the rules by which it routes jobs.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -16,10 +16,11 @@ use crate::tenants::limit::LimitLevel;
 /// The worker label that holds the worker's build id.
 pub const BUILD_LABEL: &str = "muster.build";
 
-/// The maximum number of builds whose attempts a rollout counts, in addition to its own build.
+/// The maximum number of other worker builds whose attempts a rollout counts for comparison with its new build.
 const COMPARED_BUILDS_MAX: usize = 8;
 
-/// Set in the mark of a canary job that has failed on the new build. No log index has this bit.
+/// The bit that is set in the canary mark of a job that has failed on the new build, so that its retry is routed to the
+/// stable build. No log index has this bit.
 const RETRY_MARK: LogIndex = 1 << 63;
 
 /// Identifies a rollout by its tenant (or [`crate::ALL_TENANTS`]) and its queue or kind.
@@ -33,28 +34,28 @@ impl WorkerClass {
     }
 }
 
-/// The phase of a rollout.
+/// The phase of a rollout of a new worker build.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RolloutState {
-    /// Canary jobs run on the new build, and stable jobs on other builds.
+    /// The jobs selected as canaries run on the new build, and all other jobs on the other (stable) builds.
     #[default]
     Active,
-    /// All jobs run on the new build.
+    /// The new worker build was promoted, so all jobs run on it.
     Promoted,
-    /// No job runs on the new build.
+    /// The new worker build was rolled back, so no job runs on it.
     RolledBack,
 }
 
-/// The workers to which a rollout sends a job.
+/// The group of workers to which a rollout routes a job: those of the new build or those of the stable builds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     /// The workers of the new build.
     New,
-    /// The workers of all other builds.
+    /// The workers of all builds other than the one being rolled out.
     Stable,
 }
 
-/// The attempts that one build has completed since a rollout started.
+/// The outcomes of the attempts that one worker build has completed since a rollout started.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BuildResults {
     /// The build id; empty for workers without one.
@@ -63,32 +64,34 @@ pub struct BuildResults {
     pub succeeded: u64,
     /// The number of attempts that failed, timed out or lost their worker.
     pub failed: u64,
-    /// The run times of the attempts.
+    /// The distribution of the run times of this build's attempts.
     pub run: Histogram,
 }
 
 /// A rollout of a worker build to the jobs of a queue or kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutRow {
-    /// The tenant, or [`crate::ALL_TENANTS`].
+    /// The tenant whose jobs the rollout covers, or [`crate::ALL_TENANTS`].
     pub tenant: TenantId,
-    /// [`LimitLevel::Queue`] or [`LimitLevel::Kind`].
+    /// Whether `name` is a queue ([`LimitLevel::Queue`]) or a job kind ([`LimitLevel::Kind`]).
     pub level: LimitLevel,
-    /// The queue or kind.
+    /// The name of the queue or job kind that the rollout covers.
     pub name: Name,
     /// The log index at which the rollout started. Its canary jobs are marked with this number.
     pub id: LogIndex,
-    /// The new build.
+    /// The id of the worker build that is being rolled out.
     pub build: Name,
-    /// The phase.
+    /// Whether the rollout is active, promoted or rolled back.
     pub state: RolloutState,
-    /// The percentage of jobs that are marked as canary jobs when they become available.
+    /// The percentage of jobs that are routed to the new build as canary jobs. A job is selected when it becomes
+    /// available.
     pub percent: u32,
-    /// The tenants whose jobs are all canary jobs, in ascending order.
+    /// The tenants whose jobs are all routed to the new build as canary jobs, in ascending order.
     pub tenants: Vec<Name>,
-    /// How long jobs wait after the last worker of their side has left, before they fall back to the other side.
+    /// How long jobs wait after the last worker of the build they are routed to (new or stable) has left, before they
+    /// may run on the other build.
     pub fallback_after: Millis,
-    /// The failure rate above which the build is rolled back automatically, or 0 for never.
+    /// The percentage of failed attempts above which the new build is rolled back automatically, or 0 for never.
     pub max_failure_percent: u32,
     /// The number of attempts that the new build must complete before its failure rate is checked.
     pub min_attempts: u32,
@@ -98,30 +101,35 @@ pub struct RolloutRow {
     pub ended_at: Timestamp,
     /// Whether the build was rolled back because of its failure rate.
     pub automatic: bool,
-    /// The end of the earliest wait for workers that have left; 0 if there is none.
+    /// When jobs next stop waiting for departed workers and may fall back to the other build; 0 if no wait is in
+    /// progress.
     pub hold_until: Timestamp,
-    /// The disconnected workers of the new build, under the rules of release 0.3. The jobs that they would accept wait until
-    /// `hold_until`.
+    /// The classes of the new build's workers that have disconnected, under the rules of release 0.3. The jobs that
+    /// they would accept wait until `hold_until` before they fall back to the stable build.
     pub awaited: Vec<WorkerClass>,
-    /// The most recently promoted earlier build. While it has workers, only they run the stable jobs.
+    /// The worker build that an earlier rollout promoted most recently. While it has workers, only they run the jobs
+    /// that are not canaries.
     pub stable: Option<Name>,
     /// The builds of earlier rollouts that were rolled back. They receive no jobs.
     pub rejected: Vec<Name>,
-    /// The results of each build, starting with the new one.
+    /// The attempt outcomes and run times of each worker build since the rollout started, beginning with the new build.
     pub results: Vec<BuildResults>,
-    /// Whether stable jobs may fall back to the new build.
+    /// Whether jobs routed to the stable build may run on the new build when no stable worker has been available for
+    /// `fallback_after`.
     pub stable_fallback: bool,
-    /// Whether canary jobs that fail are retried on other builds, provided that `tenants` is empty. False if release
-    /// 0.3 started the rollout.
+    /// Whether canary jobs that fail on the new build are retried on other builds, provided that `tenants` is empty.
+    /// False if release 0.3 started the rollout.
     pub retries_on_stable: bool,
-    /// The workers that have left within `fallback_after`, oldest first. This field supersedes `awaited`.
+    /// The classes of workers that have left within `fallback_after`, and that jobs still wait for before they fall
+    /// back to another build, oldest first. This field supersedes `awaited`.
     pub departures: Vec<Departure>,
     /// The log index of the latest rollback for this queue or kind; 0 if there was none, or if release 0.3 applied it.
     pub rollback_index: LogIndex,
 }
 
 impl RolloutRow {
-    /// Returns the mark for a job that becomes available now, which is 0 for a stable job.
+    /// Returns the mark that routes a job that becomes available now: 0 for the stable build, or the rollout's id for a
+    /// canary job. `RETRY_MARK` is added for a canary job that is retried on the stable build.
     pub(crate) fn mark(&self, job: &Job) -> LogIndex {
         if !self.selects(&job.spec) {
             return 0;
@@ -137,8 +145,8 @@ impl RolloutRow {
         }
     }
 
-    /// Returns whether a job that becomes available now is a canary job. Jobs with the same ordering key get the same
-    /// result.
+    /// Returns whether a job that becomes available now is selected as a canary for the new build. Jobs with the same
+    /// ordering key get the same result.
     fn selects(&self, spec: &JobSpec) -> bool {
         let seed = text(&self.build);
         let hash = match &spec.ordering {
@@ -154,7 +162,7 @@ impl RolloutRow {
         self.rejected.contains(build) || (self.state == RolloutState::RolledBack && self.build == *build)
     }
 
-    /// Returns the side to which jobs with this mark belong.
+    /// Returns whether jobs with this canary mark are currently routed to the new build or to the stable build.
     pub(crate) fn side_of_mark(&self, mark: LogIndex) -> Side {
         match self.state {
             RolloutState::Active if mark == self.id => Side::New,
@@ -163,7 +171,7 @@ impl RolloutRow {
         }
     }
 
-    /// Returns the side to which these workers belong.
+    /// Returns whether these workers run the rollout's new build or count as stable.
     pub(crate) fn side_of_class(&self, class: &WorkerClass) -> Side {
         if class.build() == Some(&self.build) {
             Side::New
@@ -172,7 +180,8 @@ impl RolloutRow {
         }
     }
 
-    /// Returns whether jobs with this mark may run on the other side when their own side has no workers.
+    /// Returns whether jobs with this canary mark may run on the other build (new or stable) when the build they are
+    /// routed to has no workers.
     pub(crate) fn permits_fallback(&self, mark: LogIndex) -> bool {
         match self.state {
             RolloutState::Active => self.stable_fallback || mark & !RETRY_MARK == self.id,
@@ -181,7 +190,8 @@ impl RolloutRow {
         }
     }
 
-    /// Counts a completed attempt, and returns whether the new build now exceeds its failure threshold.
+    /// Counts a completed attempt in the results of `build`, and returns whether the new build now exceeds the failure
+    /// rate for an automatic rollback.
     pub(super) fn count(&mut self, build: &Name, end: AttemptEnd, run: Millis) -> bool {
         let known = self.results.iter().position(|results| results.build == *build);
         let at = known.unwrap_or(self.results.len());

@@ -33,7 +33,8 @@ pub(super) fn settings(build: &str, percent: u32) -> RolloutSettings {
     }
 }
 
-/// Returns a harness with a stable and a canary worker that have these credits, and an active rollout to the canary.
+/// Returns a harness with one worker of the stable build and one of the canary build, each with `credits` free slots,
+/// and an active rollout with `settings`.
 pub(super) fn started(credits: u64, settings: RolloutSettings) -> Harness {
     started_at_level(LEVEL_MAX, credits, settings)
 }

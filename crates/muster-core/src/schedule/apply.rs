@@ -19,8 +19,9 @@ use crate::storage::stored_text::worded;
 use crate::tenants::pauses::PauseTarget;
 use crate::tenants::quota::{Excess, QuotaBound};
 
-/// If the clock is set back by more than this, the old time is assumed to have been wrong, as in cron. After a smaller
-/// change, schedules wait until the clock has caught up, so that no tick runs twice.
+/// If the cluster's clock is set back by more than this, the old time is assumed to have been wrong, and schedules
+/// continue from the new time, as in cron. After a smaller change, schedules wait until the clock has caught up, so
+/// that no scheduled time runs twice.
 const SET_BACK_MAX: Millis = 3 * 3_600_000;
 
 impl Core {
@@ -144,8 +145,8 @@ impl Core {
         })
     }
 
-    /// Replaces a schedule's spec. New timing applies from now on, but a tick that is due and has not been processed
-    /// yet is not lost.
+    /// Replaces a schedule's definition. New timing applies from now on, but a scheduled time that is due and has not
+    /// been processed yet is not lost.
     fn change_schedule(&mut self, id: ScheduleId, spec: Arc<ScheduleSpec>) {
         self.effects.note(Effect::ScheduleSet, id, digest(&spec));
         let (now, index) = (self.time_of_day(), self.entry.index);
@@ -203,8 +204,8 @@ impl Core {
         Ok(())
     }
 
-    /// Pauses a schedule with the reason `paused`, or resumes it if `paused` is `None`. Ticks that fall within the
-    /// pause are skipped. Manually requested runs are not affected.
+    /// Pauses a schedule with the reason `paused`, or resumes it if `paused` is `None`. Scheduled times that fall
+    /// within the pause are skipped. Manually requested runs are not affected.
     fn pause_schedule(&mut self, tenant: &Name, name: &Name, paused: Option<Name>) -> Result<Reply, Refusal> {
         let id = self.schedule_id(tenant, name)?;
         let note = paused.as_deref().map_or(0, |note| text(note) | 1);
@@ -253,7 +254,8 @@ impl Core {
         self.run_schedule(id, run).map(Reply::Enqueued)
     }
 
-    /// Returns a new unique, nonzero number.
+    /// Returns a new unique, nonzero number, which is used to give a schedule's jobs distinct ids when the same
+    /// scheduled time runs again.
     fn next_nonce(&mut self) -> u64 {
         self.entry.schedules += 1;
         (self.entry.index << 20) + self.entry.schedules
@@ -355,7 +357,8 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// Activates newer time zone rules. Versions are named by year and letter, so they can be compared as strings.
+    /// Activates a newer version of the time zone rules, and has the affected schedules recomputed. Versions are named
+    /// by year and letter, so they can be compared as strings.
     fn set_zones(&mut self, rules: Name) -> Reply {
         if rules > self.meta.zone_rules {
             self.effects.note(Effect::ZonesSet, text(&rules), 0);
@@ -365,8 +368,8 @@ impl Core {
         Reply::Done
     }
 
-    /// Rewinds the schedules that have ticked far ahead of the wall-clock time after the clock was set, so that they
-    /// continue from the new time.
+    /// After the clock was set back, rewinds the schedules that have already processed times far ahead of the new
+    /// wall-clock time, so that they continue from the new time.
     pub(crate) fn rewind_schedules_to_clock(&mut self) {
         let (now, nonce) = (self.time_of_day(), self.next_nonce());
         let all = self.schedules.ticks.iter();
@@ -379,8 +382,8 @@ impl Core {
         self.replan(|row| ahead.contains(&row.id));
     }
 
-    /// Makes the leader recompute the next tick of the selected schedules. A tick that is already due still runs, but
-    /// the change creates no other tick in the past.
+    /// Makes the leader recompute the next scheduled time (tick) of the schedules that `which` selects. A tick that is
+    /// already due still runs, but the change creates no other tick in the past.
     fn replan(&mut self, which: impl Fn(&ScheduleRow) -> bool) {
         let (index, now, closes_past) = (
             self.entry.index,
@@ -408,7 +411,7 @@ impl Core {
     }
 }
 
-/// Returns whether two specs have the same tick times.
+/// Returns whether two schedule definitions produce the same scheduled times.
 fn same_times(a: &ScheduleSpec, b: &ScheduleSpec) -> bool {
     (&a.timing, &a.zone, a.starts_at, a.ends_at, a.jitter, &a.except)
         == (&b.timing, &b.zone, b.starts_at, b.ends_at, b.jitter, &b.except)

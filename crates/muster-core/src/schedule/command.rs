@@ -49,23 +49,23 @@ pub enum ScheduleCommand {
         /// The schedule's name.
         name: Name,
     },
-    /// Runs past ticks, oldest first, and one at a time unless the schedule allows overlaps. Ticks that have already
-    /// run are run again.
+    /// Enqueues the schedule's job for past scheduled times, oldest first, and one at a time unless the schedule allows
+    /// overlaps. Times that have already run are run again.
     Backfill {
         /// The tenant that owns the schedule.
         tenant: Name,
         /// The schedule's name.
         name: Name,
-        /// The tick times, computed by a node that has the active time zone rules. At most 1,000.
+        /// The past scheduled times to run, computed by a node that has the active time zone rules. At most 1,000.
         instants: Vec<Timestamp>,
     },
-    /// Creates a calendar, or replaces its days.
+    /// Creates a calendar (a named set of days that schedules can skip), or replaces its days.
     SetCalendar {
         /// The tenant that owns the calendar.
         tenant: Name,
         /// The calendar's name.
         name: Name,
-        /// The calendar's days, in ascending order.
+        /// The days that schedules using this calendar skip, in ascending order.
         days: Arc<[Day]>,
     },
     /// Deletes a calendar. Rejected while a schedule uses it. Succeeds even if the calendar does not exist.
@@ -75,16 +75,17 @@ pub enum ScheduleCommand {
         /// The calendar's name.
         name: Name,
     },
-    /// Advances the schedules that are due. Proposed by the leader, because the core does not evaluate time zones or
-    /// cron patterns.
+    /// Runs the scheduled times that are due, and stores the next time of each of those schedules. Proposed by the
+    /// leader, because the core does not evaluate time zones or cron patterns.
     Advance(Vec<Advance>),
-    /// Activates the leader's newer time zone rules, so that the next ticks that depend on them are recomputed. Older
-    /// rules are ignored.
+    /// Activates the leader's newer time zone rules, so that the next scheduled times that depend on them are
+    /// recomputed. Older rules are ignored.
     SetZones {
         /// The version of the time zone database, such as `2026a`.
         rules: Name,
     },
-    /// Drops the backfill runs that have not been enqueued yet, and replies with their number. Proposed by the API for an operator.
+    /// Drops the runs for past scheduled times that a backfill has not enqueued yet, and replies with their number.
+    /// Proposed by the API for an operator.
     StopBackfill {
         /// The tenant that owns the schedule.
         tenant: Name,
@@ -108,7 +109,7 @@ impl ScheduleCommand {
         }
     }
 
-    /// Returns the approximate size of the command's lists in bytes.
+    /// Returns the approximate size in bytes of the lists of times and days that the command contains.
     pub(crate) fn list_bytes(&self) -> usize {
         match self {
             Self::Backfill { instants, .. } => 8 * instants.len(),
@@ -119,21 +120,21 @@ impl ScheduleCommand {
     }
 }
 
-/// The ticks that a leader computed for one schedule. They are applied only if the schedule is unchanged since the
-/// leader read it, so each tick is processed once, even across leader changes.
+/// The due and next scheduled times (ticks) that a leader computed for one schedule. They are applied only if the
+/// schedule is unchanged since the leader read it, so each tick is processed once, even across leader changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Advance {
-    /// The schedule.
+    /// The schedule for which the leader computed these times.
     pub schedule: ScheduleId,
     /// The schedule's revision when the leader read it.
     pub revision: LogIndex,
-    /// The time up to which ticks had been processed when the leader read the schedule.
+    /// The time up to which the schedule's ticks (scheduled times) had been processed when the leader read it.
     pub done: Timestamp,
-    /// The first and last of the ticks after `done` that were missed and will not run.
+    /// The first and last of the scheduled times after `done` that were missed and will not run.
     pub missed: Option<(Timestamp, Timestamp)>,
-    /// The ticks after the missed ones that should run now, in order.
+    /// The due scheduled times that should run now, in order. They follow any missed times.
     pub run: Vec<Timestamp>,
-    /// The next tick. [`super::NEVER`] means that there is none. 0 means that this leader cannot compute it, and that
-    /// the schedule should be checked again soon.
+    /// The schedule's next scheduled time. [`super::NEVER`] means that there is none. 0 means that this leader cannot
+    /// compute it, and that the schedule should be checked again soon.
     pub next: Timestamp,
 }

@@ -1,8 +1,8 @@
 //! Schedules, which create recurring jobs.
 //!
-//! The state stores each schedule's next tick as a timestamp. When it is due, the leader proposes the ticks to run and
-//! the following tick ([`ScheduleCommand::Advance`]), and the same entry creates the jobs. The core never evaluates
-//! cron patterns or time zones.
+//! The state stores each schedule's next tick (scheduled time) as a timestamp. When it is due, the leader proposes the
+//! ticks to run and the following tick ([`ScheduleCommand::Advance`]), and the same entry creates the jobs. The core
+//! never evaluates cron patterns or time zones.
 
 mod apply;
 mod command;
@@ -30,7 +30,7 @@ use crate::protocol::ids::{Name, TenantId, Timestamp};
 use crate::storage::row::{Changes, Row};
 use crate::storage::rows::Rows;
 
-/// All schedules and calendars.
+/// All schedules, and the calendars of days that they skip.
 #[derive(Debug, Default)]
 pub(crate) struct Schedules {
     pub(crate) rows: Rows<ScheduleRow>,
@@ -39,7 +39,7 @@ pub(crate) struct Schedules {
     names: BTreeMap<(TenantId, Name), ScheduleId>,
     /// The wall-clock time at which the leader must next process each schedule.
     due: BTreeSet<(Timestamp, ScheduleId)>,
-    /// The totals for each tenant.
+    /// The number and memory usage of each tenant's schedules.
     pub(crate) owned: Owned,
 }
 
@@ -70,27 +70,28 @@ fn memory(spec: &ScheduleSpec) -> u64 {
     SCHEDULE_MEMORY + spec.job.bytes()
 }
 
-/// The overhead of a schedule and its tick records, excluding the bytes of its job, as measured by
-/// `examples/schedule_speed`.
+/// The memory overhead in bytes of a schedule and its records of recent runs, excluding the bytes of its job, as
+/// measured by `examples/schedule_speed`.
 const SCHEDULE_MEMORY: u64 = 2_048;
 
-/// A schedule and its tick state.
+/// A schedule's definition and its progress, as returned by queries.
 #[derive(Clone, Debug)]
 pub struct ScheduleView {
     /// The schedule's definition.
     pub row: ScheduleRow,
-    /// The schedule's tick state.
+    /// The schedule's progress: its next scheduled time, its waiting and unfinished runs, and its recent outcomes.
     pub ticks: TicksRow,
 }
 
-/// A schedule that the leader must process.
+/// A schedule that is due, with the data that the leader needs to compute which scheduled times to run and which comes
+/// next.
 #[derive(Clone, Debug)]
 pub struct DueSchedule {
     /// The schedule's definition.
     pub row: ScheduleRow,
-    /// The time up to which ticks have been processed.
+    /// The time up to which the schedule's ticks (scheduled times) have been processed.
     pub done: Timestamp,
-    /// The previously computed next tick, or 0 if it has not been computed.
+    /// The next scheduled time as previously computed, or 0 if it has not been computed.
     pub next: Timestamp,
     /// The days of each calendar that the schedule excludes.
     pub except: Vec<Arc<[Day]>>,
@@ -107,12 +108,12 @@ impl Schedules {
         self.calendars.take_changes(changes);
     }
 
-    /// Returns all rows in their stored form.
+    /// Returns all schedules, their progress and all calendars as stored rows.
     pub(crate) fn stored(&self) -> impl Iterator<Item = Row> + '_ {
         self.rows.rows().chain(self.ticks.rows()).chain(self.calendars.rows())
     }
 
-    /// Builds the indexes after all rows have been restored.
+    /// Builds the indexes of schedules by name, due time and tenant after all rows have been restored.
     pub(crate) fn index(&mut self) -> Result<(), String> {
         for row in self.rows.iter() {
             let Some(ticks) = self.ticks.get(&row.id) else {
@@ -145,7 +146,7 @@ impl Schedules {
             .map(|(_, id)| *id)
     }
 
-    /// Modifies a schedule and its tick state, and updates the index of due times.
+    /// Modifies a schedule's definition and its progress, and updates the index of due times.
     fn change<T>(&mut self, id: ScheduleId, change: impl FnOnce(&mut ScheduleRow, &mut TicksRow) -> T) -> Option<T> {
         let (row, ticks) = (self.rows.get(&id)?, self.ticks.get(&id)?);
         if let Some(before) = due(row, ticks) {
@@ -158,7 +159,8 @@ impl Schedules {
         result
     }
 
-    /// Modifies only the tick state of a schedule, and updates the index of due times.
+    /// Modifies a schedule's progress (its next scheduled time and its runs) but not its definition, and updates the
+    /// index of due times.
     fn change_ticks<T>(&mut self, id: ScheduleId, change: impl FnOnce(&ScheduleRow, &mut TicksRow) -> T) -> Option<T> {
         let row = self.rows.get(&id)?;
         self.ticks.change(&id, |ticks| {
@@ -176,24 +178,26 @@ impl Schedules {
     }
 }
 
-/// Returns the schedule's entry in the index of due times, if it has one.
+/// Returns the schedule's entry in the index of times at which the leader must process schedules, or `None` if nothing
+/// is pending.
 fn due(row: &ScheduleRow, ticks: &TicksRow) -> Option<(Timestamp, ScheduleId)> {
     (ticks.due != NEVER).then_some((ticks.due, row.id))
 }
 
-/// Returns the metadata that a schedule adds to the job of a tick.
+/// Returns the metadata that a schedule adds to each job that it creates: the schedule's name and the scheduled time.
 pub(crate) fn marks(schedule: Name, instant: Name) -> [(Name, Name); 2] {
     [(SCHEDULE_KEY.into(), schedule), (SCHEDULED_FOR_KEY.into(), instant)]
 }
 
 impl JobSpec {
-    /// Returns the name of the schedule that created the job, and the formatted time of its tick.
+    /// Returns the name of the schedule that created the job, and the formatted time for which it was scheduled.
     pub fn scheduled_by(&self) -> Option<(&str, &str)> {
         let made = self.origin == Origin::Schedule;
         self.run_of().filter(|_| made)
     }
 
-    /// Like [`Self::scheduled_by`], but also for a redrive of a scheduled job.
+    /// Returns the schedule's name and the formatted scheduled time if a schedule created the job. Unlike
+    /// [`Self::scheduled_by`], it also covers the redrive of such a job.
     pub(crate) fn run_of(&self) -> Option<(&str, &str)> {
         let is_run = matches!(self.origin, Origin::Schedule | Origin::Redrive);
         is_run.then(|| {
@@ -237,7 +241,8 @@ impl Core {
         })
     }
 
-    /// Returns the days of each of a tenant's named calendars, skipping calendars that do not exist.
+    /// Returns the days that each of the tenant's calendars in `calendars` excludes from schedules, omitting calendars
+    /// that do not exist.
     pub fn days_of(&self, tenant: TenantId, calendars: &[Name]) -> Vec<Arc<[Day]>> {
         let found = calendars
             .iter()
@@ -273,7 +278,7 @@ impl Core {
         })
     }
 
-    /// Returns a tenant's calendars in order of name.
+    /// Returns a tenant's calendars (named sets of days that schedules skip) in order of name.
     pub fn calendars(&self, tenant: TenantId) -> Vec<CalendarRow> {
         let from = (tenant, Name::from(""));
         let all = self.schedules.calendars.after(Some(from));

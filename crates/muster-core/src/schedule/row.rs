@@ -16,65 +16,69 @@ pub type ScheduleId = u64;
 /// A local calendar date, as the number of days since 1970-01-01.
 pub type Day = i32;
 
-/// A tick counts as on time if it is at most this late. This allows for a leader election or a restart of the nodes.
+/// A scheduled run counts as on time if it is at most this late. This allows for a leader election or a restart of the
+/// nodes.
 pub const LATE: Millis = 60_000;
 
-/// A time that is never reached.
+/// A time that is never reached, used when a schedule has no next run.
 pub const NEVER: Timestamp = Timestamp::MAX;
 
 /// The metadata key that holds the name of a job's schedule.
 pub const SCHEDULE_KEY: &str = "muster-schedule";
-/// The metadata key that holds the time of the tick that created a job, in RFC 3339 format.
+/// The metadata key that holds the time for which a schedule created the job, in RFC 3339 format.
 pub const SCHEDULED_FOR_KEY: &str = "muster-scheduled-for";
 
-/// When a schedule ticks. The tick times are computed by the leader (`muster-cron`), not by the core.
+/// When a schedule runs: by cron pattern or at a fixed interval. The times are computed by the leader (`muster-cron`),
+/// not by the core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Timing {
-    /// Ticks at the times that match a cron pattern.
+    /// The schedule runs at the times that match a cron pattern.
     Cron {
         /// The cron pattern: five fields, or six with seconds first.
         pattern: Name,
-        /// Selects the daylight-saving rule. If true, the rule depends on the times that the pattern matches. Patterns stored
-        /// before [`crate::THIRD_RELEASE`] have false, and the spelling of their hour field decides until they are edited.
+        /// Selects how the pattern's handling of daylight-saving changes is chosen. If true, it depends on the times
+        /// that the pattern matches. Patterns stored before [`crate::THIRD_RELEASE`] have false, and the spelling of
+        /// their hour field decides until they are edited.
         rule_by_times: bool,
     },
-    /// Ticks at a fixed interval, counted from the start of the schedule, or from the Unix epoch if it has no start.
+    /// The schedule runs at a fixed interval, counted from its start, or from the Unix epoch if it has no start.
     Every {
-        /// The interval between ticks.
+        /// The interval between the schedule's runs.
         period: Millis,
     },
 }
 
-/// The policy for a tick that is due while an earlier run of the schedule has not finished.
+/// The policy for a scheduled run that is due while an earlier run of the same schedule has not finished.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Overlap {
-    /// The tick is skipped.
+    /// The new run is skipped if an earlier run has not finished.
     #[default]
     Skip = 0,
-    /// The tick runs after the earlier run. While one tick is waiting, further ticks are skipped.
+    /// The new run starts after the earlier run has finished. While one run is waiting, further runs are skipped.
     BufferOne = 1,
-    /// All ticks run, one at a time.
+    /// Every scheduled run takes place, one at a time.
     BufferAll = 2,
-    /// The earlier run is cancelled, and the tick runs once that run has finished.
+    /// The earlier run is cancelled, and the new run starts once it has finished.
     CancelRunning = 3,
-    /// The tick runs concurrently with the earlier run.
+    /// The new run starts even if an earlier run has not finished.
     Allow = 4,
 }
 
-/// The policy for ticks that could not run on time, because there was no leader or no capacity for their jobs.
+/// The policy for scheduled runs that could not start on time, because there was no leader or no capacity for their
+/// jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CatchUp {
-    /// No missed tick runs.
+    /// Missed runs are skipped.
     None,
-    /// The most recent missed tick runs, unless it is older than `within` or a later tick runs on time.
+    /// Only the most recent missed run is made up, unless it is older than `within` or a later run starts on time.
     Last {
-        /// The maximum lateness of the tick.
+        /// The maximum time by which the missed run may be late.
         within: Millis,
     },
-    /// The most recent missed ticks run, oldest first.
+    /// The most recent missed runs are made up, oldest first.
     All {
-        /// The maximum number of missed ticks to run.
+        /// The maximum number of missed runs to make up.
         max: u32,
     },
 }
@@ -88,24 +92,24 @@ impl Default for CatchUp {
 /// The definition of a schedule, as provided by its user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleSpec {
-    /// When the schedule ticks.
+    /// The cron pattern or interval that determines when the schedule runs.
     pub timing: Timing,
     /// The IANA time zone in which the pattern and the calendars are interpreted.
     pub zone: Name,
-    /// The wall-clock time before which there are no ticks, or 0 to start when the schedule is created.
+    /// The wall-clock time before which the schedule does not run, or 0 to start when the schedule is created.
     pub starts_at: Timestamp,
-    /// The wall-clock time from which there are no more ticks, or 0 for no end.
+    /// The wall-clock time from which the schedule no longer runs, or 0 for no end.
     pub ends_at: Timestamp,
-    /// The exclusive upper bound of the delay that is added to each tick. The delay is derived from the schedule's id
-    /// and the tick's time.
+    /// The exclusive upper bound of the delay that is added to each scheduled time. The delay is derived from the
+    /// schedule's id and that time.
     pub jitter: Millis,
-    /// The names of the tenant's calendars on whose days the schedule does not tick.
+    /// The names of the tenant's calendars on whose days the schedule does not run.
     pub except: Vec<Name>,
-    /// The policy for a tick that is due while an earlier run has not finished.
+    /// The policy for a run that is due while an earlier run has not finished.
     pub overlap: Overlap,
-    /// The policy for missed ticks.
+    /// The policy for scheduled runs that were missed, for example during an outage.
     pub catch_up: CatchUp,
-    /// The template for the job that each tick enqueues. Its id is ignored.
+    /// The template for the job that each run of the schedule enqueues. Its id is ignored.
     pub job: JobSpec,
 }
 
@@ -122,15 +126,15 @@ pub struct ScheduleRow {
     pub spec: Arc<ScheduleSpec>,
     /// When the schedule was created, in replicated time.
     pub created_at: Timestamp,
-    /// The log index of the last change that could affect the tick times. Ticks that a leader computed for an earlier
-    /// revision are ignored.
+    /// The log index of the last change that could affect the scheduled times. Times that a leader computed for an
+    /// earlier revision are ignored.
     pub revision: LogIndex,
     /// The reason for the pause, if the schedule is paused.
     pub paused: Option<Name>,
 }
 
 impl ScheduleRow {
-    /// Returns when the tick at `instant` runs, including its jitter.
+    /// Returns when the run that is scheduled for `instant` is due, including its jitter.
     pub fn due(&self, instant: Timestamp) -> Timestamp {
         let jitter = self.spec.jitter;
         if jitter == 0 {
@@ -140,15 +144,15 @@ impl ScheduleRow {
     }
 }
 
-/// The cause of a run.
+/// The reason why a schedule ran.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Cause {
-    /// A tick was due.
+    /// One of the schedule's regular times was due.
     Tick = 0,
     /// A user triggered the schedule manually.
     Trigger = 1,
-    /// A user requested a backfill of past ticks.
+    /// A user requested runs for past scheduled times (a backfill).
     Backfill = 2,
 }
 
@@ -159,12 +163,12 @@ pub struct ScheduledRun {
     pub instant: Timestamp,
     /// The id of the run's job.
     pub job: JobId,
-    /// The cause of the run.
+    /// Whether the run is for a regular scheduled time, a manual trigger or a backfill.
     pub cause: Cause,
 }
 
-/// Returns the id of a job that a schedule creates. `nth` distinguishes runs with the same scheduled time; for a tick,
-/// it is [`TicksRow::set_back`].
+/// Returns the id of a job that a schedule creates. `nth` distinguishes runs with the same scheduled time; for a
+/// regular run, it is [`TicksRow::set_back`].
 pub fn scheduled_job(schedule: ScheduleId, instant: Timestamp, nth: u64) -> JobId {
     // None of the inputs is used as the seed: with such a short input, a difference in the seed can cancel out the same
     // difference in the bytes.
@@ -175,44 +179,46 @@ pub fn scheduled_job(schedule: ScheduleId, instant: Timestamp, nth: u64) -> JobI
     JobId((u128::from(instant) << 80) | version | variant | (random & free))
 }
 
-/// The outcome of a tick.
+/// The outcome of one scheduled time (tick) of a schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TickOutcome {
-    /// The tick's job was enqueued.
+    /// The schedule enqueued this job.
     Fired(JobId),
-    /// There was no leader or no capacity in time, and the catch-up policy did not run the tick late.
+    /// The scheduled time was missed: there was no leader or no capacity in time, and the catch-up policy did not run
+    /// it late.
     Missed,
-    /// The tick was skipped because an earlier run had not finished.
+    /// The scheduled run was skipped because an earlier run had not finished.
     Overlapped,
-    /// The tick was waiting for an earlier run when a later tick replaced it.
+    /// The scheduled run was waiting for an earlier run when a later one replaced it.
     Replaced,
-    /// The schedule was paused.
+    /// The scheduled run was skipped because the schedule was paused.
     Paused,
-    /// The job was rejected for this reason.
+    /// The schedule's job was rejected for this reason.
     Refused(Name),
 }
 
-/// The record of one tick, or of consecutive ticks that had the same outcome and created no job.
+/// The outcome of one scheduled time (tick) of a schedule, or of consecutive ticks that had the same outcome and
+/// created no job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TickRecord {
-    /// The time of the first tick.
+    /// The first scheduled time that this record covers.
     pub instant: Timestamp,
-    /// The time of the last tick.
+    /// The last scheduled time that this record covers.
     pub last: Timestamp,
-    /// The number of ticks, or 0 if they were not counted.
+    /// The number of scheduled times that this record covers, or 0 if they were not counted.
     pub count: u32,
     /// The wall-clock time at which the outcome was decided.
     pub at: Timestamp,
-    /// The cause of the run.
+    /// Whether these runs were for regular scheduled times, a manual trigger or a backfill.
     pub cause: Cause,
-    /// The outcome of the ticks.
+    /// Whether the schedule enqueued a job for these times, or why it did not.
     pub outcome: TickOutcome,
 }
 
 /// A finished job of a schedule, or the redrive of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinishedRun {
-    /// The job.
+    /// The finished job that the schedule created, or its redrive.
     pub job: JobId,
     /// The job's final state.
     pub state: JobState,
@@ -220,38 +226,40 @@ pub struct FinishedRun {
     pub at: Timestamp,
 }
 
-/// The tick state of a schedule. All times are wall-clock times.
+/// The progress of a schedule: its next scheduled time (tick), its waiting and unfinished runs, and its recent
+/// outcomes. All times are wall-clock times.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TicksRow {
-    /// The schedule.
+    /// The id of the schedule whose progress this row stores.
     pub id: ScheduleId,
-    /// The time up to which ticks have been processed.
+    /// The time up to which the schedule's ticks (scheduled times) have been processed.
     pub done: Timestamp,
-    /// The time of the next tick. 0 means that the leader must compute it, and [`NEVER`] that there is none.
+    /// The schedule's next scheduled time. 0 means that the leader must compute it, and [`NEVER`] that there is none.
     pub next: Timestamp,
     /// When the leader must next process the schedule, or [`NEVER`] if nothing is pending.
     pub due: Timestamp,
-    /// The runs that are waiting to be enqueued, in the order in which they will run.
+    /// The schedule's runs that are waiting to be enqueued, in the order in which they will run.
     pub waiting: VecDeque<ScheduledRun>,
-    /// The runs that have not finished. They are not tracked if the schedule allows overlaps.
+    /// The schedule's runs whose jobs have been enqueued and have not finished. They are not tracked if the schedule
+    /// allows overlaps.
     pub live: Vec<ScheduledRun>,
-    /// The outcomes of the most recent ticks, oldest first.
+    /// The outcomes of the schedule's most recent scheduled times, oldest first.
     pub records: VecDeque<TickRecord>,
-    /// A nonce that distinguishes current ticks from the ticks with the same times before the clock was last set back
-    /// by hours, or 0 if that never happened.
+    /// A nonce that gives the schedule's jobs new ids after the clock was set back by hours and the same scheduled
+    /// times occur again, or 0 if that never happened.
     pub set_back: u64,
-    /// The run that finished most recently. Recorded from [`crate::THIRD_RELEASE`] on.
+    /// The schedule's run that finished most recently. Recorded from [`crate::THIRD_RELEASE`] on.
     pub last_run: Option<FinishedRun>,
 }
 
-/// A calendar: a named set of days on which schedules do not tick.
+/// A calendar: a named set of days on which the schedules that refer to it do not run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CalendarRow {
     /// The tenant that owns the calendar.
     pub tenant: TenantId,
     /// The calendar's name.
     pub name: Name,
-    /// The calendar's days, in ascending order.
+    /// The days that schedules using this calendar skip, in ascending order.
     pub days: Arc<[Day]>,
 }
 

@@ -10,7 +10,7 @@ use crate::tenancy::TenancyCommand;
 use crate::tenants::quota::{Excess, QuotaBound};
 use crate::testing::*;
 
-/// Returns a schedule that ticks every ten seconds.
+/// Returns the definition of a schedule that runs every ten seconds.
 fn spec(overlap: Overlap) -> ScheduleSpec {
     ScheduleSpec {
         timing: Timing::Every { period: 10_000 },
@@ -45,8 +45,8 @@ fn view(bed: &Harness) -> ScheduleView {
     bed.core.schedule(TenantId(1), &"s".into()).expect("it is there")
 }
 
-/// Returns the command that a leader proposes to run the ticks in `run`, with the next tick at the following multiple
-/// of ten seconds.
+/// Returns the command that a leader proposes to run a schedule for the times in `run`, with its next time at the
+/// following multiple of ten seconds.
 fn advance_command(bed: &Harness, run: &[Timestamp]) -> Command {
     let seen = &bed.core.due_schedules(NEVER, 1)[0];
     let last = run.last().copied().unwrap_or(seen.done);
@@ -61,7 +61,7 @@ fn advance_command(bed: &Harness, run: &[Timestamp]) -> Command {
     ScheduleCommand::Advance(vec![found]).into()
 }
 
-/// Returns a harness with the schedule `s`, whose first tick has been computed.
+/// Returns a harness with the schedule `s`, whose first scheduled time has been computed.
 fn bed(overlap: Overlap) -> Harness {
     let mut bed = Harness::new();
     bed.open(1, 99);
@@ -71,7 +71,8 @@ fn bed(overlap: Overlap) -> Harness {
     bed
 }
 
-/// Advances the time to the next tick, fires the tick, and returns its time.
+/// Advances the clock to the schedule's next scheduled time, runs the schedule as the leader would, and returns that
+/// time.
 fn tick(bed: &mut Harness) -> Timestamp {
     bed.now = bed.core.next_schedule().expect("there is a next one");
     let command = advance_command(bed, &[bed.now]);
@@ -397,7 +398,7 @@ fn deleted_schedule_keeps_jobs_and_is_recreated_with_new_id() {
     bed.end(jobs[0].0, succeeded());
 }
 
-/// Each tick is delayed by less than a second, and the delays vary.
+/// Jitter delays each scheduled time by less than a second, and the delays vary.
 #[test]
 fn jitter_is_derived_from_schedule_and_tick_time() {
     let mut bed = Harness::new();
@@ -598,7 +599,8 @@ fn a_backfill_can_be_stopped() {
     assert_eq!(live(&bed), []);
 }
 
-/// Returns the ticks, numbered from 1, that run after an outage of `ticks` periods of 20 s.
+/// Simulates an outage during which a schedule misses `ticks` times, 20 s apart. Returns which of those times, numbered
+/// from 1, run afterwards.
 fn after_outage(bed: &mut Harness, spec: &ScheduleSpec, ticks: u64) -> Vec<u64> {
     create(bed, spec);
     let start = bed.now;

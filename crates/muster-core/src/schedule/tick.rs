@@ -1,4 +1,4 @@
-//! Decides whether a tick runs, is skipped or waits.
+//! Decides whether a schedule's run starts, is skipped or waits when its scheduled time (tick) is due.
 
 use std::sync::Arc;
 
@@ -15,15 +15,16 @@ use crate::protocol::query::Acceptance;
 use crate::protocol::reply::{Enqueued, Event, Refusal, Ticked};
 use crate::ranges::BACKFILL_MAX;
 
-/// The maximum number of tick records per schedule.
+/// The maximum number of records of recent run outcomes that are retained per schedule.
 pub(super) const RECORDS_MAX: usize = 16;
-/// The delay before retrying a run that the tenant's quota or the memory limit rejected, or a schedule whose time zone
-/// this leader does not know.
+/// The delay before retrying a scheduled run that the tenant's quota or the memory limit rejected, or a schedule whose
+/// time zone this leader does not know.
 const RETRY_DELAY: Millis = 10_000;
-/// The retry interval for the backfill of a suspended tenant. Resuming the tenant continues the backfill immediately.
+/// The retry interval for a schedule's backfill while its tenant is suspended. Resuming the tenant continues the
+/// backfill immediately.
 const SUSPENDED_RETRY: Millis = 3_600_000;
 
-/// Builds the record for the ticks from `instant` to `last`.
+/// Builds the record of a schedule's outcome for the scheduled times from `instant` to `last`.
 pub(super) fn record(
     (instant, last): (Timestamp, Timestamp),
     count: u32,
@@ -42,8 +43,8 @@ pub(super) fn record(
 }
 
 impl Core {
-    /// Applies the ticks that a leader computed. Does nothing if the schedule has changed since, which means that the
-    /// command is stale or a duplicate.
+    /// Runs the due scheduled times that a leader computed for a schedule, and stores its next time. Does nothing if
+    /// the schedule has changed since, which means that the command is stale or a duplicate.
     pub(super) fn advance_schedule(&mut self, advance: Advance) {
         let (id, now) = (advance.schedule, self.time_of_day());
         let (Some(row), Some(ticks)) = (self.schedules.rows.get(&id), self.schedules.ticks.get(&id)) else {
@@ -100,7 +101,8 @@ impl Core {
         self.run_waiting(id);
     }
 
-    /// Runs, buffers or skips a due tick. `in_backlog` is its position among several due ticks that all have to run.
+    /// Queues or skips a schedule's run for the due time `instant`, according to its overlap policy. `in_backlog` is
+    /// the run's position among several overdue runs that all have to take place.
     fn process_tick(&mut self, id: ScheduleId, instant: Timestamp, in_backlog: Option<usize>) {
         let now = self.time_of_day();
         let (Some(row), Some(ticks)) = (self.schedules.rows.get(&id), self.schedules.ticks.get(&id)) else {
@@ -143,7 +145,7 @@ impl Core {
         });
     }
 
-    /// Drops the waiting ticks and cancels the running ones, so that a new tick can replace them.
+    /// Drops a schedule's waiting runs and cancels its unfinished ones, so that a new run can replace them.
     fn replace_earlier(&mut self, id: ScheduleId) {
         self.drop_waiting(id, &TickOutcome::Replaced);
         let (Some(row), Some(ticks)) = (self.schedules.rows.get(&id), self.schedules.ticks.get(&id)) else {
@@ -164,7 +166,8 @@ impl Core {
         }
     }
 
-    /// Drops the waiting ticks, and records `why` as their outcome.
+    /// Drops a schedule's waiting runs for regular scheduled times, but not backfill runs, and records `why` as their
+    /// outcome.
     pub(super) fn drop_waiting(&mut self, id: ScheduleId, why: &TickOutcome) {
         let now = self.time_of_day();
         let dropped = self.schedules.change_ticks(id, |_, ticks| {
@@ -182,7 +185,7 @@ impl Core {
         }
     }
 
-    /// Enqueues the waiting runs that do not have to wait for an earlier run.
+    /// Enqueues the jobs of a schedule's waiting runs that do not have to wait for an earlier run to finish.
     pub(super) fn run_waiting(&mut self, id: ScheduleId) {
         loop {
             let (Some(row), Some(ticks)) = (self.schedules.rows.get(&id), self.schedules.ticks.get(&id)) else {
@@ -226,7 +229,7 @@ impl Core {
         }
     }
 
-    /// Enqueues the job of a run.
+    /// Enqueues the job for one run of a schedule, and records the outcome.
     pub(super) fn run_schedule(&mut self, id: ScheduleId, run: ScheduledRun) -> Result<Enqueued, Refusal> {
         let Some(row) = self.schedules.rows.get(&id) else {
             return Err(Refusal::UnknownSchedule("".into()));
@@ -260,7 +263,8 @@ impl Core {
         spec
     }
 
-    /// Records the outcome of a tick and emits an event. Consecutive ticks with the same outcome share one record.
+    /// Records the outcome of a schedule's scheduled time (tick) and emits an event. Consecutive ticks with the same
+    /// outcome share one record.
     pub(super) fn record_tick(&mut self, id: ScheduleId, tick: TickRecord) {
         let Some(row) = self.schedules.rows.get(&id) else {
             return;
@@ -297,7 +301,7 @@ impl Core {
         });
     }
 
-    /// Makes the leader continue the waiting runs of a tenant that has been resumed.
+    /// After a tenant has been resumed, makes the leader process its schedules that have runs waiting.
     pub(crate) fn wake_schedules_of(&mut self, tenant: TenantId) {
         let waits = |id: &ScheduleId| {
             self.schedules
@@ -311,7 +315,8 @@ impl Core {
         }
     }
 
-    /// Makes the overlap policy of a schedule count the redrive of one of its runs.
+    /// If a redriven job was created by a schedule, tracks it as an unfinished run, so that the schedule's overlap
+    /// policy takes it into account.
     pub(crate) fn track_redriven_run(&mut self, tenant: TenantRef, number: JobRef) {
         let name = self.jobs[number].spec.run_of().map(|(name, _)| Name::from(name));
         let id = name.and_then(|name| self.schedules.id(self.tenants[tenant].row.id, &name));
@@ -323,7 +328,8 @@ impl Core {
         }
     }
 
-    /// Makes a new overlap policy count the runs that started under `allow`, which does not track them.
+    /// When a schedule's overlap policy changes from `allow`, which does not track runs, finds its unfinished runs so
+    /// that the new policy takes them into account.
     pub(super) fn track_overlapping_runs(&mut self, row: &ScheduleRow) {
         if !self.has(Feature::ScheduleTracksAllRuns) {
             return;
@@ -359,7 +365,8 @@ impl Core {
         });
     }
 
-    /// Records that a scheduled job has finished. A run that was waiting for it is enqueued at the end of the entry.
+    /// Records that a job created by a schedule has finished. A run that was waiting for it is enqueued at the end of
+    /// the log entry.
     pub(crate) fn scheduled_job_ended(&mut self, tenant: TenantId, spec: &JobSpec, state: JobState) {
         let name = spec.run_of().map(|(name, _)| Name::from(name));
         let Some(id) = name.and_then(|name| self.schedules.id(tenant, &name)) else {
@@ -386,7 +393,7 @@ impl Core {
         }
     }
 
-    /// Enqueues the runs that were waiting for jobs that finished in this entry.
+    /// Enqueues the scheduled runs that were waiting for earlier runs whose jobs finished in this log entry.
     pub(crate) fn run_freed_schedules(&mut self) {
         for id in std::mem::take(&mut self.entry.freed_schedules) {
             self.run_waiting(id);
@@ -400,12 +407,13 @@ impl Core {
 }
 
 impl Advance {
-    /// Returns the last tick that this command runs or marks as missed.
+    /// Returns the last scheduled time that this command runs or marks as missed.
     fn last(&self) -> Option<Timestamp> {
         self.run.last().copied().or(self.missed.map(|(_, last)| last))
     }
 
-    /// Returns whether the ticks are in ascending order and all due. They always are, unless the leader has a bug.
+    /// Returns whether the scheduled times that the leader computed are in ascending order and all due. They always
+    /// are, unless the leader has a bug.
     fn is_in_order(&self, row: &ScheduleRow, now: Timestamp) -> bool {
         let (first, last) = self.missed.unwrap_or((self.done.saturating_add(1), self.done));
         let run = &self.run;

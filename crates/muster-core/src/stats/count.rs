@@ -1,4 +1,4 @@
-//! Counts the events of jobs and attempts into the open minute.
+//! Counts the events of jobs and attempts in the statistics for the current minute.
 
 use super::{Counts, DAY, LastFailure, MINUTE, OVERSIZED_BYTES, Resolution};
 use crate::attempt::AttemptEnd;
@@ -10,9 +10,9 @@ use crate::level::Feature;
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::{Millis, Name, Timestamp};
 
-/// The storage time that is metered for a job that is retained indefinitely.
+/// The storage time that usage statistics assume for a finished job that is retained indefinitely.
 const INDEFINITE: Millis = 365 * DAY;
-/// The longest error class that statistics retain.
+/// The maximum length in bytes of an error class in statistics. Longer classes are truncated.
 const CLASS_BYTES_MAX: usize = 64;
 
 fn payload_bytes(spec: &JobSpec) -> u64 {
@@ -54,7 +54,7 @@ impl Core {
         });
     }
 
-    /// Counts the running attempt of a job, which is about to end.
+    /// Adds the run time and outcome of a job's attempt, which is about to end, to the statistics.
     pub(crate) fn count_attempt(&mut self, number: JobRef, end: AttemptEnd, class: &Name) {
         let job = &self.jobs[number];
         let run = self.meta.now.saturating_sub(job.started_at);
@@ -90,7 +90,7 @@ impl Core {
         });
     }
 
-    /// Counts a finished job, and meters its storage until the end of its retention.
+    /// Adds a finished job to the statistics, and meters its storage until the end of its retention.
     pub(crate) fn count_finished(&mut self, lane: LaneRef, row: &JobRow) {
         // A dead job that holds an ordering key has no expiry yet.
         let leaves_at = match row.leaves_at {
@@ -113,7 +113,8 @@ impl Core {
         });
     }
 
-    /// Starts a new minute if necessary. `before` is the replicated time of the previous entry.
+    /// Closes the current minute of statistics if the clock has moved to another minute, and runs the once-per-minute
+    /// tasks. `before` is the replicated time of the previous log entry.
     pub(crate) fn turn_minute(&mut self, before: Timestamp) {
         if !self.has(Feature::Statistics) {
             return;
@@ -133,8 +134,8 @@ impl Core {
         }
     }
 
-    /// Charges one idle minute for each free slot to the worker's tenant. The slots of workers that serve several
-    /// tenants are charged to the system tenant.
+    /// Adds one idle minute for each free worker slot to the usage statistics of the worker's tenant. The slots of
+    /// workers that serve several tenants are charged to the system tenant.
     fn sample_idle_slots(&mut self, current: Timestamp) {
         let unnamed = Name::default();
         for session in self.session_of.values().map(|number| &self.sessions[*number]) {

@@ -59,7 +59,7 @@ pub const BUCKET_BOUNDS: [Millis; 47] = [
 /// A distribution of durations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Histogram {
-    /// The number and count of each non-empty bucket, in ascending order.
+    /// The index and count of each non-empty bucket, in ascending order.
     buckets: Vec<(u8, u64)>,
     sum: Millis,
     min: Millis,

@@ -1,7 +1,8 @@
 //! Statistics and usage by tenant, queue and kind.
 //!
-//! `apply` counts into the open minute, which is the only interval in memory, so all nodes have the same numbers. A closed minute is handed to
-//! the next checkpoint, and the store adds it to the intervals of each [`Resolution`].
+//! The state machine counts into the current (open) minute, which is the only interval in memory, so all nodes have the
+//! same numbers. A closed minute is handed to the next checkpoint, and the store adds it to the intervals of each
+//! [`Resolution`].
 
 mod count;
 mod histogram;
@@ -25,11 +26,11 @@ use crate::storage::row::{Changes, Row, RowKey};
 pub(crate) const MINUTE: Millis = 60_000;
 pub(crate) const DAY: Millis = 24 * 60 * MINUTE;
 
-/// The maximum number of named series of all tenants in one minute. Beyond it, further activity is counted in each
-/// tenant's unnamed series.
+/// The maximum number of tenant, queue and kind combinations that have their own statistics (named series) in one
+/// minute. Beyond it, further activity is counted in each tenant's unnamed overflow series.
 const NAMED_MAX: usize = 50_000;
 
-/// A closed minute.
+/// The job statistics of all tenants for one minute that has passed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Minute {
     /// The index of the first log entry that was counted in this minute. Unlike the wall-clock time, it never
@@ -37,26 +38,27 @@ pub struct Minute {
     pub number: LogIndex,
     /// The wall-clock time at which the minute starts.
     pub from: Timestamp,
-    /// The rows of the tenants that were active, ordered by tenant.
+    /// The statistics of each tenant that was active in this minute, ordered by tenant.
     pub tenants: Vec<StatsRow>,
 }
 
 impl Minute {
-    /// Returns the rows in `scope`.
+    /// Returns this minute's statistics for the tenant, all tenants or the cluster summary, as selected by `scope`.
     pub fn rows(&self, scope: StatsScope) -> Vec<StatsRow> {
         let find = |tenant| self.tenants.binary_search_by_key(&tenant, |row| row.tenant).ok();
         scope.select(self.tenants.iter(), |tenant| find(tenant).map(|at| &self.tenants[at]))
     }
 }
 
-/// Selects the rows that a query reads.
+/// Selects whose statistics a query reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatsScope {
-    /// The rows of one tenant.
+    /// The statistics of one tenant.
     Tenant(TenantId),
-    /// The cluster's summary, which names the [`CLUSTER_SERIES_MAX`] most important series.
+    /// The cluster-wide summary, which lists the [`CLUSTER_SERIES_MAX`] most important combinations of tenant, queue
+    /// and kind individually.
     Summary,
-    /// The rows of every tenant. The cost grows with the number of tenants.
+    /// The statistics of every tenant. The cost grows with the number of tenants.
     EveryTenant,
 }
 
@@ -81,17 +83,19 @@ impl StatsScope {
     }
 }
 
-/// The statistics that the store may not have yet. Take them from the core before reading the store.
+/// The statistics of the most recent minutes, which may not have been written to disk yet. Take them from the core
+/// before reading the store.
 #[derive(Clone, Debug)]
 pub struct RecentStats {
-    /// The scope of the query.
+    /// Whose statistics the query reads: one tenant, every tenant or the cluster summary.
     pub scope: StatsScope,
     closed: Vec<Arc<Minute>>,
     open: Vec<StatsRow>,
 }
 
 impl RecentStats {
-    /// Returns the rows of the minutes whose number is greater than `stored`.
+    /// Returns the statistics of the minutes that are not on disk yet, given that `stored` is the `number` of the last
+    /// stored minute.
     pub fn after(self, stored: LogIndex) -> impl Iterator<Item = StatsRow> {
         let closed = self.closed.into_iter().filter(move |minute| minute.number > stored);
         let open = self.open.into_iter().filter(move |row| row.minute > stored);
@@ -99,7 +103,8 @@ impl RecentStats {
     }
 }
 
-/// Caches the series of a lane. It is valid while `round` is that of the open minute.
+/// The cached position of the counters for one tenant, queue and kind in the current minute's statistics. It is valid
+/// only while `round` is that of the current minute.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StatsSlot {
     round: u32,
@@ -114,19 +119,21 @@ struct OpenRow {
     written: bool,
 }
 
-/// The open minute, and the closed minutes that have not been stored yet.
+/// The job statistics in memory: the current minute, and the past minutes that have not been written to disk yet.
 #[derive(Debug, Default)]
 pub(crate) struct Stats {
     open: Vec<OpenRow>,
     row_of: BTreeMap<TenantId, u32>,
     named: usize,
-    /// The number of minutes that this process has closed.
+    /// The number of minutes of statistics that this process has completed. A cached counter position is valid only
+    /// until it changes.
     closed_count: u32,
     dirty: Vec<u32>,
-    /// Tenants whose stored row belongs to a closed minute.
+    /// The tenants whose stored row of current statistics belongs to a minute that has passed, and must be deleted by
+    /// the next checkpoint.
     obsolete: BTreeSet<TenantId>,
     closed: Vec<Arc<Minute>>,
-    /// The minutes that the last checkpoint took, which it may still be writing.
+    /// The past minutes of statistics that the last checkpoint took, which it may still be writing.
     writing: Vec<Arc<Minute>>,
 }
 
@@ -135,7 +142,8 @@ impl Stats {
         slot.round == self.closed_count + 1
     }
 
-    /// Finds or creates a series. `from` and `index` identify the minute if this is its first count.
+    /// Returns the position of the current minute's counters for a tenant, queue and kind, creating them if necessary.
+    /// `from` and `index` identify the minute if this is its first count.
     fn slot(&mut self, (tenant, queue, kind): (TenantId, &Name, &Name), from: Timestamp, index: LogIndex) -> StatsSlot {
         let row = *self.row_of.entry(tenant).or_insert(self.open.len() as u32);
         if row as usize == self.open.len() {
@@ -190,7 +198,8 @@ impl Stats {
         &mut open.row.series[slot.series as usize].counts
     }
 
-    /// Closes the open minute unless it is empty or starts at `current`.
+    /// Completes and returns the minute of statistics that is being counted, unless it is empty or still the `current`
+    /// minute.
     fn close_unless(&mut self, current: Timestamp) -> Option<&Minute> {
         let first = self.open.first().filter(|first| first.row.from != current)?;
         let (number, from) = (first.row.minute, first.row.from);
@@ -221,12 +230,13 @@ impl Stats {
         changes.minutes.clone_from(&self.writing);
     }
 
-    /// Returns the number of changed rows in the open minute.
+    /// Returns the number of tenants whose statistics for the current minute have changed since a checkpoint last took
+    /// them.
     pub(crate) fn dirty_len(&self) -> usize {
         self.dirty.len()
     }
 
-    /// Takes at most `max` of the changed rows.
+    /// Takes at most `max` of the current minute's changed statistics rows for a checkpoint.
     pub(crate) fn take_some(&mut self, max: usize) -> Vec<Row> {
         let taken = self.dirty.split_off(self.dirty.len().saturating_sub(max));
         let rows = taken.into_iter().map(|row| {

@@ -9,13 +9,16 @@ use super::histogram::Histogram;
 use super::{DAY, MINUTE};
 use crate::protocol::ids::{JobId, LogIndex, Millis, Name, TenantId, Timestamp};
 
-/// The maximum number of named series that a tenant has in one interval.
+/// The maximum number of queue and kind combinations for which a tenant has separate statistics in one interval. The
+/// rest are summed in one unnamed series.
 pub const TENANT_SERIES_MAX: usize = 200;
-/// The maximum number of named series in the cluster's summary of one interval.
+/// The maximum number of tenant, queue and kind combinations that have separate statistics in the cluster-wide summary
+/// of one interval.
 pub const CLUSTER_SERIES_MAX: usize = 500;
-/// The owner of the cluster's summary. No tenant has this id.
+/// The pseudo-tenant that owns cluster-wide data, such as the summary of all tenants' statistics. No tenant has this
+/// id.
 pub const ALL_TENANTS: TenantId = TenantId(0);
-/// A payload larger than this counts as oversized.
+/// A payload larger than this many bytes counts as oversized in usage statistics.
 pub const OVERSIZED_BYTES: u64 = 256 << 10;
 
 /// The length of the intervals in which statistics are stored.
@@ -28,7 +31,7 @@ pub enum Resolution {
     TenMinutes = 1,
     /// One hour.
     Hour = 2,
-    /// One day in UTC. These intervals hold usage, so they have no queues and no histograms.
+    /// One day in UTC. These intervals serve usage reports, so they are not divided by queue and have no histograms.
     Day = 3,
 }
 
@@ -46,7 +49,7 @@ impl Resolution {
         }
     }
 
-    /// Returns how long an interval is retained.
+    /// Returns how long statistics at this resolution are retained.
     pub fn retention(self) -> Millis {
         match self {
             Self::Minute => DAY / 4,
@@ -63,12 +66,13 @@ impl Resolution {
     }
 }
 
-/// The most recent failed attempt of a series. The message is omitted because statistics outlive jobs and purges.
+/// The most recent failed attempt in the statistics of one tenant, queue and kind. The error message is omitted because
+/// statistics outlive jobs and purges.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastFailure {
     /// The wall-clock time at which the attempt failed.
     pub at: Timestamp,
-    /// The job.
+    /// The job whose attempt failed.
     pub job: JobId,
     /// The error class.
     pub class: Name,
@@ -76,7 +80,7 @@ pub struct LastFailure {
 
 macro_rules! counts {
     ($($(#[$about:meta])* $field:ident: $type:ty,)+) => {
-        /// The activity and usage of a series during an interval.
+        /// The job activity and resource usage of one tenant, queue and kind during an interval.
         #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
         pub struct Counts {
             /// The time from available to started, for each attempt that started.
@@ -120,7 +124,7 @@ counts! {
     failed: u64,
     /// The part of `slot_ms` that failed attempts used.
     failed_slot_ms: Millis,
-    /// Jobs that became dead.
+    /// The number of jobs that failed permanently and became dead.
     dead: u64,
     /// Jobs that were cancelled.
     cancelled: u64,
@@ -128,38 +132,43 @@ counts! {
     expired: u64,
     /// Attempts that must be repeated although they did not fail: handed back, snoozed or throttled.
     repeated: u64,
-    /// The part of `slot_ms` that those attempts used.
+    /// The part of `slot_ms` used by attempts that were handed back, snoozed or throttled.
     repeated_slot_ms: Millis,
     /// Accepted jobs whose payload is larger than [`OVERSIZED_BYTES`].
     oversized: u64,
-    /// The bytes by which those payloads exceed that size.
+    /// The total bytes by which oversized payloads exceed the size threshold.
     oversized_bytes: u64,
-    /// The free slots of connected workers multiplied by time, sampled once per minute. Only the unnamed series has it.
+    /// The free slots of connected workers multiplied by time, sampled once per minute. It is recorded only in a
+    /// tenant's unnamed series, which has no queue or kind.
     idle_slot_ms: Millis,
 }
 
 impl Counts {
-    /// Returns the number of counted events, by which series are ranked.
+    /// Returns the total number of job and attempt events in these counts, which determines which queues and kinds keep
+    /// separate statistics.
     pub fn activity(&self) -> u64 {
         self.enqueued + self.started + self.succeeded + self.failed + self.dead + self.cancelled + self.expired
     }
 }
 
-/// The counts of one combination of tenant, queue and kind.
+/// The job statistics of one combination of tenant, queue and kind during an interval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Series {
-    /// The tenant, or [`ALL_TENANTS`] in the unnamed series of the cluster's summary.
+    /// The tenant that owns the counted jobs, or [`ALL_TENANTS`] in the unnamed overflow series of the cluster-wide
+    /// summary.
     pub tenant: TenantId,
-    /// The queue. Empty in the unnamed series and in [`Resolution::Day`].
+    /// The queue of the counted jobs. Empty in the unnamed overflow series and in [`Resolution::Day`].
     pub queue: Name,
-    /// The kind. Empty in the unnamed series, which holds everything beyond the limit on series.
+    /// The kind of the counted jobs. Empty in the unnamed series, which sums everything beyond the limit on the number
+    /// of series.
     pub kind: Name,
-    /// The counts.
+    /// The job activity and resource usage of this tenant, queue and kind.
     pub counts: Counts,
 }
 
 impl Series {
-    /// Ranks failing series first, so that a summary keeps the ones that an operator looks for.
+    /// Returns the sort key that decides which series are listed separately when there are too many. Series with
+    /// failures come first, because an operator looks for them, and then the most active.
     fn rank(&self) -> impl Ord + '_ {
         let counts = &self.counts;
         let importance = (counts.failed + counts.dead + counts.expired > 0, counts.activity());
@@ -170,19 +179,20 @@ impl Series {
 /// The statistics of one tenant, or the cluster's summary, for one interval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatsRow {
-    /// The tenant, or [`ALL_TENANTS`].
+    /// The tenant that the statistics belong to, or [`ALL_TENANTS`] for the cluster-wide summary.
     pub tenant: TenantId,
     /// The wall-clock time at which the interval starts.
     pub from: Timestamp,
-    /// For a minute that is not yet stored as closed, its [`super::Minute::number`]; otherwise 0.
+    /// For the statistics of a minute that is not yet stored as completed, the log index that identifies that minute
+    /// ([`super::Minute::number`]); otherwise 0.
     pub minute: LogIndex,
-    /// The series, in no particular order.
+    /// The statistics for each combination of tenant, queue and kind, in no particular order.
     pub series: Vec<Series>,
 }
 
 impl StatsRow {
-    /// Combines series of one tenant, or of all, into the interval that contains the time `at`. The totals stay exact: series beyond the
-    /// limit are added to the unnamed one.
+    /// Sums statistics of one tenant, or of all, into one row for the interval that contains the time `at`. The totals
+    /// stay exact: series beyond the limit on their number are added to an unnamed overflow series.
     pub fn combine<'a>(
         tenant: TenantId,
         resolution: Resolution,
@@ -212,8 +222,8 @@ impl StatsRow {
         Self::limited(tenant, resolution.floor(at), summed.collect::<Vec<_>>().iter())
     }
 
-    /// Builds a row from distinct series. Series beyond the limit are added to the unnamed series instead of being
-    /// copied.
+    /// Builds a statistics row from distinct series, keeping only the most important ones separate. The others are
+    /// added to an unnamed overflow series instead of being copied.
     pub(super) fn limited<'a>(tenant: TenantId, from: Timestamp, series: impl Iterator<Item = &'a Series>) -> Self {
         let limit = if tenant == ALL_TENANTS {
             CLUSTER_SERIES_MAX

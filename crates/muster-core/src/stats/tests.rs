@@ -2,7 +2,7 @@ use super::*;
 use crate::testing::*;
 use crate::*;
 
-/// Returns the series of the tenant `default` that are in memory.
+/// Returns the in-memory statistics of the tenant `default`, per queue and kind.
 fn recent(bed: &Harness) -> Vec<Series> {
     let rows = bed.core.recent_stats(StatsScope::Tenant(TenantId(1))).after(0);
     rows.flat_map(|row| row.series).collect()

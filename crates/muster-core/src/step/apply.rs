@@ -1,4 +1,4 @@
-//! Records completed steps.
+//! Records the durable steps that a job's handler has completed.
 
 use super::row::{STEPS_BYTES_MAX, STEPS_MAX, Step, StepReport};
 use crate::apply::out_of_range;
@@ -40,7 +40,8 @@ impl Core {
     }
 }
 
-/// Rejects a step that is invalid, or that would exceed the job's limits on the number or size of steps.
+/// Rejects a handler's completed step if it is invalid, or would exceed the job's limits on the number or size of
+/// steps.
 fn check_steps(steps: &[Step], new: &Step) -> Result<(), Refusal> {
     new.check()?;
     if steps.len() >= STEPS_MAX {

@@ -1,4 +1,5 @@
-//! Durable steps. Their results are stored with the job, so the next attempt resumes after the last completed step.
+//! Durable steps within a job's handler. Their results are stored with the job, so the next attempt resumes after the
+//! last completed step.
 
 mod apply;
 mod row;

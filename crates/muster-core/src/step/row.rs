@@ -1,4 +1,4 @@
-//! The stored and reported forms of steps.
+//! The stored and reported forms of the durable steps that a job's handler completes.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -6,16 +6,16 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::ids::{JobId, LeaseId, Name};
 use crate::ranges::OutOfRange;
 
-/// The maximum number of steps per job.
+/// The maximum number of durable steps whose results a job's handler can save.
 pub const STEPS_MAX: usize = 100;
 /// The maximum total size of the names and results of a job's steps, in bytes.
 pub const STEPS_BYTES_MAX: usize = 64 << 10;
 /// The maximum length of a step's name, in bytes.
 pub const STEP_NAME_MAX: usize = 128;
-/// The memory overhead of a step, excluding its name and result.
+/// The memory overhead of a job's saved step in bytes, excluding its name and result.
 const STEP_MEMORY: usize = 64;
 
-/// A durable step that a handler has completed.
+/// A part of a job's handler that has completed. Its result is saved, so later attempts do not run it again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
     /// The step's name, which is unique within the job.
@@ -56,12 +56,12 @@ impl Step {
     }
 }
 
-/// A worker's report that an attempt has completed a step.
+/// A worker's report that a job's handler has completed a durable step, whose result must be saved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepReport {
     /// The caller's tenant, taken from its credentials.
     pub tenant: Name,
-    /// The job.
+    /// The job whose handler completed the step.
     pub job: JobId,
     /// The attempt's lease.
     pub lease: LeaseId,

@@ -10,14 +10,14 @@ use crate::protocol::ids::{JobId, LogIndex, Name, SessionId};
 use crate::storage::row::{Changes, Row, RowKey};
 use crate::tenants::limit::LimitSelector;
 
-/// Dirty marks for slab entries. By the time the changes are taken, a marked entry may have been removed or its number
-/// reused.
+/// Tracks which entries of a slab have changed or been removed since the last checkpoint. By the time the changes are
+/// taken, a marked entry may have been removed or its position reused.
 #[derive(Debug)]
 pub(crate) struct DirtySlots<P, I> {
     list: Vec<(P, I)>,
-    /// The number of marked entries that still exist.
+    /// The number of entries that have changed since the last checkpoint and still exist.
     pub(crate) count: usize,
-    /// The ids of the rows to delete.
+    /// The ids of removed entries whose stored rows the next checkpoint must delete.
     pub(crate) deleted: BTreeSet<I>,
 }
 
@@ -49,7 +49,7 @@ impl<P: Copy, I: Copy + Ord> DirtySlots<P, I> {
         }
     }
 
-    /// Drops stale marks once they outnumber the valid ones.
+    /// Drops the dirty marks of entries that no longer exist, once they outnumber the valid marks.
     pub(crate) fn compact(&mut self, exists: impl Fn(P, I) -> bool) {
         if self.list.len() > 2 * self.count + 4096 {
             self.list.retain(|(number, id)| exists(*number, *id));
@@ -65,18 +65,18 @@ impl<P: Copy, I: Copy + Ord> DirtySlots<P, I> {
         std::mem::take(&mut self.list)
     }
 
-    /// Removes and returns the last `max` marks, some of which may be stale. The caller must update `count`, because
-    /// only it can tell which marks are valid.
+    /// Removes and returns the last `max` dirty marks, some of which may refer to removed entries. The caller must
+    /// update `count`, because only it can tell which marks are valid.
     fn take_last(&mut self, max: usize) -> Vec<(P, I)> {
         self.list.split_off(self.list.len().saturating_sub(max))
     }
 }
 
-/// Dirty marks for rows that are rarely created or deleted.
+/// Tracks by key which rows have changed since the last checkpoint, for rows that are rarely created or deleted.
 #[derive(Debug)]
 pub(crate) struct DirtyKeys<K> {
     changed: BTreeSet<K>,
-    /// The keys of the rows that have been taken for writing and not deleted since.
+    /// The keys of the rows that a checkpoint has taken for writing and that have not been deleted since.
     written: BTreeSet<K>,
 }
 
@@ -129,17 +129,21 @@ impl<K: Ord + Clone> DirtyKeys<K> {
 #[derive(Debug, Default)]
 pub(crate) struct Dirty {
     pub(crate) meta: bool,
-    /// Payload bytes that `apply` has copied into jobs since the last checkpoint.
+    /// The payload bytes that the state machine has copied from events and schedules into jobs since the last
+    /// checkpoint.
     pub(crate) copied: u64,
     pub(crate) jobs: DirtySlots<JobRef, JobId>,
     pub(crate) sessions: DirtySlots<SessionRef, SessionId>,
     pub(crate) tenants: Vec<TenantRef>,
-    /// The changed mean run times, as pairs of tenant number and kind number.
+    /// The job kinds whose mean run time has changed since the last checkpoint, as table positions of the tenant and
+    /// the kind.
     pub(crate) costs: Vec<(TenantRef, KindRef)>,
-    /// The changed queues, by tenant number and name.
+    /// The queues whose settings have changed since the last checkpoint, by the tenant's table position and the queue's
+    /// name.
     pub(crate) queues: DirtyKeys<(TenantRef, Name)>,
     pub(crate) limits: DirtyKeys<LimitSelector>,
-    /// The changed ordering keys, by tenant number, queue and key.
+    /// The ordering keys that a dead job has started or stopped blocking since the last checkpoint, by the tenant's
+    /// table position, queue and key.
     pub(crate) orders: DirtyKeys<(TenantRef, Name, Name)>,
     pub(crate) ended_deleted: Vec<LogIndex>,
 }
@@ -211,7 +215,7 @@ impl Core {
             .mark(number, session.row.spec.session, &mut session.dirty);
     }
 
-    /// Marks an ordering key as dirty after it has become held or been released.
+    /// Marks an ordering key for the next checkpoint after a dead job has started or stopped blocking it.
     pub(crate) fn mark_order(&mut self, number: OrderRef) {
         let order = &self.orders[number];
         let queue = &self.queues[order.queue];
@@ -219,7 +223,8 @@ impl Core {
         self.dirty.orders.mark(key, order.held.is_some());
     }
 
-    /// Keeps the size of the mark lists proportional to the number of dirty entries. Called once per log entry.
+    /// Keeps the lists of changed jobs, sessions and limiters proportional to the number that are still dirty. Called
+    /// once per log entry.
     pub(crate) fn compact_marks(&mut self) {
         let jobs = &self.jobs;
         self.dirty
@@ -234,7 +239,8 @@ impl Core {
         self.dispatch.compact_marks();
     }
 
-    /// Returns the number of rows that `take_changes` would return. This is cheap.
+    /// Returns the number of rows that the next checkpoint must write or delete, as `take_changes` would return them.
+    /// This is cheap.
     pub fn changes_len(&self) -> usize {
         let dirty = &self.dirty;
         usize::from(dirty.meta)
@@ -283,7 +289,7 @@ impl Core {
         rows
     }
 
-    /// Takes the rows of the `max` most recently marked tenants.
+    /// Takes the rows of the `max` tenants that most recently became dirty, for a checkpoint to write.
     fn take_tenants(&mut self, max: usize) -> Vec<Row> {
         let marked = &mut self.dirty.tenants;
         let numbers = marked.split_off(marked.len().saturating_sub(max));
@@ -295,7 +301,8 @@ impl Core {
         rows.collect()
     }
 
-    /// Takes the rows that have changed since the last call, as of the last applied index.
+    /// Takes the rows that have changed since the last call, as of the last applied log index, for a checkpoint to
+    /// write.
     pub fn take_changes(&mut self) -> Changes {
         let mut changes = Changes::default();
         self.dirty.copied = 0;
@@ -335,7 +342,7 @@ impl Core {
         changes.delete_jobs = std::mem::take(&mut self.dirty.jobs.deleted);
     }
 
-    /// Returns whether a mark refers to a job that still exists and is still dirty.
+    /// Returns whether an entry in the list of changed jobs refers to a job that still exists and is still dirty.
     fn job_marked(&self, number: JobRef, id: JobId) -> bool {
         self.jobs.get(number).is_some_and(|job| job.spec.id == id && job.dirty)
     }
@@ -418,7 +425,7 @@ mod tests {
 
     const MANY: u32 = 5_000;
 
-    /// The harness verifies that the surviving rows are still written.
+    /// The harness verifies that compacting the dirty marks does not prevent the remaining rows from being written.
     #[test]
     fn marks_of_removed_entries_are_compacted() {
         let mut bed = Harness::new();
@@ -450,7 +457,8 @@ mod tests {
         assert!(marks.iter().all(|marks| (1..=4_098).contains(marks)), "{marks:?}");
     }
 
-    /// The changes consist of two live jobs, three jobs that finished in two entries, and four tenants.
+    /// The changes to be taken in chunks consist of two live jobs, three jobs that finished in two log entries, and
+    /// four tenants.
     #[test]
     fn take_some_splits_jobs_and_tenants_into_chunks() {
         let mut bed = Harness::new();
@@ -502,8 +510,8 @@ mod tests {
         assert_eq!(bed.core.dispatch.gates().marked().len(), 2);
     }
 
-    /// This holds even if the row was marked several times, or if a job was evicted and enqueued again with the same
-    /// id.
+    /// A checkpoint writes a row only once, even if the row was marked several times, or if a job was evicted and
+    /// enqueued again with the same id.
     #[test]
     fn changed_row_is_written_once() {
         let mut bed = Harness::new();

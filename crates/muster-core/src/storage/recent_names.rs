@@ -11,7 +11,8 @@ use crate::protocol::ids::Name;
 const CAPACITY: usize = 8;
 
 thread_local! {
-    /// The most recently decoded names, newest first. It affects which allocation a name uses, and nothing else.
+    /// The most recently decoded names, newest first, so that equal names can share one allocation. The cache has no
+    /// other effect.
     static RECENT: RefCell<[Name; CAPACITY]> = RefCell::default();
 }
 

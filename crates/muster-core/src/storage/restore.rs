@@ -47,8 +47,8 @@ impl Core {
         Self::restore_streamed(others.into_iter().chain(jobs))
     }
 
-    /// Like [`Core::restore`], for rows in which the jobs come last. A job's row is several times as large as the job, so each row is
-    /// dropped before the next one is read.
+    /// Rebuilds the state from the rows of one checkpoint like [`Core::restore`], but requires the jobs to come last. A
+    /// job's row is several times as large as the job, so each row is dropped before the next one is read.
     pub fn restore_streamed(rows: impl Iterator<Item = Row>) -> Result<Self, RestoreError> {
         let mut rows = rows.peekable();
         if rows.peek().is_none() {
@@ -277,7 +277,7 @@ impl Core {
         Ok(())
     }
 
-    /// Stores a job without indexing it, and returns its number.
+    /// Converts a stored job row into a live job without indexing it, and returns its table position.
     fn restore_job(&mut self, row: JobRow) -> Result<JobRef, RestoreError> {
         let id = row.spec.id;
         let tenant = self.number_of(row.tenant, "a job")?;

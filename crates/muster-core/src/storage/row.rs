@@ -36,11 +36,12 @@ use crate::tenants::pauses::PauseRow;
 use crate::unique::UniqueRow;
 use crate::workflow::{ParentRow, WorkflowRow};
 
-/// Declares [`Row`] and [`RowKey`]: a line for each kind, with its tag in keys, what the row holds, and the parts of its key. The tag is the
-/// place in the list; kinds are added at its end.
+/// Declares [`Row`] and [`RowKey`] from a list with one line for each kind of stored row: its tag in encoded keys, the
+/// type that it holds, and the parts of its key. The tag is the position in the list, so new kinds are added at the
+/// end.
 ///
-/// Each line ends with the owner: `cluster`, or `tenant(OWNER, EXPORT)` with the [`Owner`] of a row and its treatment in an export.
-/// A row with entries for several tenants belongs to the cluster.
+/// Each line ends with the owner: `cluster`, or `tenant(OWNER, EXPORT)` with the [`Owner`] of a row and its treatment
+/// in a tenant's export. A row with entries for several tenants belongs to the cluster.
 macro_rules! row_kinds {
     (@owner cluster) => { Owner::Cluster };
     (@owner tenant $find:expr) => { $find };
@@ -48,7 +49,8 @@ macro_rules! row_kinds {
     (@export tenant $export:expr) => { Some($export) };
     ($($(#[$about:meta])* $tag:literal $kind:ident($held:ty) $row:ident $(: $($part:ident $type:ty = $value:expr),+)?
         => $owner:ident $(($find:expr, $export:expr))?;)+) => {
-        /// Every kind of row, in the order of the tags.
+        /// Every kind of stored row and its treatment in a tenant's export, in the order of the tags that identify the
+        /// kinds in encoded keys.
         pub(crate) const ROW_KINDS: &[RowKind] = &[$(RowKind {
             #[cfg(test)]
             name: stringify!($kind),
@@ -75,7 +77,7 @@ macro_rules! row_kinds {
                 }
             }
 
-            /// Returns the owner of this row.
+            /// Returns the owner of this row, which determines the tenant whose purge or export includes it.
             pub fn owner(&self) -> Owner {
                 match self {
                     $(Self::$kind(row) => Stored::owner(row),)+
@@ -129,7 +131,7 @@ macro_rules! row_kinds {
 }
 
 row_kinds! {
-    /// The single row of counters.
+    /// The single row of cluster-wide counters, such as the applied log index, the replicated time and the state hash.
     1 Meta(MetaRow) _row => cluster;
     /// A tenant.
     2 Tenant(TenantRow) row: id TenantId = row.id
@@ -140,11 +142,11 @@ row_kinds! {
     /// A live job.
     4 Job(Arc<JobRow>) row: id JobId = row.spec.id
         => tenant(Owner::Tenant(row.tenant), As(&[Record::Job]));
-    /// An open session.
+    /// An open worker session.
     5 Session(SessionRow) row: id SessionId = row.spec.session => cluster;
-    /// The jobs that finished in one log entry, from which the ring of recently finished jobs is restored.
+    /// The jobs that finished in one log entry, from which the in-memory list of recently finished jobs is restored.
     6 Ended(EndedRow) row: index LogIndex = row.index => cluster;
-    /// Mean run time of a kind, for the cost estimate of fair sharing.
+    /// The mean run time of a tenant's job kind, which fair sharing uses to estimate the cost of an attempt.
     7 KindCost(KindCostRow) row: tenant TenantId = row.tenant, kind Name = row.kind.clone()
         => tenant(Owner::Tenant(row.tenant), Omitted("run_time_estimate"));
     /// A limit rule.
@@ -157,22 +159,22 @@ row_kinds! {
     /// An ordering key that is blocked by a dead job.
     10 Order(OrderRow) row: tenant TenantId = row.tenant, queue Name = row.queue.clone(), key Name = row.key.clone()
         => tenant(Owner::Tenant(row.tenant), Omitted("blocked_ordering_key"));
-    /// A fleet of workers.
+    /// The fair-share state of a fleet: the workers that serve the same tenants, queues and kinds.
     11 Fleet(FleetRow) row: id u64 = row.id => cluster;
-    /// A node that is, was or is about to be a member.
+    /// A node that is, was or is about to be a member of the cluster.
     12 Node(NodeRow) row: node NodeId = row.node => cluster;
-    /// A token that permits a node to join.
+    /// A token that permits a node to join the cluster.
     13 JoinToken(JoinTokenRow) row: node NodeId = row.node, hash TokenHash = row.hash => cluster;
-    /// The single row of membership changes.
+    /// The single row that records changes of the cluster's membership.
     14 Changes(ChangesRow) _row => cluster;
-    /// An administrative request that was applied.
+    /// An administrative request that was applied, and its reply, so that a retry is recognised.
     15 Request(RequestRow) row: index LogIndex = row.index, position u32 = row.position => cluster;
     /// An API key.
     16 Key(KeyRow) row: id u64 = row.id
         => tenant(Owner::of_key(row), Omitted("api_key"));
-    /// The single row of the history's settings.
+    /// The single row of retention rules and size limits for finished jobs.
     17 History(HistoryRow) _row => cluster;
-    /// The latest notes, such as progress, from the last attempt of a live job.
+    /// The progress that the latest attempt of a live job has reported.
     18 Said(SaidRow) row: job JobId = row.job
         => tenant(Owner::Job(row.job), As(&[Record::Job]));
     /// The job checkpoint that an attempt saved for the next attempt.
@@ -184,7 +186,7 @@ row_kinds! {
     /// A unique key that is held for a fixed time.
     21 UniqueKey(UniqueRow) row: tenant TenantId = row.tenant, kind Name = row.kind.clone(), key Name = row.key.clone()
         => tenant(Owner::Tenant(row.tenant), Omitted("unique_key_reservation"));
-    /// A tenant's most recent groups of dead jobs.
+    /// The groups of jobs with the same error in which a tenant most recently had dead jobs.
     22 DeadGroups(DeadGroupsRow) row: tenant TenantId = row.tenant
         => tenant(Owner::Tenant(row.tenant), Omitted("dead_group"));
     /// A bulk redrive that is in progress or finished recently.
@@ -193,21 +195,21 @@ row_kinds! {
     /// The definition of a schedule.
     24 Schedule(ScheduleRow) row: id u64 = row.id
         => tenant(Owner::Tenant(row.tenant), As(&[Record::Schedule]));
-    /// The tick state of a schedule.
+    /// The progress of a schedule: its next scheduled time, its pending runs and its recent outcomes.
     25 Ticks(TicksRow) row: id u64 = row.id
         => tenant(Owner::Schedule(row.id), As(&[Record::Schedule]));
-    /// Days on which schedules do not tick.
+    /// A calendar: a named set of days on which schedules do not run.
     26 Calendar(CalendarRow) row: tenant TenantId = row.tenant, name Name = row.name.clone()
         => tenant(Owner::Tenant(row.tenant), As(&[Record::Calendar]));
-    /// The single row of the audit log.
+    /// The single row of the audit log's replicated state.
     27 Audit(AuditRow) _row => cluster;
     /// The default job options of a queue or kind.
     28 Defaults(DefaultsRow) row: tenant TenantId = row.tenant, level LimitLevel = row.level, name Name = row.name.clone()
         => tenant(Owner::Tenant(row.tenant), As(&[Record::Queue, Record::Kind]));
-    /// Additional lease state, for a running job whose lease is not fully described by its session and timeout.
+    /// The additional lease state of a running job that has a heartbeat timeout or is past its deadline.
     29 Lease(LeaseRow) row: job JobId = row.job
         => tenant(Owner::Job(row.job), Omitted("lease"));
-    /// The log of one attempt of a live job.
+    /// The lines that the handler logged during one attempt of a live job.
     30 JobLog(JobLogRow) row: job JobId = row.job, fence u64 = row.lease.fence()
         => tenant(Owner::Job(row.job), Omitted("job_log"));
     /// A workflow that is in progress or finished recently.
@@ -216,7 +218,7 @@ row_kinds! {
     /// The outcome of a workflow job that has unfinished dependents.
     32 WorkflowParent(ParentRow) row: workflow JobId = row.workflow, position u32 = row.position
         => tenant(Owner::Workflow(row.workflow), Omitted("workflow_input"));
-    /// The counts for one chart interval. The current minute has the key 0.
+    /// The job counts for one time interval of the charts. The current minute has the key 0.
     33 Chart(ChartRow) row: until u64 = row.until => cluster;
     /// A batch that is in progress or finished recently.
     34 Batch(BatchRow) row: tenant TenantId = row.tenant, id JobId = row.id
@@ -227,24 +229,24 @@ row_kinds! {
     /// A rule that creates jobs from events.
     36 EventRule(EventRuleRow) row: tenant TenantId = row.tenant, name Name = row.rule.name.clone()
         => tenant(Owner::Tenant(row.tenant), As(&[Record::EventRule]));
-    /// A tenant's statistics for the open minute.
+    /// A tenant's job statistics for the current minute.
     37 Stats(StatsRow) row: tenant TenantId = row.tenant
         => tenant(Owner::Tenant(row.tenant), Omitted("statistics"));
     /// An alert rule and its state.
     38 Alert(AlertRow) row: tenant TenantId = row.tenant, name Name = row.rule.name.clone()
         => tenant(Owner::Tenant(row.tenant), As(&[Record::AlertRule]));
-    /// A rollout.
+    /// A rollout that gradually routes the jobs of a queue or kind to a new worker build.
     39 Rollout(RolloutRow) row: tenant TenantId = row.tenant, level LimitLevel = row.level, name Name = row.name.clone()
         => tenant(Owner::of(row.tenant), As(&[Record::Rollout]));
-    /// A kind in debug mode.
+    /// A job kind whose jobs are put into debug mode when they start.
     40 Debug(DebugRow) row: tenant TenantId = row.tenant, kind Name = row.kind.clone()
         => tenant(Owner::Tenant(row.tenant), Omitted("debug_mode"));
-    /// The single row of prices and the signing key.
+    /// The single row of usage prices and the key that signs watch tokens.
     41 Settings(SettingsRow) _row => cluster;
-    /// The origin of a pause.
+    /// Who paused a queue, kind or schedule, or suspended a tenant, and when.
     42 Pause(PauseRow) row: tenant TenantId = row.tenant, target u8 = row.target as u8, name Name = row.name.clone()
         => tenant(Owner::Tenant(row.tenant), Omitted("pause_origin"));
-    /// A tenant's history quota.
+    /// A tenant's quota on the total size of its finished jobs.
     43 HistoryQuota(HistoryQuotaRow) row: tenant TenantId = row.tenant
         => tenant(Owner::Tenant(row.tenant), As(&[Record::HistoryQuota]));
 }
@@ -291,16 +293,18 @@ impl KeyPart for LimitSelector {
     }
 }
 
-/// Rows that changed since they were last taken, as of one applied index.
+/// The rows that have changed since the previous checkpoint and must be written or deleted, as of one applied log
+/// index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
     /// The rows to write.
     pub put: Vec<Row>,
     /// The rows to delete, other than jobs.
     pub delete: Vec<RowKey>,
-    /// The jobs to delete. The set can be very large, so it is moved here instead of being copied into `delete`.
+    /// The jobs whose stored rows must be deleted. The set can be very large, so it is moved here instead of being
+    /// copied into `delete`.
     pub delete_jobs: BTreeSet<JobId>,
-    /// Closed minutes to add to the stored statistics, oldest first.
+    /// The job statistics of completed minutes, to add to the stored statistics, oldest first.
     pub minutes: Vec<Arc<Minute>>,
 }
 
@@ -321,40 +325,41 @@ pub struct MetaRow {
     pub applied: LogIndex,
     /// The replicated time, which is the greatest entry timestamp so far.
     pub now: Timestamp,
-    /// Id for the next tenant.
+    /// The id that the next tenant to be created receives.
     pub next_tenant: u64,
-    /// Rolling hash of applied effects.
+    /// The rolling hash of the effects of all applied log entries, which replicas compare to detect divergence.
     pub hash: u64,
     /// The log index from which finished jobs are remembered in memory.
     pub ended_floor: LogIndex,
     /// The latest timestamp in the id of any finished job that has been evicted from memory.
     pub forgotten_until: Timestamp,
-    /// Id for the next fleet.
+    /// The id that the next fleet (a group of workers that serve the same tenants, queues and kinds) receives.
     pub next_fleet: u64,
-    /// The log index from which closed sessions are remembered. An open that was proposed before this index is
-    /// rejected.
+    /// The log index from which closed worker sessions are remembered. A command to open a session that was proposed
+    /// before this index is rejected.
     pub closed_floor: LogIndex,
-    /// The most recently closed sessions, oldest first; at most 1,024.
+    /// The most recently closed worker sessions, oldest first; at most 1,024. They are remembered so that a delayed
+    /// command cannot reopen one.
     pub closed: Vec<ClosedSession>,
     /// The active feature level; 0 means the first level.
     pub level: u32,
     /// The offset in milliseconds to add to replicated time to get wall-clock time.
     pub clock_offset: i64,
-    /// The version of the time zone rules with which tick times were computed; empty until the first schedule is
-    /// created.
+    /// The version of the time zone rules with which the times of schedules were computed; empty until the first
+    /// schedule is created.
     pub zone_rules: Name,
 }
 
-/// A session that was recently closed or lost.
+/// A worker session that was recently closed or lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClosedSession {
     /// The log index at which the session ended.
     pub index: LogIndex,
-    /// The session.
+    /// The id of the closed worker session.
     pub session: SessionId,
 }
 
-/// A tenant.
+/// The stored form of a tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantRow {
     /// The tenant's id.
@@ -363,55 +368,62 @@ pub struct TenantRow {
     pub name: Name,
     /// The tenant's settings.
     pub settings: TenantSettings,
-    /// The tenant's fair-share state in each fleet where it is active, or where its tag was still ahead when it became
-    /// idle.
+    /// The tenant's fair-share state in each fleet of workers where it has jobs, or where it was still ahead of its
+    /// share when it became idle.
     pub shares: Vec<ShareRow>,
-    /// Totals since creation.
+    /// The tenant's cumulative job counts and run time since it was created.
     pub totals: Totals,
     /// The theoretical arrival time for the enqueue rate quota (see `gcra`); 0 if no tokens have been consumed.
     pub enqueue_arrival: u128,
-    /// The number of live jobs that a purge has terminated so far.
+    /// The number of the tenant's live jobs that a purge of the tenant has terminated so far.
     pub purged_jobs: u64,
     /// When the tenant was purged, or 0 if it was not. A purged tenant has no data and cannot be addressed by name.
     pub purged_at: Timestamp,
 }
 
-/// A tenant's fair-share state in one fleet.
+/// A tenant's fair-queueing state in one fleet: the workers that serve the same tenants, queues and kinds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareRow {
-    /// The fleet.
+    /// The id of the fleet of workers that the tenant has this share of.
     pub fleet: u64,
-    /// The start tag of the tenant's next start, unless the fleet's virtual time is later. It measures run time used,
-    /// divided by weight.
+    /// The fair-queueing start tag of the tenant's next job, unless the fleet's virtual time is later. It measures run
+    /// time used, divided by weight.
     pub tag: u64,
-    /// How far the tag may lag behind the fleet's virtual time, to refund advance charges that were too high.
+    /// The tenant's credit: how far its fair-queueing tag may lag behind the fleet's virtual time, to refund estimated
+    /// charges that were too high.
     pub owed: u64,
-    /// The usage of running attempts beyond their advance charge that was already paid for by raising the tag to the
-    /// fleet's virtual time.
+    /// The usage of running attempts beyond their estimated charge that the tenant has already paid for, because its
+    /// fair-queueing tag was raised to the fleet's virtual time.
     pub paid: u64,
-    /// The virtual time among the lines of a tenant with weighted queues, which is the tag of the most recent start.
+    /// The virtual time for fair queueing among the tenant's weighted queues, which is the start tag of the tenant's
+    /// most recently started job.
     pub line_time: u64,
-    /// The state of each line that has started jobs while the tenant was competing, ordered by queue.
+    /// The fair-queueing state of each weighted queue, and of the unweighted queues together, that has started jobs
+    /// while the tenant was competing for workers. Ordered by queue.
     pub lines: Vec<LineRow>,
-    /// The equivalent of `tag` for starts below a guarantee. Only those starts are charged to it.
+    /// The separate fair-queueing tag for jobs that start while the tenant is using fewer slots than it is guaranteed.
+    /// Only those starts are charged to it.
     pub guarantee_tag: u64,
-    /// The equivalent of `owed` for `guarantee_tag`.
+    /// How far `guarantee_tag` may lag behind its virtual time, to refund estimated charges that were too high for
+    /// starts under the tenant's slot guarantee.
     pub guarantee_owed: u64,
 }
 
-/// A line's fair-share state within its tenant, in one fleet.
+/// The fair-queueing state of a line (one weighted queue, or all of a tenant's unweighted queues together) within its
+/// tenant's share of a fleet of workers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LineRow {
-    /// The queue; empty for the common line of the unweighted queues.
+    /// The name of the weighted queue; empty for the common line of all unweighted queues.
     pub queue: Name,
-    /// The start tag of the line's next start, unless the tenant's `line_time` is later. It measures run time used,
-    /// divided by weight.
+    /// The fair-queueing start tag of the next job from this queue or group of queues, unless the tenant's `line_time`
+    /// is later. It measures run time used, divided by weight.
     pub tag: u64,
-    /// How far the tag may lag behind `line_time`, to refund advance charges that were too high.
+    /// How far the fair-queueing tag may lag behind the tenant's virtual time (`line_time`), to refund estimated
+    /// charges that were too high.
     pub owed: u64,
 }
 
-/// A tenant's totals since it was created.
+/// A tenant's cumulative job counts and run time since it was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
     /// Jobs accepted.
@@ -420,7 +432,7 @@ pub struct Totals {
     pub started: u64,
     /// Jobs that succeeded.
     pub succeeded: u64,
-    /// Jobs that became dead.
+    /// The number of jobs that failed permanently and became dead.
     pub dead: u64,
     /// Jobs cancelled.
     pub cancelled: u64,
@@ -437,7 +449,7 @@ pub struct Totals {
 /// Settings of a queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueRow {
-    /// The tenant.
+    /// The tenant that owns the queue.
     pub tenant: TenantId,
     /// The queue's name.
     pub queue: Name,
@@ -445,27 +457,28 @@ pub struct QueueRow {
     pub paused: bool,
     /// The reason for the pause.
     pub note: Name,
-    /// The queue's share of the tenant's time, relative to the other weighted queues and the common line; 0 if it is in
-    /// the common line.
+    /// The queue's share of the tenant's worker time, relative to the other weighted queues and to the unweighted
+    /// queues together; 0 if the queue has no weight.
     pub weight: u32,
 }
 
-/// An open session.
+/// The replicated state of an open worker session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionRow {
     /// The specification with which the session was opened.
     pub spec: SessionSpec,
     /// When the session was opened.
     pub opened_at: Timestamp,
-    /// The last time at which the log recorded the session as alive.
+    /// The last time at which the leader recorded in the Raft log that the session was alive.
     pub vouched_at: Timestamp,
     /// The cumulative number of free slots that the session has announced.
     pub credit_total: u64,
     /// The cumulative number of slots in the leases granted to the session.
     pub granted_total: u64,
-    /// Whether the session receives no new leases.
+    /// Whether the session receives no new jobs, for example because its worker is draining.
     pub quiet: bool,
-    /// Set while the session reserves free slots for a job that needs several. It starts nothing until it has enough.
+    /// Set while the session reserves free slots for a job that needs several slots. It starts no job until it has
+    /// enough.
     pub gathers: Option<GatherRow>,
     /// Whether the session has ended and remains only to hold the leases of a worker without a stream. These leases are
     /// not tied to a node.
@@ -493,10 +506,10 @@ impl SessionRow {
     }
 }
 
-/// The job for which a session reserves free slots.
+/// Describes the multi-slot job for which a worker session is reserving free slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GatherRow {
-    /// The tenant whose turn it is.
+    /// The tenant whose multi-slot job the reserved slots are for.
     pub tenant: TenantId,
     /// The number of slots that the tenant's job needs.
     pub slots: u32,
@@ -509,7 +522,7 @@ pub struct EndedRow {
     pub index: LogIndex,
     /// The replicated time of the entry.
     pub at: Timestamp,
-    /// The jobs.
+    /// The summaries of the jobs that finished in this log entry.
     pub jobs: Vec<EndedJob>,
 }
 
@@ -518,77 +531,82 @@ pub struct EndedRow {
 pub struct EndedJob {
     /// The job's id.
     pub job: JobId,
-    /// The tenant.
+    /// The tenant that owns the finished job.
     pub tenant: TenantId,
     /// The job's final state.
     pub state: JobState,
-    /// The job's fingerprint, which distinguishes a retry from a different job.
+    /// The hash of the job's kind, schema version and payload, which distinguishes a retried enqueue from a different
+    /// job with the same id or key.
     pub fingerprint: u64,
     /// The job's idempotency key, if it had one.
     pub idempotency_key: Option<Name>,
     /// The lease of the report that finished the job, so that a duplicate of that report is recognised.
     pub lease: Option<crate::protocol::ids::LeaseId>,
-    /// The hash of that report; 0 if unknown.
+    /// The hash of the worker's report that finished the job; 0 if unknown.
     pub report_digest: u64,
-    /// Set if this records an enqueue that was merged into the given job instead of creating one.
+    /// Set if this is not a real job, but records an enqueue that was merged into the given job because both have the
+    /// same unique key.
     pub merged_into: Option<Box<JobId>>,
 }
 
-/// Mean run time of a kind.
+/// The mean run time of a tenant's job kind, which fair sharing uses to estimate the cost of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KindCostRow {
-    /// The tenant.
+    /// The tenant whose attempts were measured.
     pub tenant: TenantId,
-    /// Job kind.
+    /// The job kind whose attempts were measured.
     pub kind: Name,
     /// Moving average of run times, in 1/256 of a millisecond.
     pub mean: u64,
 }
 
-/// The state of one name's limiter. It is stored only if it differs from the initial state.
+/// The stored state of the limiter for the cluster or for one tenant, queue, kind or limit key. It is stored only if it
+/// differs from the initial state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GateRow {
-    /// The limiter's level.
+    /// Whether the limiter applies to the cluster, a tenant, a queue, a kind or a limit key.
     pub level: LimitLevel,
-    /// The tenant; 0 at the cluster level.
+    /// The tenant that the limiter belongs to; 0 at the cluster level.
     pub tenant: TenantId,
-    /// The queue, kind or key; empty at the cluster and tenant levels.
+    /// The queue, kind or limit key that is limited; empty at the cluster and tenant levels.
     pub name: Name,
-    /// The theoretical arrival time of the rate, in units of 1/`count` ms (see `gcra`); 0 if the bucket is full.
+    /// The state of the rate limit: its theoretical arrival time, in units of 1/`count` ms (see `gcra`); 0 if the token
+    /// bucket is full.
     pub arrival: u128,
-    /// Set if the next start would have exceeded the rate; otherwise 0. The limiter reopens no later than the first
-    /// `Tick` at or after this time.
+    /// The time until which the limiter blocks all jobs because the next start would have exceeded its rate;
+    /// otherwise 0. The limiter reopens no later than the first `Tick` at or after this time.
     pub shut_until: Timestamp,
     /// The job whose start would have exceeded the rate. The limiter reopens early if that job is removed or can no
     /// longer start.
     pub shut_for: Option<JobId>,
     /// The time until which the limiter is closed because a worker reported throttling; 0 if it is not throttled.
     pub throttled_until: Timestamp,
-    /// The operator's reason, if the kind is paused.
+    /// The operator's reason, if the limiter's kind is paused or its tenant is suspended.
     pub paused: Option<Name>,
 }
 
 /// An ordering key that is blocked by a dead job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OrderRow {
-    /// The tenant.
+    /// The tenant that owns the queue.
     pub tenant: TenantId,
-    /// The queue.
+    /// The queue in which the ordering key is blocked.
     pub queue: Name,
-    /// The key.
+    /// The ordering key whose jobs are blocked.
     pub key: Name,
-    /// The dead job.
+    /// The dead job that blocks the ordering key.
     pub held_by: JobId,
-    /// The dead job's sequence.
+    /// The dead job's sequence number, which its redrive inherits to take the same position among the key's jobs.
     pub sequence: u64,
 }
 
-/// The subscription that identifies a fleet.
+/// The tenants, queues and kinds that a group of workers accepts. Workers with the same key form a fleet, within which
+/// fair shares apply.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct FleetKey {
-    /// Tenants served, sorted; empty = all.
+    /// The tenants whose jobs the workers accept, sorted; empty means all.
     pub tenants: Vec<Name>,
-    /// Patterns of queues served, sorted; empty = all.
+    /// The patterns of the queues whose jobs the workers accept, sorted; empty means all.
     pub queues: Vec<Name>,
     /// The accepted job kinds and their schema versions, sorted.
     pub kinds: Vec<KindVersions>,
@@ -601,10 +619,11 @@ pub struct FleetRow {
     pub id: u64,
     /// The tenants, queues and kinds that the fleet serves.
     pub key: FleetKey,
-    /// The tag of the most recent start.
+    /// The fleet's fair-queueing virtual time: the start tag of the job that started most recently.
     pub virtual_time: u64,
-    /// When the fleet lost its last session; 0 if it has sessions.
+    /// When the fleet's last worker session closed; 0 if it has sessions.
     pub idle_since: Timestamp,
-    /// The guarantee tag of the most recent start below a guarantee.
+    /// The fleet's separate fair-queueing virtual time for jobs that start under a tenant's slot guarantee: the
+    /// guarantee tag of the most recent such start.
     pub guarantee_time: u64,
 }

@@ -8,7 +8,7 @@ use crate::TenantId;
 use crate::storage::row::{Changes, Row, RowKey};
 use crate::tenancy::Owner;
 
-/// A kind of row. `row_kinds!` generates the implementations.
+/// A type that is persisted as one kind of row of the state. `row_kinds!` generates the implementations.
 pub(crate) trait Stored: Clone {
     /// The key that identifies a row of this kind.
     type Key: Ord + Clone;
@@ -21,15 +21,16 @@ pub(crate) trait Stored: Clone {
 #[derive(Debug)]
 struct TrackedRow<R> {
     row: R,
-    /// Whether the row has been taken for writing.
+    /// Whether a checkpoint has taken the row for writing, so that removing the row requires a deletion on disk.
     written: bool,
 }
 
-/// All rows of one kind.
+/// An in-memory table of all stored rows of one kind, which tracks the changes since the last checkpoint.
 #[derive(Debug)]
 pub(crate) struct Rows<R: Stored> {
     rows: BTreeMap<R::Key, TrackedRow<R>>,
-    /// The keys of the rows to write, and of written rows that have since been removed.
+    /// The keys of the rows that the next checkpoint must write, or must delete because they were removed after being
+    /// written.
     changed: BTreeSet<R::Key>,
 }
 

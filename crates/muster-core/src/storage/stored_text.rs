@@ -1,14 +1,15 @@
-//! The wording of errors that `apply` stores in job rows, replies and audit records.
+//! The wording of errors that the state machine stores in job rows, replies and audit records.
 //!
-//! Replicas must store identical text, so entries without [`Feature::RewordedErrors`] keep the wording of release 0.2. The same applies to
-//! any later rewording.
+//! Replicas must store identical text, so entries without [`Feature::RewordedErrors`] keep the wording of release 0.2.
+//! The same applies to any later rewording.
 
 use crate::core::Core;
 use crate::level::Feature;
 use crate::protocol::reply::Refusal;
 use crate::tenants::quota::{Excess, QuotaBound};
 
-/// Formats the wording of release 0.2 or the current one, depending on the feature level of `$core`.
+/// Formats an error message with the wording of release 0.2 or the current wording, depending on the feature level of
+/// `$core`, so that all replicas store the same text.
 macro_rules! worded {
     ($core:expr, $old:literal, $new:literal $(, $argument:expr)* $(,)?) => {
         if !$crate::Feature::RewordedErrors.is_active_at($core.meta.level) {
@@ -22,14 +23,15 @@ macro_rules! worded {
 pub(crate) use worded;
 
 impl Core {
-    /// Returns the message to store for a job that could not be enqueued.
+    /// Returns the error message to store for a job that could not be enqueued, worded according to the cluster's
+    /// feature level.
     pub(crate) fn refusal_text(&self, refusal: &Refusal) -> String {
         let old = (!self.has(Feature::RewordedErrors)).then(|| refusal_in_release_0_2(refusal));
         old.flatten().unwrap_or_else(|| refusal.to_string())
     }
 }
 
-/// Returns the wording of release 0.2, or `None` if it is the same as the current wording.
+/// Returns the message that release 0.2 used for this error, or `None` if it is the same as the current message.
 fn refusal_in_release_0_2(refusal: &Refusal) -> Option<String> {
     Some(match refusal {
         Refusal::Conflict { first, what } => {

@@ -1,4 +1,4 @@
-//! Marks suspects and records their confirmed starts.
+//! Marks jobs that are suspected of crashing workers, and records a worker's confirmation that it is starting one.
 
 use super::{Precaution, Suspect};
 use crate::collections::refs::{JobRef, SessionRef};
@@ -14,12 +14,14 @@ impl Job {
         self.rare.as_ref()?.suspect
     }
 
-    /// Returns the precaution for the job's current or next attempt, or `None` if the job is not a suspect.
+    /// Returns how the worker must guard against a crash in the job's current or next attempt, or `None` if the job is
+    /// not suspected of crashing workers.
     pub(crate) fn precaution(&self) -> Option<Precaution> {
         Some(self.suspect()?.precaution(&self.spec, self.crashes))
     }
 
-    /// Returns whether the job is a running suspect whose start has not been confirmed.
+    /// Returns whether the job is suspected of crashing workers and is leased to a worker that has not yet confirmed
+    /// starting it.
     fn is_unconfirmed(&self) -> bool {
         let both = self.suspect().zip(self.run.as_ref());
         both.is_some_and(|(suspect, run)| suspect.confirmed != Some(run.lease))
@@ -27,7 +29,8 @@ impl Job {
 }
 
 impl Core {
-    /// Marks a job as a suspect. `worker_lost` is false if only its handler's process was lost.
+    /// Marks a job as suspected of crashing workers, after one of its attempts was lost. `worker_lost` is false if only
+    /// its handler's process was lost.
     pub(crate) fn mark_suspect(&mut self, number: JobRef, worker_lost: bool) {
         if self.has(Feature::Suspects) {
             let suspect = self.jobs[number].rare().suspect.get_or_insert_default();
@@ -36,21 +39,23 @@ impl Core {
         }
     }
 
-    /// Returns whether a running job is known not to have started, because its worker would have confirmed the start
-    /// first.
+    /// Returns whether a leased job that is suspected of crashing workers is known not to have started, because its
+    /// worker would have confirmed the start first.
     pub(crate) fn has_not_started(&self, number: JobRef) -> bool {
         let job = &self.jobs[number];
         let confirms = |session: SessionRef| self.sessions[session].row.spec.confirms_starts;
         job.is_unconfirmed() && job.run.as_ref().is_some_and(|run| confirms(run.session))
     }
 
-    /// Returns whether a running job's worker has confirmed its start and runs no other job.
+    /// Returns whether a job that is suspected of crashing workers must run alone on its worker, and the worker has
+    /// confirmed starting it.
     pub(crate) fn runs_alone(&self, number: JobRef) -> bool {
         let job = &self.jobs[number];
         job.precaution() == Some(Precaution::Alone) && !job.is_unconfirmed()
     }
 
-    /// Records the start of a suspect. Its timeouts restart, because it may have waited for the worker's other jobs.
+    /// Records a worker's confirmation that it is starting a job that is suspected of crashing workers. The job's
+    /// timeouts restart, because it may have waited for the worker's other jobs.
     pub(crate) fn confirm_start(&mut self, tenant: &Name, id: JobId, lease: LeaseId) -> Result<Reply, Refusal> {
         self.needs(Feature::Suspects)?;
         let number = self.leased_job(tenant, id, lease)?;

@@ -13,28 +13,30 @@ use serde::{Deserialize, Serialize};
 use crate::jobs::job::{JobRow, JobSpec};
 use crate::protocol::ids::LeaseId;
 
-/// The stored state of a job that was lost with its worker or its handler's process.
+/// The stored state of a job that is suspected of causing crashes, because an attempt was lost with its worker or its
+/// handler's process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Suspect {
     /// Whether a whole worker was lost, rather than only the processes that ran the handler.
     pub worker_lost: bool,
-    /// The latest lease whose start was confirmed.
+    /// The lease of the latest attempt for which the worker confirmed that it was starting the job.
     pub confirmed: Option<LeaseId>,
 }
 
-/// A precaution that a worker must take before it runs a job. Each variant includes the confirmation of the start.
+/// A precaution that a worker must take before it runs a job that is suspected of causing crashes. In every case, the
+/// worker first confirms to the cluster that it is starting the job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Precaution {
-    /// Confirm the start, and run the job alongside other jobs.
+    /// The worker confirms to the cluster that it is starting the suspected job, and runs it alongside other jobs.
     Confirm,
-    /// Run the job in a process of its own.
+    /// The worker runs the suspected job in a separate process.
     OwnProcess,
-    /// Run the job while the worker runs no other job.
+    /// The worker runs the suspected job while it runs no other job.
     Alone,
 }
 
 impl Suspect {
-    /// Returns the precaution for the next attempt of a job that has crashed `crashes` times.
+    /// Returns how far the worker must isolate the next attempt of a job that has crashed `crashes` times.
     pub(crate) fn precaution(self, spec: &JobSpec, crashes: u32) -> Precaution {
         let is_last_crash = crashes.saturating_add(1) >= spec.options.max_crashes;
         match (is_last_crash, self.worker_lost) {
@@ -46,7 +48,8 @@ impl Suspect {
 }
 
 impl JobRow {
-    /// Returns the precaution for the job's current or next attempt, or `None` if the job is not a suspect.
+    /// Returns how the worker must guard against a crash in the job's current or next attempt, or `None` if the job is
+    /// not suspected of crashing workers.
     pub fn precaution(&self) -> Option<Precaution> {
         Some(self.suspect?.precaution(&self.spec, self.crashes))
     }

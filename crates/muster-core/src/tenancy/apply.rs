@@ -19,10 +19,11 @@ use crate::storage::stored_text::worded;
 use crate::tenants::limit::{LimitLevel, LimitSelector};
 use crate::tenants::pauses::PauseTarget;
 
-/// The maximum number of jobs and ordering keys that one command processes, which limits how long it blocks the state
-/// machine.
+/// The maximum number of jobs and ordering keys that one command processes when it stops or purges a tenant's jobs,
+/// which limits how long it blocks the state machine.
 const CHUNK_MAX: usize = 1_000;
-/// Separates the name of a purged tenant from its id. User-supplied names cannot contain this character.
+/// The character between the old name and the id in the name that a purged tenant is given. User-supplied names cannot
+/// contain it.
 const PURGED_SEPARATOR: char = '~';
 
 impl Core {
@@ -83,7 +84,7 @@ impl Core {
         Ok(Reply::Done)
     }
 
-    /// Returns the number of a tenant after checking that it may be purged.
+    /// Returns a tenant's table position after checking that it may be purged: it must be suspended and not built in.
     fn tenant_to_purge(&self, name: &Name) -> Result<TenantRef, Refusal> {
         if [DEFAULT_TENANT, SYSTEM_TENANT].contains(&&**name) {
             return Err(out_of_range(
@@ -199,7 +200,7 @@ impl Core {
         Ok(Reply::Purged(Box::new(receipt)))
     }
 
-    /// Removes the limit rules that name exactly this tenant, and returns their number.
+    /// Removes the limit rules that name exactly this tenant, and returns how many were removed.
     fn forget_rules_of(&mut self, name: &Name) -> u64 {
         let rules = self.dispatch.rule_set().rules();
         let own = rules.filter(|rule| rule.selector.tenants == *name && rule.selector.level != LimitLevel::Cluster);
@@ -235,7 +236,8 @@ impl Core {
         Ok(())
     }
 
-    /// Removes a tenant's rows of the kinds that have no index, timer or effect to update.
+    /// Removes a purged tenant's stored rows of the kinds that need no further cleanup of indexes, timers or the state
+    /// hash.
     fn remove_unindexed_rows_of(&mut self, tenant: TenantId) {
         self.alerts.remove_owned_by(tenant);
         self.dead.groups.remove_owned_by(tenant);

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::command::Command;
 use crate::protocol::ids::{Name, TenantId, Timestamp};
 
-/// A command that affects a whole tenant.
+/// A command that suspends, resumes or purges a whole tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TenancyCommand {
     /// Suspends a tenant: no more of its jobs are accepted or started, but running jobs continue. Proposed by the API
@@ -27,14 +27,16 @@ pub enum TenancyCommand {
         /// The tenant's name.
         name: Name,
     },
-    /// Cancels some of the live jobs of a suspended tenant, and releases its ordering keys. The API proposes it
-    /// repeatedly until [`crate::Reply::Left`] reports that none remain. Rejected unless the tenant is suspended.
+    /// Cancels some of the live jobs of a suspended tenant as part of a purge, and releases the ordering keys that its
+    /// dead jobs hold. The API proposes it repeatedly until [`crate::Reply::Left`] reports that none remain. Rejected
+    /// unless the tenant is suspended.
     Empty {
         /// The tenant's name.
         name: Name,
     },
     /// Removes all remaining data of a suspended tenant, and frees its name. Proposed by the API at the end of a purge.
-    /// Rejected for the built-in tenants, and has no effect while the tenant has live jobs or held ordering keys.
+    /// Rejected for the built-in tenants, and has no effect while the tenant has live jobs or ordering keys that dead
+    /// jobs hold.
     Remove {
         /// The tenant's name.
         name: Name,
@@ -50,7 +52,7 @@ impl From<TenancyCommand> for Command {
     }
 }
 
-/// A summary of the data that a purge removed.
+/// A summary of the data that the purge of a tenant removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PurgeReceipt {
     /// The id of the purged tenant, which is never reused.
@@ -65,7 +67,7 @@ pub struct PurgeReceipt {
     pub limits: u64,
     /// When the tenant was purged, in replicated time.
     pub at: Timestamp,
-    /// The number of the audit log record, if the call is audited.
+    /// The sequence number of the audit log record for this purge, if the call is audited.
     pub record: u64,
 }
 

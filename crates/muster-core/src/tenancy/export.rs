@@ -1,10 +1,10 @@
-//! The contents of a tenant's export, derived from `row_kinds!`.
+//! Defines what an export of a tenant's data contains, based on the kinds of stored row declared in `row_kinds!`.
 
 use std::collections::BTreeSet;
 
 use crate::storage::row::ROW_KINDS;
 
-/// A type of record in a tenant's export. Records are written in the order of the variants.
+/// A type of record in an export of a tenant's data. Records are written in the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ExportRecord {
     /// The settings of the tenant.
@@ -13,19 +13,19 @@ pub enum ExportRecord {
     Queue,
     /// A job kind.
     Kind,
-    /// A cancellation grace period.
+    /// The time that running jobs of a queue or kind have to stop after a cancellation.
     CancelGrace,
     /// A limit rule.
     Limit,
-    /// A calendar.
+    /// A calendar: a named set of days on which schedules do not run.
     Calendar,
     /// An event rule.
     EventRule,
     /// An alert rule.
     AlertRule,
-    /// A rollout.
+    /// A rollout of a new worker build.
     Rollout,
-    /// The history quota.
+    /// The tenant's quota on the total size of its finished jobs.
     HistoryQuota,
     /// A workflow.
     Workflow,
@@ -37,21 +37,21 @@ pub enum ExportRecord {
     Job,
 }
 
-/// How an export treats a kind of row that belongs to a tenant.
+/// How an export of a tenant's data treats one kind of stored row.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Export {
-    /// The rows are described by these records.
+    /// The data in these rows is exported as records of these types.
     As(&'static [ExportRecord]),
-    /// The rows are omitted, and the export lists this name instead.
+    /// The rows are not exported, and the export lists this name among its omissions.
     Omitted(&'static str),
 }
 
-/// A kind of row.
+/// Describes one kind of stored row, for exports of a tenant's data and for tests.
 #[derive(Debug)]
 pub(crate) struct RowKind {
     #[cfg(test)]
     pub(crate) name: &'static str,
-    /// `None` if the rows belong to the cluster.
+    /// How an export of a tenant's data treats rows of this kind; `None` if they belong to the cluster.
     pub(crate) export: Option<Export>,
 }
 
@@ -74,7 +74,7 @@ impl ExportRecord {
         names.collect()
     }
 
-    /// Returns the JSON key of the record.
+    /// Returns the JSON key that identifies this type of record in an export.
     pub fn name(self) -> &'static str {
         match self {
             Self::Tenant => "tenant",

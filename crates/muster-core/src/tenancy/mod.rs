@@ -1,7 +1,8 @@
 //! Suspension and purging of tenants.
 //!
-//! A suspended tenant's gate is closed, so none of its jobs start, and new jobs are rejected. A purged tenant leaves an
-//! empty record under an unusable name, so its id is never reused and a new tenant with the old name starts empty.
+//! A suspended tenant's gate (limiter) is closed, so none of its jobs start, and new jobs are rejected. A purged tenant
+//! leaves an empty record under an unusable name, so its id is never reused and a new tenant with the old name starts
+//! empty.
 
 mod apply;
 mod command;

@@ -1,4 +1,4 @@
-//! Checks the purge against the owners in `row_kinds!`.
+//! Tests that purging a tenant removes the stored rows that `row_kinds!` declares it to own.
 
 use std::collections::BTreeSet;
 
@@ -302,8 +302,8 @@ fn populated(level: u32) -> Harness {
     bed
 }
 
-/// Returns the kinds of which the tenant owns a row in `rows`. Jobs, schedules and workflows are looked up in `before`, so that a row still
-/// counts after the row that it depends on has been removed.
+/// Returns the names of the kinds of stored row in `rows` that the tenant owns. Jobs, schedules and workflows are
+/// looked up in `before`, so that a row still counts after the row that it depends on has been removed.
 fn owned_kinds(rows: &[Row], before: &[Row], tenant: TenantId) -> BTreeSet<&'static str> {
     let has = |key: RowKey| {
         before

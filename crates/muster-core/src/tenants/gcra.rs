@@ -16,8 +16,8 @@ fn tokens(limit: &RateLimit, number: u32) -> u128 {
     u128::from(number) * u128::from(limit.period)
 }
 
-/// Returns the earliest time at which a start is admitted, which can be in the past. Returns `Timestamp::MAX` if `cost`
-/// exceeds the burst.
+/// Returns the earliest time at which the rate limit admits a start that costs `cost` tokens, which can be in the past.
+/// Returns `Timestamp::MAX` if `cost` exceeds the burst.
 pub(crate) fn admits_at(limit: &RateLimit, arrival: u128, cost: u32) -> Timestamp {
     if cost > limit.burst {
         return Timestamp::MAX;
@@ -26,8 +26,8 @@ pub(crate) fn admits_at(limit: &RateLimit, arrival: u128, cost: u32) -> Timestam
     u64::try_from(from.div_ceil(u128::from(limit.count.max(1)))).unwrap_or(Timestamp::MAX)
 }
 
-/// Returns the earliest time at which a start is admitted if other starts first consume `ahead` tokens, each as early
-/// as possible.
+/// Returns the earliest time at which the rate limit admits a start if other starts first consume `ahead` tokens, each
+/// as early as possible.
 pub(crate) fn admits_after(limit: &RateLimit, arrival: u128, now: Timestamp, ahead: u64, cost: u32) -> Timestamp {
     if ahead == 0 {
         return admits_at(limit, arrival, cost);
@@ -36,24 +36,25 @@ pub(crate) fn admits_after(limit: &RateLimit, arrival: u128, now: Timestamp, ahe
     admits_at(limit, arrival.max(units(limit, now)).saturating_add(taken), cost)
 }
 
-/// Returns the state after a start at `now`.
+/// Takes `cost` tokens from a rate limit at `now`, and returns its new state (the theoretical arrival time).
 pub(crate) fn take(limit: &RateLimit, arrival: u128, now: Timestamp, cost: u32) -> u128 {
     arrival.max(units(limit, now)).saturating_add(tokens(limit, cost))
 }
 
-/// Returns the time at which the bucket is full again, after which its state can be discarded.
+/// Returns the time at which the rate limit's token bucket is full again, after which its state can be discarded.
 pub(crate) fn full_at(limit: &RateLimit, arrival: u128) -> Timestamp {
     u64::try_from(arrival.div_ceil(u128::from(limit.count.max(1)))).unwrap_or(Timestamp::MAX)
 }
 
-/// Returns the number of tokens available at `now`.
+/// Returns the number of tokens that the rate limit has available at `now`.
 pub(crate) fn level(limit: &RateLimit, arrival: u128, now: Timestamp) -> u32 {
     let ahead = arrival.saturating_sub(units(limit, now));
     let used = ahead.div_ceil(u128::from(limit.period.max(1)));
     limit.burst.saturating_sub(u32::try_from(used).unwrap_or(u32::MAX))
 }
 
-/// Converts the state to a new limit, preserving the number of tokens that have been consumed.
+/// Converts a rate limiter's state (its theoretical arrival time) from the `old` limit to the `new` one, preserving the
+/// number of tokens that have been consumed.
 pub(crate) fn convert(old: Option<&RateLimit>, new: Option<&RateLimit>, arrival: u128, now: Timestamp) -> u128 {
     let (Some(old), Some(new)) = (old, new) else { return 0 };
     let used = arrival.saturating_sub(units(old, now));
@@ -71,7 +72,8 @@ mod tests {
     use super::*;
     use crate::ranges::{RATE_COUNT, RATE_PERIOD};
 
-    /// Returns `n` starts, each at the earliest admitted time from `from` onwards, cycling through `costs`.
+    /// Simulates `n` job starts under a rate limit, each at the earliest admitted time from `from` onwards, cycling
+    /// through `costs`. Returns their times and costs.
     fn earliest(limit: &RateLimit, from: Timestamp, costs: &[u32], n: usize) -> Vec<(Timestamp, u32)> {
         let (mut state, mut now, mut starts) = (0, from, Vec::new());
         for cost in costs.iter().cycle().take(n) {

@@ -1,4 +1,4 @@
-//! Per-tenant state of a job kind: its mean run time, job counts and gate.
+//! Per-tenant state of a job kind: its mean run time, job counts and limiter.
 
 use std::ops::{Index, IndexMut};
 
@@ -9,9 +9,10 @@ use crate::collections::small_map::SmallMap;
 use crate::protocol::ids::{Millis, Name, TenantId};
 use crate::storage::row::KindCostRow;
 
-/// The maximum number of kinds per tenant whose run times are tracked. Further kinds are charged the minimum.
+/// The maximum number of job kinds per tenant whose mean run times are tracked. For further kinds, fair sharing
+/// estimates the minimum run time.
 pub(crate) const KINDS_MAX: usize = 1024;
-/// The number of `Kind::mean` units per millisecond.
+/// The number of units per millisecond in which a job kind's mean run time (`Kind::mean`) is stored.
 pub(crate) const MEAN_UNITS_PER_MS: u64 = 256;
 
 #[derive(Debug)]
@@ -19,22 +20,22 @@ pub(crate) struct Kind {
     pub(crate) name: Name,
     /// The mean run time in units of 1/256 ms (`MEAN_UNITS_PER_MS`); 0 if no attempt has finished yet.
     pub(crate) mean: u64,
-    /// The number of lanes with jobs of this kind.
+    /// The reference count: the number of lanes (groups of similar live jobs) that have this kind.
     pub(crate) lanes: u32,
-    /// The kind's gate, if it has one. Valid only while the kind has lanes.
+    /// The kind's rate and concurrency limiter, if it has one. Valid only while the kind has live jobs.
     pub(crate) gate: Option<GateRef>,
     pub(crate) running: u64,
     pub(crate) available: u64,
     pub(crate) dirty: bool,
 }
 
-/// The kinds that have lanes or a known run time, identified by reusable numbers.
+/// A tenant's table of job kinds that have live jobs or a known mean run time. Positions in the table are reused.
 #[derive(Debug, Default)]
 pub(crate) struct Kinds {
     list: SmallVec<[Kind; 1]>,
     numbers: SmallMap<Name, KindRef>,
     free: Vec<KindRef>,
-    /// The number of kinds with a known run time.
+    /// The number of job kinds whose mean run time is known.
     learned: usize,
 }
 
@@ -63,15 +64,16 @@ impl Kinds {
         number
     }
 
-    /// Adds a lane's reference to a kind and returns the kind's number.
+    /// Increments a job kind's reference count for a new lane of jobs, adding the kind if necessary, and returns its
+    /// table position.
     pub(crate) fn hold(&mut self, name: &Name) -> KindRef {
         let number = self.number(name);
         self.list[number.raw() as usize].lanes += 1;
         number
     }
 
-    /// Removes a lane's reference to a kind. A kind without lanes is retained only if its run time is known, which
-    /// matches what its row stores.
+    /// Decrements a job kind's reference count when a lane of its jobs is removed. An unreferenced kind is retained
+    /// only if its mean run time is known, which matches what its row stores.
     pub(crate) fn release(&mut self, number: KindRef) {
         let kind = &mut self.list[number.raw() as usize];
         kind.lanes -= 1;
@@ -97,7 +99,8 @@ impl Kinds {
         self.learn(number, mean);
     }
 
-    /// Clears all run times and returns the numbers of the affected kinds. These numbers are not reused.
+    /// Clears the mean run times of all job kinds, and returns the table positions of the affected kinds. These
+    /// positions are not reused.
     pub(crate) fn forget_run_times(&mut self) -> Vec<KindRef> {
         let mut forgotten = Vec::new();
         for (number, kind) in (0..).map(KindRef::from_raw).zip(&mut self.list) {
@@ -136,18 +139,19 @@ impl Kinds {
         self.list.get(number.raw() as usize)
     }
 
-    /// Returns all kinds, including released ones, which have neither lanes nor a run time.
+    /// Returns all entries of the table of job kinds, including freed ones, which have neither jobs nor a mean run
+    /// time.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (KindRef, &Kind)> {
         (0..).map(KindRef::from_raw).zip(&self.list)
     }
 
-    /// Returns the map from names to numbers.
+    /// Returns the map from the names of job kinds to their table positions.
     pub(crate) fn numbers(&self) -> &SmallMap<Name, KindRef> {
         &self.numbers
     }
 }
 
-/// The index must be a number that a lane holds.
+/// The index must be the position of a kind that a lane of jobs still references.
 impl Index<KindRef> for Kinds {
     type Output = Kind;
 

@@ -58,14 +58,15 @@ impl LimitLevel {
     }
 }
 
-/// Selects the names that a rule applies to. Two rules with the same selector are the same rule.
+/// Selects the tenants and the queues, kinds or limit keys that a limit rule applies to. Two rules with the same
+/// selector are the same rule.
 ///
 /// A pattern is either an exact name or a prefix followed by `*`. An exact name is more specific than a prefix, and a
 /// longer prefix is more specific than a shorter one. If two rules match, the rule with the more specific tenant
 /// pattern applies, and ties are broken by the name pattern.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LimitSelector {
-    /// The level at which the rule applies.
+    /// Whether the limit rule applies to the cluster, tenants, queues, kinds or limit keys.
     pub level: LimitLevel,
     /// The pattern for tenants; `*` at the cluster level.
     pub tenants: Name,
@@ -73,10 +74,10 @@ pub struct LimitSelector {
     pub names: Name,
 }
 
-/// A limit rule.
+/// A rule that limits the start rate or the concurrency of the jobs that its selector matches.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitRule {
-    /// The names that the rule applies to.
+    /// The tenants and the queues, kinds or limit keys that the rule applies to.
     pub selector: LimitSelector,
     /// The rate limit, if any.
     pub rate: Option<RateLimit>,
@@ -87,7 +88,7 @@ pub struct LimitRule {
     pub note: Name,
 }
 
-/// A job's cost and limit keys.
+/// A job's cost in rate limit tokens, and the limit keys that it is subject to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct JobLimits {
     /// The number of tokens that a start consumes from the cluster, tenant, queue and kind rate limits. The default
@@ -97,7 +98,7 @@ pub struct JobLimits {
     pub keys: Vec<LimitKey>,
 }
 
-/// A limit key on a job.
+/// A name on a job for a resource that has its own rate or concurrency limit, with the job's cost for that resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LimitKey {
     /// The key, such as `stripe:acct_7`. Each tenant has its own namespace of keys.

@@ -36,7 +36,7 @@ pub struct QuotaUse {
     pub jobs: u64,
     /// The total size of live jobs in bytes.
     pub bytes: u64,
-    /// Theoretical arrival time of the enqueue rate (see `gcra`).
+    /// The state of the enqueue rate quota: its theoretical arrival time (see `gcra`).
     pub arrival: u128,
 }
 
@@ -71,9 +71,10 @@ impl QuotaBound {
 pub struct Excess {
     /// The quota that would be exceeded.
     pub bound: QuotaBound,
-    /// The usage that would result. For the rate, this is the number of tokens consumed and not yet replenished.
+    /// The usage that the request would result in. For the enqueue rate, this is the number of tokens consumed and not
+    /// yet replenished.
     pub value: u64,
-    /// The permitted usage. For the rate, this is the burst.
+    /// The usage that the quota permits. For the enqueue rate, this is the burst.
     pub limit: u64,
     /// The delay after which a retry may succeed; 0 if it never can, because the call alone exceeds the quota.
     pub retry_after: Millis,

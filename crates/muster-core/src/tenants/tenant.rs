@@ -25,49 +25,52 @@ pub(crate) const PAUSED_QUEUES_MAX: u32 = 10_000;
 
 #[derive(Debug)]
 pub(crate) struct Tenant {
-    /// The tenant's row, except for its shares, which are held in `shares`.
+    /// The tenant's stored state, except for its fair-share records, which are held in `shares`.
     pub(crate) row: TenantRow,
     pub(crate) shares: SmallVec<[Share; 1]>,
-    /// The tenant's gate, if it has one.
+    /// The tenant-level limiter, which also records a suspension, if the tenant has one.
     pub(crate) gate: Option<GateRef>,
     /// The number of slots that the tenant's running jobs use.
     pub(crate) running_slots: u64,
     pub(crate) live: LiveCounts,
     /// The total size of the live jobs, as measured by `JobSpec::bytes`.
     pub(crate) bytes: u64,
-    /// The numbers of the queues that have jobs or settings, by name.
+    /// The table positions of the tenant's queues that have jobs or settings, by name.
     pub(crate) queues: SmallMap<Name, QueueRef>,
 
-    /// The numbers of the live jobs in order of acceptance, for listings.
+    /// The table positions of the tenant's live jobs in order of acceptance, for listings.
     pub(crate) jobs: SmallMap<Acceptance, JobRef>,
-    /// The tenant's ready lanes, grouped and sorted by `ReadyKey`.
+    /// The tenant's lanes (groups of similar jobs) that have a job ready to start, grouped and sorted by worker class,
+    /// slots per job and line (`ReadyKey`).
     pub(crate) places: SmallVec<[ReadyLanes; 1]>,
     pub(crate) kinds: Kinds,
     pub(crate) paused_kinds: BTreeSet<Name>,
     pub(crate) paused_queues: u32,
-    /// The numbers of the weighted queues, by name.
+    /// The table positions of the tenant's queues that have a fair-share weight, by name.
     pub(crate) weighted: BTreeMap<Name, QueueRef>,
     pub(crate) dirty: bool,
-    /// The slot in which the tenant's chart counts are recorded.
+    /// The cached position at which the tenant's job counts for charts are recorded.
     pub(crate) chart: charts::ChartSlot,
 }
 
-/// A tenant's ready lanes for one combination of class, number of slots and line.
+/// A tenant's lanes (groups of similar jobs) that have a job ready to start, for one combination of worker class, slots
+/// per job and line (a weighted queue, or all unweighted queues together).
 #[derive(Debug)]
 pub(crate) struct ReadyLanes {
     pub(crate) place: ReadyKey,
-    /// The lanes in scheduling order. Never empty.
+    /// The lanes with a job ready to start, in the order in which their next jobs would start. Never empty.
     pub(crate) lanes: SmallMap<(Turn, LaneRef), ()>,
 }
 
-/// A tenant's fair-share state in one fleet.
+/// A tenant's fair-share state in one fleet: the workers that serve the same tenants, queues and kinds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Share {
     pub(crate) row: ShareRow,
-    /// The number of pairs of a lane with an available job and a class in the fleet that serves the lane. The tenant
-    /// competes in the fleet only if this is not 0.
+    /// How many ways the tenant's available jobs can be served in this fleet: the number of (lane, worker class) pairs
+    /// in which the lane has an available job that the class accepts. The tenant competes for the fleet's workers only
+    /// if this is not 0.
     pub(crate) active: u32,
-    /// The tenant's running attempts in the fleet.
+    /// The totals of the tenant's attempts that are running on this fleet's workers.
     pub(crate) running: Running,
 }
 
@@ -81,14 +84,15 @@ impl Share {
     }
 }
 
-/// Totals over a set of running attempts.
+/// Totals over a tenant's running attempts, from which fair sharing computes their usage so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Running {
     /// The number of slots that the attempts use.
     pub(crate) slots: u64,
-    /// The sum of each attempt's start time multiplied by its slots.
+    /// The sum of each attempt's start time multiplied by its slots, from which their total run time so far is
+    /// computed.
     started: u128,
-    /// The sum of the attempts' advance charges.
+    /// The sum of the estimated costs that were charged to the tenant's fair share when the attempts started.
     charged: u128,
 }
 
@@ -113,12 +117,14 @@ impl Running {
         (u128::from(self.slots) * u128::from(now)).saturating_sub(self.started)
     }
 
-    /// Returns the amount by which the attempts' total usage at `now` exceeds their advance charges.
+    /// Returns the amount by which the running attempts' slot time at `now` exceeds the estimates that were charged
+    /// when they started.
     pub(crate) fn beyond_charge(&self, now: Timestamp) -> Millis {
         Millis::try_from(self.used(now).saturating_sub(self.charged)).unwrap_or(Millis::MAX)
     }
 
-    /// Returns the amount by which the attempts' total advance charges exceed their usage at `now`.
+    /// Returns the amount by which the estimates that were charged when the attempts started exceed their slot time at
+    /// `now`.
     pub(crate) fn unused_charge(&self, now: Timestamp) -> Millis {
         Millis::try_from(self.charged.saturating_sub(self.used(now))).unwrap_or(Millis::MAX)
     }
@@ -168,7 +174,8 @@ impl Tenant {
         }
     }
 
-    /// Returns the tenant's first ready lane for a `ReadyKey`.
+    /// Returns the lane whose job starts next among the tenant's lanes for one worker class, number of slots and line,
+    /// with that job's sort key.
     pub(crate) fn first_lane(&self, place: ReadyKey) -> Option<(Turn, LaneRef)> {
         let at = self.places.binary_search_by_key(&place, |shown| shown.place).ok()?;
         self.places[at].lanes.first().map(|(first, ())| *first)
@@ -190,11 +197,11 @@ pub(crate) struct Queue {
     pub(crate) name: Name,
     pub(crate) paused: bool,
     pub(crate) note: Name,
-    /// The queue's weight; 0 if it is unweighted.
+    /// The queue's fair-share weight within its tenant; 0 if it is unweighted.
     pub(crate) weight: u32,
     pub(crate) live: LiveCounts,
     pub(crate) lanes: SmallVec<[LaneRef; 4]>,
-    /// The queue's gate, if it has one.
+    /// The queue's limiter, which also enforces a pause, if it has one.
     pub(crate) gate: Option<GateRef>,
     /// The ordering keys that are blocked by a dead job.
     pub(crate) held_orders: BTreeSet<Name>,

@@ -20,11 +20,12 @@ use crate::storage::row::EndedJob;
 
 /// The action to take for an enqueue with a unique key.
 pub(crate) enum UniqueDecision {
-    /// Accept the job. `instead_of` is the waiting job, if any, that is cancelled in its favour.
+    /// Accept the new job. `instead_of` is the waiting job with the same unique key, if any, that is cancelled in its
+    /// favour.
     Accept { instead_of: Option<JobRef> },
-    /// Merge the enqueue into this waiting job.
+    /// Create no new job, and give the new payload to this waiting job, which has the same unique key.
     Change(JobRef),
-    /// Change nothing, and return this existing job.
+    /// Change nothing, and return this existing job, which has the same unique key.
     Existed(Enqueued),
 }
 
@@ -90,7 +91,8 @@ impl Core {
         }
     }
 
-    /// Marks a job as shared if `call`, which is merged into it, comes from outside the job's batch or schedule.
+    /// Marks a job as shared if the enqueue `call`, which is merged into it because of its unique key, comes from
+    /// outside the job's batch or schedule. That batch or schedule then must not cancel the job.
     pub(crate) fn share_with(&mut self, job: JobId, call: &JobSpec) {
         let Some(number) = self.live_number(job).filter(|_| self.has(Feature::SharedJobs)) else {
             return;
@@ -104,7 +106,9 @@ impl Core {
         }
     }
 
-    /// Returns the claims on a key. A timed key that has expired counts as free, even if no tick has released it yet.
+    /// Returns the job that holds a unique key and the job that is next in line for it, or `None` if the key is free. A
+    /// key that was held for a fixed time counts as free once that time has passed, even if no `Tick` has released it
+    /// yet.
     fn current_claims(&self, key: &Key) -> Option<KeyClaims> {
         let over = |row: &super::UniqueRow| row.until <= self.meta.now;
         let taken = self.unique.taken.get(key).copied()?;
@@ -112,15 +116,15 @@ impl Core {
         (!free).then_some(taken)
     }
 
-    /// Returns the waiting job that later enqueues modify: the next job in line for the key, or else the holder if it
-    /// is not running.
+    /// Returns the waiting job that later enqueues with the same unique key modify: the next job in line for the key,
+    /// or else the key's holder if it is not running.
     fn waiting_for_key(&self, taken: KeyClaims) -> Option<JobRef> {
         let waits = |number: &JobRef| self.jobs[*number].run.is_none();
         taken.next.or_else(|| self.live_number(taken.holder).filter(waits))
     }
 
-    /// Returns the reply for an enqueue that resolves to an existing job. A job that is no longer in memory must have
-    /// succeeded, because its key would otherwise have been released.
+    /// Returns the reply for an enqueue that resolves to an existing job with the same unique key. A job that is no
+    /// longer in memory must have succeeded, because its key would otherwise have been released.
     pub(crate) fn existing(&self, job: JobId) -> Enqueued {
         let state = self.known(job).map_or(JobState::Succeeded, |(_, state, _)| state);
         Enqueued {
@@ -158,8 +162,8 @@ impl Core {
         }
     }
 
-    /// Merges an enqueue into a waiting job, which takes the new payload and, if the policy requires it, the new start
-    /// time. From then on, the id of the enqueue resolves to that job.
+    /// Merges an enqueue into a waiting job with the same unique key, which takes the new payload and, if the conflict
+    /// policy requires it, the new start time. From then on, the id of the enqueue resolves to that job.
     pub(crate) fn merge_into_waiting(
         &mut self,
         tenant: TenantRef,
@@ -228,7 +232,8 @@ impl Core {
         self.existing(id)
     }
 
-    /// Rejects a job whose `run_at` is later than its maximum wait allows. The API checks a delay.
+    /// Rejects a job whose `run_at` is further ahead than the `max_wait` of its unique key allows. The API makes the
+    /// same check for a relative delay.
     pub(crate) fn check_max_wait(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let max_wait = spec.unique().map_or(0, |unique| unique.max_wait);
         let wait = self.start_of(spec) - self.meta.now;
@@ -239,7 +244,8 @@ impl Core {
         Err(out_of_range("unique.max_wait", format!("{max_wait} ms"), &allowed))
     }
 
-    /// Returns the new start time of a waiting job whose payload `call` replaces, or `None` if the job keeps its time.
+    /// Returns the new start time of a waiting job whose payload is replaced by the enqueue `call` with the same unique
+    /// key, or `None` if the job keeps its time.
     fn restart_at(&self, number: JobRef, call: &JobSpec) -> Option<(Start, Timestamp)> {
         let (job, unique, requested) = (&self.jobs[number], call.unique()?, self.start_of(call));
         if unique.on_conflict == OnConflict::Debounce {
@@ -256,7 +262,8 @@ impl Core {
         restarts.then_some((call.start, requested))
     }
 
-    /// Gives a waiting job all its attempts again, because the earlier ones ran another payload. The job must not be indexed.
+    /// Resets the attempt counts of a waiting job whose payload is being replaced, because the earlier attempts ran
+    /// another payload. The job must not be indexed.
     fn reset_attempts(&mut self, number: JobRef) {
         let job = &mut self.jobs[number];
         (job.attempts, job.failures, job.crashes) = (0, 0, 0);
@@ -267,7 +274,8 @@ impl Core {
         }
     }
 
-    /// Replaces the `deadline` and `expires_in` of a waiting job with those of `call`, counted from now. The job must not be indexed.
+    /// Replaces the `deadline` and `expires_in` of a waiting job with those of `call`, the enqueue that replaces its
+    /// payload, counted from now. The job must not be indexed.
     fn restart_time_limits(&mut self, number: JobRef, call: &JobSpec) {
         self.take_deadline(number);
         let (now, deadline, expires_in) = (self.meta.now, call.deadline(), call.options.expires_in);
@@ -321,13 +329,14 @@ impl Core {
         });
     }
 
-    /// Returns the job into which the enqueue with this id was merged, if any.
+    /// If the enqueue with this id created no job because it was merged into a job with the same unique key, returns
+    /// that job.
     pub(crate) fn merged_into(&self, id: JobId) -> Option<JobId> {
         self.recently_finished(id)?.merged_into.as_deref().copied()
     }
 
-    /// Records a merged enqueue as if it were a finished job, so that a retry with the same id or idempotency key
-    /// resolves to the job `into`.
+    /// Records an enqueue that was merged into the job `into` as if it were a finished job, so that a retry with the
+    /// same id or idempotency key resolves to `into`.
     pub(crate) fn remember_merged(&mut self, tenant: TenantRef, mut spec: JobSpec, fingerprint: u64, into: JobId) {
         let owner = self.tenants[tenant].row.id;
         let (id, now, index) = (spec.id, self.meta.now, self.entry.index);
@@ -397,7 +406,8 @@ impl Core {
 }
 
 impl JobSpec {
-    /// Returns whether an enqueue from outside the job's batch or schedule was merged into the job.
+    /// Returns whether an enqueue from outside the job's batch or schedule was merged into the job, in which case that
+    /// batch or schedule must not cancel it.
     pub(crate) fn is_shared(&self) -> bool {
         self.extras.as_ref().is_some_and(|extras| extras.shared)
     }

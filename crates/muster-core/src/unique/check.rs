@@ -10,8 +10,8 @@ use crate::jobs::job::JobState;
 use crate::storage::rows::Stored;
 
 impl Core {
-    /// Checks that at most one job holds each key and at most one waits for it, and that every reserved key has a
-    /// holder.
+    /// Checks that at most one job holds each unique key and at most one waits for it, and that every reserved key has
+    /// a holder.
     pub(crate) fn check_unique_keys(&self) -> Result<(), String> {
         let mut counted: BTreeMap<Key, KeyClaims> = BTreeMap::new();
         for row in self.unique.timed.iter() {

@@ -27,19 +27,19 @@ use crate::protocol::ids::{JobId, Name, TenantId, Timestamp};
 use crate::storage::restore::{RestoreError, wrong};
 use crate::storage::rows::{Rows, Stored};
 
-/// A unique key with its scope: the tenant's number, the kind and the key.
+/// A unique key with its scope: the tenant's table position, the job kind and the key.
 type Key = (TenantRef, Name, Name);
 
-/// Replaces the expiry of a timed key whose holder is superseded while running. The key is released when the holder
-/// finishes, in any state.
+/// Replaces the expiry of a unique key that is held for a fixed period, if its holder is superseded while running. The
+/// key is then released when the holder finishes, in any state.
 const UNTIL_HOLDER_FINISHES: Timestamp = Timestamp::MAX;
 
-/// The claims on a unique key.
+/// The job that holds a unique key, and the job that is waiting to hold it next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct KeyClaims {
-    /// The job that holds the key. For a timed key, it may already have finished.
+    /// The job that holds the unique key. If the key is held for a fixed period, the job may already have finished.
     holder: JobId,
-    /// The number of the job that receives the key next.
+    /// The table position of the job that receives the unique key next, if one is waiting.
     next: Option<JobRef>,
 }
 
@@ -47,15 +47,15 @@ struct KeyClaims {
 #[derive(Debug, Default)]
 pub(crate) struct UniqueKeys {
     taken: Table<Key, KeyClaims>,
-    /// The timed keys, which are held for a fixed period.
+    /// The unique keys that are held for a fixed period.
     pub(crate) timed: Rows<UniqueRow>,
-    /// The expiry of each timed key.
+    /// The expiry time of each unique key that is held for a fixed period, earliest first.
     expiries: BTreeSet<(Timestamp, <UniqueRow as Stored>::Key)>,
-    /// The memory usage of the timed keys, which outlive their jobs.
+    /// The memory usage of the unique keys that are held for a fixed period, and so can outlive their jobs.
     pub(crate) memory: TenantTotals,
 }
 
-/// Returns the memory usage of a timed key, including its entries in three indexes.
+/// Returns the memory usage of a unique key that is held for a fixed period, including its entries in three indexes.
 fn memory(row: &UniqueRow) -> u64 {
     (448 + row.kind.len() + row.key.len()) as u64
 }
@@ -67,7 +67,7 @@ impl UniqueKeys {
         self.timed.restore(row)
     }
 
-    /// Returns when the next timed key expires.
+    /// Returns when the next unique key that is held for a fixed period expires.
     pub(crate) fn first_end(&self) -> Option<Timestamp> {
         self.expiries
             .first()
@@ -76,7 +76,7 @@ impl UniqueKeys {
     }
 }
 
-/// Returns a job's scoped unique key, if it has one.
+/// Returns a job's unique key together with its scope (tenant and kind), if it has one.
 fn key_of(tenant: TenantRef, spec: &JobSpec) -> Option<Key> {
     let unique = spec.unique()?;
     Some((tenant, spec.kind.clone(), unique.key.clone()))
@@ -92,8 +92,8 @@ impl Job {
         self.rare.as_ref().is_some_and(|rare| rare.awaits_key)
     }
 
-    /// Returns whether the job's own state shows that it holds its unique key. Always false for a timed key, which has
-    /// its own row.
+    /// Returns whether the job's own state shows that it holds its unique key. Always false for a key that is held for
+    /// a fixed period, which has its own row.
     fn holds_key(&self) -> bool {
         let until = self.spec.unique().map(|unique| unique.until);
         !self.awaits_key()
@@ -120,7 +120,7 @@ impl Core {
             .is_some_and(|taken| taken.holder == job.spec.id && taken.next.is_none())
     }
 
-    /// Describes the wait of a job that is next in line for a unique key.
+    /// If the job is waiting for its unique key, describes the job that holds the key and when it is released.
     pub(crate) fn key_wait(&self, number: JobRef) -> Option<KeyWait> {
         let job = &self.jobs[number];
         let key = key_of(self.dispatch.lanes()[job.lane].tenant, &job.spec).filter(|_| job.awaits_key())?;
@@ -137,7 +137,7 @@ impl Core {
         })
     }
 
-    /// Rebuilds the claims on all keys, once all jobs have been restored.
+    /// Rebuilds the index of which job holds and which job waits for each unique key, once all jobs have been restored.
     pub(crate) fn restore_unique_keys(&mut self) -> Result<(), RestoreError> {
         let mut taken = Vec::new();
         for row in self.unique.timed.iter() {
@@ -229,8 +229,8 @@ impl Core {
         }
     }
 
-    /// Releases the unique key of a job that has finished and been removed from the live jobs, where it had this
-    /// number. A timed key stays held if the job succeeded.
+    /// Releases the unique key of a job that has finished and been removed from the table position `number`. A key that
+    /// is held for a fixed period stays held if the job succeeded.
     pub(crate) fn release_key_on_finish(&mut self, tenant: TenantRef, spec: &JobSpec, number: JobRef, state: JobState) {
         let Some(key) = key_of(tenant, spec) else { return };
         let Some(taken) = self.unique.taken.get(&key).copied() else {
@@ -248,7 +248,7 @@ impl Core {
         }
     }
 
-    /// Converts a timed key into one that is held until its job finishes.
+    /// Converts a unique key that is held for a fixed period into one that is held until its job finishes.
     fn hold_until_end(&mut self, key: &Key) {
         let (key, keys) = (row_key(key), &mut self.unique);
         keys.timed.change(&key, |row| {
@@ -265,7 +265,7 @@ impl Core {
         }
     }
 
-    /// Releases a key, and passes it to the job that is waiting for it, if any.
+    /// Releases a unique key, and passes it to the job that is waiting for it, if any.
     fn free_unique_key(&mut self, key: &Key) {
         if let Some(row) = self.unique.timed.remove(&row_key(key)) {
             self.unique.expiries.remove(&(row.until, Stored::key(&row)));
@@ -282,7 +282,7 @@ impl Core {
         }
     }
 
-    /// Releases all keys of a tenant that has no live jobs.
+    /// Releases all unique keys of a tenant that has no live jobs, when it is purged.
     pub(crate) fn forget_unique_keys_of(&mut self, tenant: TenantId) {
         let rows = self
             .unique
@@ -297,7 +297,8 @@ impl Core {
         }
     }
 
-    /// Releases the earliest timed key if it has expired. Returns whether a key was released.
+    /// Releases the unique key whose fixed holding period ends first, if it has expired. Returns whether a key was
+    /// released.
     pub(crate) fn free_due_key(&mut self) -> bool {
         let due = self
             .unique

@@ -1,5 +1,5 @@
-//! Resolves conflicts on a unique key between a replay and live work. Live work takes the key from a replay under every
-//! conflict policy, and a replay never changes or cancels live work.
+//! Resolves conflicts on a unique key between a replay (a new run of a finished job) and live work (any other job).
+//! Live work takes the key from a replay under every conflict policy, and a replay never changes or cancels live work.
 
 use super::{KeyClaims, OnConflict};
 use crate::collections::refs::JobRef;
@@ -7,7 +7,8 @@ use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec};
 use crate::protocol::ids::JobId;
 
-/// The error class of a replay that was cancelled because live work needed its unique key.
+/// The error class of a replay (a new run of a finished job) that was cancelled because an ordinary job needed its
+/// unique key.
 const REPLAY_YIELDED: &str = "ReplayYielded";
 
 impl Core {
@@ -15,7 +16,8 @@ impl Core {
         self.treats_as_replay(&self.jobs[number].spec)
     }
 
-    /// Returns the claims on a key that `spec` has to respect. Live work ignores the claims of replays.
+    /// Returns the holder of a unique key and the job next in line for it, as far as the new job `spec` has to respect
+    /// them. An ordinary job ignores replays (new runs of finished jobs).
     pub(super) fn claims_against(&self, spec: &JobSpec, taken: KeyClaims) -> Option<KeyClaims> {
         if self.treats_as_replay(spec) {
             return Some(taken);
@@ -31,8 +33,8 @@ impl Core {
         Some(KeyClaims { next, ..taken })
     }
 
-    /// Returns whether accepting `spec` cancels a job that holds or awaits the same key. `other` is `None` for a holder
-    /// that has succeeded.
+    /// Returns whether accepting `spec` cancels `other`, a job that holds or awaits the same unique key. `other` is
+    /// `None` for a holder that has succeeded.
     pub(super) fn displaces(&self, spec: &JobSpec, other: Option<JobRef>) -> bool {
         let supersedes = spec
             .unique()
@@ -45,7 +47,8 @@ impl Core {
         }
     }
 
-    /// Records why a waiting replay is about to be cancelled. A running replay may still succeed, and so gets no error.
+    /// If the job is a waiting replay that is about to be cancelled so that the job `to` can take its unique key,
+    /// records that as its error. A running replay may still succeed, and so gets no error.
     pub(super) fn explain_yield(&mut self, number: JobRef, to: JobId) {
         if self.is_replay(number) && self.jobs[number].run.is_none() {
             let error = JobError {

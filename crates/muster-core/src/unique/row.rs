@@ -7,7 +7,7 @@ use crate::protocol::ids::{JobId, Millis, Name, TenantId, Timestamp};
 /// A job's uniqueness settings. Among a tenant's jobs of one kind, only one at a time holds a given key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unique {
-    /// The key, at most 256 bytes.
+    /// The unique key, at most 256 bytes.
     pub key: Name,
     /// How long the job holds the key.
     pub until: Until,
@@ -20,13 +20,13 @@ pub struct Unique {
 /// How long a job holds its unique key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Until {
-    /// Until the job finishes, in any state.
+    /// The job holds its unique key until it finishes, in any state.
     #[default]
     Finished,
-    /// Until the job starts for the first time, or finishes without having started.
+    /// The job holds its unique key until it starts for the first time, or finishes without having started.
     Started,
-    /// For this long after the job acquires the key, even if the job succeeds in the meantime. If the job finishes in
-    /// any other state, the key is released immediately.
+    /// The job holds its unique key for this long after acquiring it, even if the job succeeds in the meantime. If the
+    /// job finishes in any other state, the key is released immediately.
     For(Millis),
 }
 
@@ -37,18 +37,20 @@ pub enum OnConflict {
     /// The new job is rejected.
     #[default]
     Reject = 0,
-    /// The caller receives the holder instead of a new job.
+    /// No job is created, and the caller receives the job that holds the unique key.
     ReturnExisting = 1,
-    /// The waiting job, which is either the holder or the next in line, takes the new payload.
+    /// The job that is waiting to run with the same unique key, which is either its holder or the next in line, takes
+    /// the new payload.
     Replace = 2,
-    /// Like `Replace`, but the waiting job's delay also restarts.
+    /// The job that is waiting to run with the same unique key takes the new payload, as with `Replace`, and its delay
+    /// also restarts.
     Debounce = 3,
-    /// The holder is cancelled, and the new job replaces it.
+    /// The job that holds the unique key is cancelled, and the new job replaces it.
     Supersede = 4,
 }
 
 impl OnConflict {
-    /// All policies.
+    /// All policies for a conflict on a unique key.
     pub const ALL: [Self; 5] = [
         Self::Reject,
         Self::ReturnExisting,
@@ -68,9 +70,9 @@ impl OnConflict {
 pub struct UniqueRow {
     /// The tenant that owns the key.
     pub tenant: TenantId,
-    /// The kind of the job.
+    /// The job kind within which the key is unique.
     pub kind: Name,
-    /// The key.
+    /// The unique key that is held.
     pub key: Name,
     /// The job that acquired the key. It may have succeeded since.
     pub job: JobId,

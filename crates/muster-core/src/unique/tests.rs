@@ -17,8 +17,8 @@ fn cancel(job: u128) -> Command {
     }
 }
 
-/// Enqueues a job with the key `k`. Returns the resulting job and whether it already existed, or the holder if there is
-/// a conflict.
+/// Enqueues a job with the unique key `k`. Returns the resulting job and whether it already existed, or, on a conflict,
+/// the job that holds the key.
 fn call(bed: &mut Harness, id: u128, until: Until, on_conflict: OnConflict) -> Result<(u128, bool), u128> {
     enqueue_spec(bed, unique(id, "k", until, on_conflict))
 }
@@ -35,7 +35,8 @@ fn payload(bed: &Harness, job: u128) -> Bytes {
     bed.row(job).spec.payload.data.clone()
 }
 
-/// Every unsuccessful outcome releases the key in the same entry. The harness checks for keys without a holder.
+/// Every unsuccessful outcome releases the job's unique key in the same log entry. The harness checks for keys without
+/// a holder.
 #[test]
 fn key_is_released_in_every_final_state() {
     let ends: [fn(&mut Harness); 7] = [

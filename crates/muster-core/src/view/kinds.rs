@@ -11,8 +11,8 @@ use crate::protocol::query::{KindView, UnroutableKey, UnroutableView};
 use crate::tenants::limit::LimitLevel;
 
 impl Core {
-    /// Returns up to `limit` of a tenant's kinds in order of name, starting after `after`. A kind is listed if it has
-    /// settings, or if it has had jobs and is still tracked.
+    /// Returns up to `limit` of a tenant's job kinds in order of name, starting after `after`. A kind is listed if it
+    /// has settings, live jobs or a known mean run time.
     pub fn kinds(&self, tenant: TenantId, after: &str, limit: usize) -> Vec<KindView> {
         let Some(state) = self.tenant_by_id(tenant) else {
             return Vec::new();
@@ -35,7 +35,8 @@ impl Core {
             .collect()
     }
 
-    /// Returns a kind, whether or not it has had jobs, or `None` if the tenant does not exist.
+    /// Returns the state and settings of a tenant's job kind, whether or not it has had jobs, or `None` if the tenant
+    /// does not exist.
     pub fn kind_named(&self, tenant: TenantId, name: &Name) -> Option<KindView> {
         self.tenant_by_id(tenant)?;
         Some(self.kind(TenantRef::of(tenant), name))
@@ -73,8 +74,9 @@ impl Core {
         }
     }
 
-    /// Scans the lanes, starting at `from`, for a tenant's available jobs that no open session accepts. Returns the
-    /// jobs in groups, and the lane at which to continue if the scan is incomplete.
+    /// Finds a tenant's available jobs that no connected worker accepts, by scanning the lanes (groups of similar jobs)
+    /// from the position `from`. Returns the jobs grouped by their requirements, and the position at which to continue
+    /// if the scan is incomplete.
     ///
     /// Each lane costs one unit of `budget`, and each group costs one unit per worker class.
     pub fn unroutable_of(&self, tenant: TenantId, from: u32, budget: usize) -> (Vec<UnroutableView>, Option<u32>) {

@@ -1,4 +1,4 @@
-//! Queries about limits.
+//! Queries about limit rules, their limiters and the jobs that wait for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,16 +10,17 @@ use crate::protocol::query::{LimitUse, LimitUses, LimiterView};
 use crate::tenants::gcra;
 use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 
-/// The maximum number of lanes that are examined to find waiting jobs.
+/// The maximum number of lanes (groups of similar jobs) that a query examines to list the jobs waiting for a limiter.
 const LANES_MAX: usize = 100;
-/// The maximum number of lanes that are scanned, including lanes without waiting jobs. The state is locked during the
-/// scan.
+/// The maximum number of lanes (groups of similar jobs) that a query scans for jobs waiting for a limiter, including
+/// lanes without waiting jobs. The state is locked during the scan.
 const SCANNED_MAX: usize = 2_000;
-/// The maximum number of running jobs that are examined to estimate when the first one finishes.
+/// The maximum number of running jobs that are examined to estimate when the first job under a full concurrency limit
+/// finishes.
 const LEASES_MAX: usize = 2_000;
 
 impl Core {
-    /// Returns whether a rule applies to the cluster or to this tenant.
+    /// Returns whether a limit rule with this selector applies to the whole cluster or to this tenant.
     pub fn limit_concerns(selector: &LimitSelector, tenant: &str) -> bool {
         selector.level == LimitLevel::Cluster || fits(&selector.tenants, tenant)
     }
@@ -31,13 +32,13 @@ impl Core {
         rules
     }
 
-    /// Returns the rule with exactly this selector.
+    /// Returns the limit rule with exactly this selector.
     pub fn limit(&self, selector: &LimitSelector) -> Option<&LimitRule> {
         self.dispatch.rule_set().get(selector)
     }
 
-    /// Returns the current usage of each rule, for one tenant or for all. Examines up to `budget` gates, starting at
-    /// `from`.
+    /// Returns the current usage of each limit rule, for one tenant or for all. Examines up to `budget` limiters,
+    /// starting at the position `from`.
     pub fn limit_uses(&self, tenant: Option<TenantId>, from: u32, budget: usize) -> LimitUses {
         let mut uses: BTreeMap<&LimitSelector, LimitUse> = BTreeMap::new();
         for (examined, (number, gate)) in self.dispatch.gates().iter_from(GateRef::from_raw(from)).enumerate() {
@@ -88,8 +89,9 @@ impl Core {
         Some(GateKey { level, tenant, name })
     }
 
-    /// Returns the limiter of one name, with up to `limit` of the jobs that are waiting for it, or `None` if the tenant
-    /// does not exist. `name` is ignored for the cluster and tenant levels.
+    /// Returns the state of the limiter for the cluster or for one tenant, queue, kind or limit key, with up to `limit`
+    /// of the jobs that are waiting for it. Returns `None` if the tenant does not exist. `name` is ignored for the
+    /// cluster and tenant levels.
     pub fn limiter(&self, level: LimitLevel, tenant: TenantId, name: &Name, limit: usize) -> Option<LimiterView> {
         let key = self.gate_of_name(level, tenant, name)?;
         let rules: Vec<LimitRule> = self.rules_of(&key).cloned().collect();
@@ -124,7 +126,8 @@ impl Core {
         })
     }
 
-    /// Builds a temporary gate for a name that has none.
+    /// Builds a limiter in its initial state, so that a query can describe a tenant, queue, kind or limit key that
+    /// currently has none.
     fn temporary_gate(&self, key: GateKey) -> Gate {
         let (limit, owner) = (self.limit_of(&key), self.in_use(&key));
         let mut gate = Gate::new(key, limit);
@@ -132,7 +135,7 @@ impl Core {
         gate
     }
 
-    /// Returns whether the gate `key` covers the lane's jobs.
+    /// Returns whether the limiter identified by `key` applies to the jobs of `lane`.
     fn gate_covers(&self, lane: &Lane, key: &GateKey) -> bool {
         let tenant = &self.tenants[lane.tenant];
         let named = match key.level {
@@ -145,11 +148,11 @@ impl Core {
         named && lane.tenant == key.tenant
     }
 
-    /// Returns up to `most` lanes (per group, for a wait list) whose jobs wait at this gate and at no other, in order
-    /// of their turns.
+    /// Returns up to `most` lanes (per group, for a wait list) whose jobs wait for this limiter and for no other, in
+    /// the order in which their jobs would start.
     ///
-    /// At the gate of a queue, kind or limit key, these are the parked lanes. The tenant and cluster gates block lanes
-    /// without parking them, so for those gates they are the ready lanes.
+    /// For the limiter of a queue, kind or limit key, these are the lanes in its wait list. The tenant and cluster
+    /// limiters block lanes without moving them to a wait list, so for them they are the ready lanes.
     pub(super) fn lanes_at(&self, gate: &Gate, most: usize) -> Vec<LaneRef> {
         let with_turns = |lanes: &mut dyn Iterator<Item = LaneRef>| -> BTreeSet<(Turn, LaneRef)> {
             let lanes = lanes.take(SCANNED_MAX);
@@ -175,8 +178,8 @@ impl Core {
         lanes.into_iter().map(|(_, lane)| lane).collect()
     }
 
-    /// Returns the lanes that a gate is rejecting. The tenant and cluster gates do not park lanes, so their lanes are
-    /// filtered to exclude jobs that are only waiting for a worker.
+    /// Returns the lanes whose jobs a limiter is currently blocking. The tenant and cluster limiters have no wait
+    /// lists, so their lanes are filtered to exclude jobs that are only waiting for a worker.
     fn lanes_blocked_by(&self, gate: &Gate) -> Vec<LaneRef> {
         let mut lanes = self.lanes_at(gate, LANES_MAX);
         if let LimitLevel::Cluster | LimitLevel::Tenant = gate.key.level {
@@ -188,7 +191,7 @@ impl Core {
         lanes
     }
 
-    /// Estimates when the first running job that a gate covers will finish, based on the mean run time of each kind.
+    /// Estimates when the first running job that a limiter covers will finish, based on the mean run time of each kind.
     /// Returns `None` if a kind has no mean yet, or if too many jobs are running to examine them all.
     pub(super) fn first_end(&self, key: &GateKey) -> Option<Timestamp> {
         let leases = self.sessions.iter().flat_map(|(_, session)| &session.leases);
@@ -208,7 +211,7 @@ impl Core {
         first
     }
 
-    /// Returns the first `limit` available jobs of these lanes, ordered by their turns.
+    /// Returns the first `limit` available jobs of these lanes, in the order in which they would start.
     fn first_jobs(&self, lanes: impl Iterator<Item = LaneRef>, limit: usize) -> Vec<JobId> {
         let turns = |lane: &Lane| -> Vec<(Turn, JobRef)> {
             let aging = self.tenants[lane.tenant].row.settings.aging;
@@ -223,8 +226,9 @@ impl Core {
         jobs.into_iter().map(|(_, job)| self.jobs[job].spec.id).collect()
     }
 
-    /// Scans the sessions after `after` for running jobs that a limiter covers, examining about `budget` leases.
-    /// Returns up to `limit` jobs and, if the scan is incomplete, the session after which to continue.
+    /// Finds the running jobs that count towards a limiter, by scanning the worker sessions after `after` and examining
+    /// about `budget` leases. Returns up to `limit` jobs and, if the scan is incomplete, the session after which to
+    /// continue.
     pub fn holders(
         &self,
         level: LimitLevel,

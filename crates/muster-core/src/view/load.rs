@@ -1,4 +1,5 @@
-//! The current load of each lane, from which queue depths, alerts and scaling advice are computed.
+//! The current job counts of each lane (a tenant's jobs with the same routing and limits), from which queue depths,
+//! alerts and scaling advice are computed.
 
 use crate::collections::refs::{LaneRef, Position, SessionRef};
 use crate::core::Core;
@@ -6,16 +7,17 @@ use crate::dispatch::{Fit, Lane, fit};
 use crate::protocol::ids::{Millis, Name, TenantId, Timestamp};
 use crate::tenants::limit::{LimitLevel, RateLimit};
 
-/// The live jobs of one lane. Several lanes can have the same tenant, queue and kind.
+/// The job counts, worker availability and limits of one lane: a tenant's live jobs with the same routing and limits.
+/// Several lanes can have the same tenant, queue and kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LaneLoad {
-    /// The lane's number, which another lane may get once this one has no jobs.
+    /// The table position of the lane (this group of jobs), which another lane may reuse once this one has no jobs.
     pub number: u32,
-    /// The tenant.
+    /// The tenant that owns these jobs.
     pub tenant: TenantId,
-    /// The queue.
+    /// The queue that contains these jobs.
     pub queue: Name,
-    /// The kind.
+    /// The kind of these jobs.
     pub kind: Name,
     /// The number of available jobs.
     pub available: u64,
@@ -27,7 +29,7 @@ pub struct LaneLoad {
     pub oldest: Option<Timestamp>,
     /// The number of slots that each job occupies.
     pub slots: u32,
-    /// Whether the lane's jobs require labels.
+    /// Whether these jobs can run only on workers with certain labels.
     pub requires_labels: bool,
     /// The recent mean run time of the kind, once an attempt has finished.
     pub mean_run: Option<Millis>,
@@ -42,26 +44,27 @@ pub struct LaneLoad {
     pub limits: Vec<LaneLimit>,
 }
 
-/// A limit on the jobs of a lane. Lanes share a limiter if its level, tenant and name are equal.
+/// A rate limit, concurrency limit or throttle that applies to a group of jobs (a lane). Two lanes share a limiter if
+/// its level, tenant and name are equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LaneLimit {
-    /// The level.
+    /// Whether the limit applies to the cluster, a tenant, a queue, a kind or a limit key.
     pub level: LimitLevel,
-    /// The queue, kind or limit key; empty for the cluster and the tenant.
+    /// The queue, kind or limit key that is limited; empty for the cluster and the tenant.
     pub name: Name,
     /// The maximum number of running jobs, or 0 for no limit.
     pub concurrency: u32,
-    /// The rate limit.
+    /// The limit on the rate at which jobs start, if any.
     pub rate: Option<RateLimit>,
-    /// The tokens that each start takes.
+    /// The number of tokens that each of these jobs takes from the rate limit when it starts.
     pub cost: u32,
-    /// Whether a worker has reported the key as throttled.
+    /// Whether a worker has reported that the service behind this limit key is throttling.
     pub throttled: bool,
 }
 
 impl Core {
-    /// Examines at most `budget` lanes from the position `from`, and returns the loads of the lanes of `tenant`, or of
-    /// all tenants if it is `None`. The second value is the position at which to continue.
+    /// Returns the job counts of each lane (group of similar jobs) of `tenant`, or of all tenants if it is `None`.
+    /// Examines at most `budget` lanes from the position `from`. The second value is the position at which to continue.
     pub fn lane_loads(&self, tenant: Option<TenantId>, from: u32, budget: usize) -> (Vec<LaneLoad>, Option<u32>) {
         let mut lanes = self.dispatch.lanes().iter_from(LaneRef::from_raw(from));
         let examined = lanes.by_ref().take(budget);
@@ -70,8 +73,8 @@ impl Core {
         (loads, lanes.next().map(|(number, _)| number.raw()))
     }
 
-    /// Returns whether a connected worker handles a lane's tenant, queue and kind, regardless of its schema versions,
-    /// labels, slots and build.
+    /// Returns whether a connected worker handles the tenant, queue and kind of the jobs in `lane`, regardless of its
+    /// schema versions, labels, slots and build.
     pub fn has_worker_for_kind(&self, lane: u32) -> bool {
         self.dispatch.lanes().get(LaneRef::from_raw(lane)).is_some_and(|lane| {
             let tenant = &self.tenants[lane.tenant].row.name;
@@ -81,8 +84,9 @@ impl Core {
         })
     }
 
-    /// Examines sessions from the position `from` until it has seen about `budget` attempts, and returns the lane of each attempt that
-    /// started before the replicated time `before`. The second value is the position at which to continue.
+    /// Finds long-running attempts: returns the lane (group of similar jobs) of each running attempt that started
+    /// before the replicated time `before`. Examines worker sessions from the position `from` until it has seen about
+    /// `budget` attempts. The second value is the position at which to continue.
     pub fn lanes_running_since(&self, before: Timestamp, from: u32, mut budget: usize) -> (Vec<u32>, Option<u32>) {
         let mut lanes = Vec::new();
         for (number, session) in self.sessions.iter_from(SessionRef::from_raw(from)) {

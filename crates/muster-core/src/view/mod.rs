@@ -102,8 +102,8 @@ impl Core {
         listing.queues
     }
 
-    /// Continues a listing, examining up to `budget` queues and lanes, and returns whether the listing is complete.
-    /// Lanes count because one queue can have 100,000 of them.
+    /// Continues building the list of a tenant's queues, and returns whether it is complete. Examines up to `budget`
+    /// queues and lanes (groups of similar jobs). Lanes count because one queue can have 100,000 of them.
     pub fn list_queues(&self, tenant: TenantId, listing: &mut QueueListing, mut budget: usize) -> bool {
         let Some(state) = self.tenant_by_id(tenant) else {
             return true;
@@ -174,12 +174,12 @@ impl Core {
         })
     }
 
-    /// Returns the open sessions, ordered by id.
+    /// Returns the open worker sessions, ordered by id.
     pub fn sessions(&self) -> Vec<SessionView> {
         self.session_of.keys().filter_map(|id| self.session(*id)).collect()
     }
 
-    /// Returns the open session with this id.
+    /// Returns the open worker session with this id.
     pub fn session(&self, id: SessionId) -> Option<SessionView> {
         let session = &self.sessions[*self.session_of.get(&id)?];
         Some(SessionView {
@@ -188,14 +188,15 @@ impl Core {
         })
     }
 
-    /// Returns the rows of the sessions that are attached to a node, without copying them.
+    /// Returns the rows of the worker sessions that are connected to a node, excluding those of polling workers,
+    /// without copying them.
     pub fn attached_sessions(&self) -> impl Iterator<Item = &SessionRow> {
         let rows = self.session_of.values().map(|number| &self.sessions[*number].row);
         rows.filter(|row| !row.detached)
     }
 
-    /// Returns the workers, ordered by session id. The sessions of a polling worker are combined into one, which is its
-    /// poller if it has one.
+    /// Returns one session for each worker, ordered by session id. The sessions of a polling worker are combined into
+    /// the session that represents it between calls, if it has one.
     pub fn workers(&self) -> Vec<SessionView> {
         let mut polling: BTreeMap<(ClassRef, &Name), (&SessionRow, u32)> = BTreeMap::new();
         let mut workers = Vec::new();
@@ -290,7 +291,8 @@ impl Core {
         (filter.stuck_at == 0 || self.may_be_stuck(number, filter.stuck_at)) && filter.fits(&job.spec, job.state)
     }
 
-    /// Like [`Core::jobs`], but finds running jobs through their sessions, which is faster if the tenant has a backlog.
+    /// Lists a tenant's running jobs that match the filter. Unlike [`Core::jobs`], it finds them through the worker
+    /// sessions, which is faster if the tenant has a backlog.
     fn running_of(
         &self,
         tenant: &Tenant,
@@ -325,8 +327,9 @@ impl Core {
         self.live
     }
 
-    /// Counts the available jobs of all tenants that no open session accepts, in up to `budget` lanes starting at
-    /// `from`. The second value is the lane at which to continue if there are more.
+    /// Counts the available jobs of all tenants that no connected worker accepts, examining up to `budget` lanes
+    /// (groups of similar jobs) from the position `from`. The second value is the position at which to continue if
+    /// there are more.
     pub fn unroutable(&self, from: u32, budget: usize) -> (u64, Option<u32>) {
         let mut lanes = self.dispatch.lanes().iter_from(LaneRef::from_raw(from));
         let examined = lanes.by_ref().take(budget);

@@ -1,4 +1,4 @@
-//! Accepts workflows and resolves the dependants of finished jobs.
+//! Accepts workflows, and unblocks or cancels a workflow's jobs when the jobs that they depend on finish.
 
 use std::sync::Arc;
 
@@ -105,7 +105,7 @@ impl Core {
         let jobs = if row.ended_at == 0 { row.jobs } else { 0 };
         let (mut cancelled, mut running) = (0, 0);
         for position in 0..jobs as usize {
-            // A finished job leaves the graph immediately, so these are the numbers of live jobs.
+            // A finished job leaves the graph immediately, so these are the table positions of live jobs.
             let number = self
                 .workflows
                 .graphs
@@ -125,13 +125,14 @@ impl Core {
         self.jobs[number].spec.member()?.condition()
     }
 
-    /// Returns whether the job is a step of a workflow that updates the retention of its steps when it finishes.
+    /// Returns whether the job belongs to a workflow that can identify the latest run of each of its jobs, and so
+    /// updates their retention in the history when it finishes.
     pub(crate) fn is_step_of_tracked_workflow(&self, tenant: TenantRef, spec: &JobSpec) -> bool {
         let row = |member: &WorkflowJob| self.workflow(self.tenants[tenant].row.id, member.workflow);
         spec.member().and_then(row).is_some_and(WorkflowRow::tracks_runs)
     }
 
-    /// Returns whether a job that is about to be accepted has unfinished parents.
+    /// Returns whether a job that is about to be accepted depends on unfinished jobs in its workflow.
     pub(crate) fn has_live_parents(&self, spec: &JobSpec) -> bool {
         let graph = |member: &WorkflowJob| self.workflows.graphs.get(&member.workflow);
         spec.member().is_some_and(|member| {
@@ -139,7 +140,7 @@ impl Core {
         })
     }
 
-    /// Adds a newly accepted job to its workflow's graph.
+    /// Adds a newly accepted job to its workflow's dependency graph.
     pub(crate) fn join_workflow(&mut self, number: JobRef) {
         let spec = &self.jobs[number].spec;
         if let Some(member) = spec.member()
@@ -150,7 +151,8 @@ impl Core {
         }
     }
 
-    /// Removes a finished job from its workflow's graph. Its dependants are resolved at the end of the entry.
+    /// Removes a finished job from its workflow's dependency graph. The jobs that depend on it are unblocked or
+    /// cancelled at the end of the log entry.
     pub(crate) fn leave_workflow(&mut self, spec: &Arc<JobSpec>, row: &JobRow) {
         if let Some(member) = spec.member()
             && let Some(graph) = self.workflows.graphs.get_mut(&member.workflow)
@@ -167,8 +169,8 @@ impl Core {
         }
     }
 
-    /// Releases or cancels the children of the jobs that finished in this entry. Cancellations cascade to further
-    /// descendants.
+    /// Unblocks or cancels the workflow jobs that depend on jobs that finished in this log entry. Cancellations cascade
+    /// to further descendants.
     pub(crate) fn resolve_dependants(&mut self) {
         while let Some(end) = self.entry.member_ends.pop_front() {
             self.resolve_dependants_of(end);
@@ -221,8 +223,8 @@ impl Core {
         }
     }
 
-    /// Updates a child after one of its parents has finished in `state`: releases the child, cancels it, or leaves it
-    /// waiting for other parents.
+    /// Updates a workflow job (`child`) after one of the jobs that it depends on has finished in `state`: unblocks it,
+    /// cancels it, or leaves it waiting for other dependencies.
     fn parent_ended(&mut self, parent: &WorkflowJob, child: u32, state: JobState) {
         let Some(graph) = self.workflows.graphs.get_mut(&parent.workflow) else {
             return;
@@ -270,8 +272,8 @@ impl Core {
         }
     }
 
-    /// Takes a step out of its ordering key if one of its dependencies died and holds that key. The step exists to react to that failure, and
-    /// would otherwise wait until the failure is repaired.
+    /// Lets a workflow job ignore its ordering key if one of its dependencies is dead and blocks that key. The job
+    /// exists to react to that failure, and would otherwise wait until the failure is repaired.
     fn bypass_held_order(&mut self, tenant: TenantId, number: JobRef) {
         let job = &self.jobs[number];
         if job.order != NO_ORDER
@@ -291,7 +293,8 @@ impl Core {
         }
     }
 
-    /// Unblocks a job whose parents have all finished with the required outcome. Its delay, if any, starts now.
+    /// Unblocks a workflow job whose dependencies have all finished with the required outcome. Its delay, if any,
+    /// starts now.
     fn release_child(&mut self, number: JobRef) {
         let spec = &self.jobs[number].spec;
         let available_at = match spec.start {
@@ -317,7 +320,8 @@ impl Core {
         at
     }
 
-    /// Stores the outcome of a finished job if the job has unfinished children.
+    /// Stores the outcome of a finished workflow job if unfinished jobs depend on it, so that they can receive it when
+    /// they start.
     pub(super) fn store_parent_outcome(&mut self, mut row: ParentRow) {
         let kept_max = if self.is_memory_exhausted() {
             0
@@ -340,7 +344,8 @@ impl Core {
         self.workflows.parents.insert(row);
     }
 
-    /// Releases a finished job's references to its parents, and removes the stored outcomes that no other child needs.
+    /// After a workflow job has finished, removes the stored outcomes of its dependencies that no other unfinished job
+    /// needs.
     fn release_parents(&mut self, member: &WorkflowJob) {
         let Some(graph) = self.workflows.graphs.get_mut(&member.workflow) else {
             return;
@@ -387,8 +392,8 @@ pub(super) fn fingerprints(jobs: &[JobSpec]) -> Vec<u64> {
     jobs.iter().map(JobSpec::fingerprint).collect()
 }
 
-/// Returns the fingerprint that distinguishes a retry from a different workflow with the same id. `own` holds the
-/// fingerprint of each job.
+/// Returns the hash that distinguishes a duplicate submission of a workflow from a different workflow with the same id.
+/// `own` holds the fingerprint of each job.
 fn fingerprint(jobs: &[JobSpec], own: &[u64]) -> u64 {
     let parts = jobs.iter().map(JobSpec::member).zip(own);
     digest(&parts.collect::<Vec<_>>())

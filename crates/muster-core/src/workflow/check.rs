@@ -9,8 +9,8 @@ use crate::core::Core;
 use crate::protocol::ids::{JobId, Timestamp};
 
 impl Core {
-    /// Checks that each job waits for exactly its live parents, and that a finished parent's outcome is stored exactly
-    /// as long as it has live children.
+    /// Checks that each workflow job waits for exactly its unfinished dependencies, and that a finished job's outcome
+    /// is stored exactly as long as unfinished jobs depend on it.
     pub(crate) fn check_workflows(&self) -> Result<(), String> {
         let Workflows {
             rows,

@@ -21,11 +21,12 @@ pub enum WorkflowCommand {
         id: JobId,
         /// The workflow's display name.
         name: Name,
-        /// The jobs in order of position, each with its [`super::WorkflowJob`].
+        /// The workflow's jobs in order of their position in the workflow, each with its dependencies
+        /// ([`super::WorkflowJob`]).
         jobs: Vec<JobSpec>,
     },
-    /// Cancels the jobs of a workflow as [`Command::Cancel`] does, except for its `Finally` steps. Proposed by the API.
-    /// Succeeds even if the workflow has finished.
+    /// Cancels the jobs of a workflow as [`Command::Cancel`] does, except for the `Finally` steps, which always run.
+    /// Proposed by the API. Succeeds even if the workflow has finished.
     Cancel {
         /// The tenant that owns the workflow.
         tenant: Name,
@@ -38,7 +39,8 @@ pub enum WorkflowCommand {
     /// Reruns jobs of a finished workflow. Proposed by the API, which reads the jobs from the history. Rejected if the
     /// workflow still has live steps that the retry does not replace.
     Retry(Box<WorkflowRetry>),
-    /// Stores a received event under its `key` for a retry that is too large for one command. Proposed by the API before that retry.
+    /// Stores, under its `key`, an event that a workflow job had received, so that a workflow retry that is too large
+    /// for one command can refer to it. Proposed by the API before that retry.
     Stage(Box<NewEvent>),
 }
 
@@ -53,17 +55,19 @@ pub struct WorkflowRetry {
     pub retries: u32,
     /// The jobs to rerun, in order of position and with new ids.
     pub jobs: Vec<JobSpec>,
-    /// For each job in `jobs`, the unsuccessful job that it redrives, if any.
+    /// For each job in `jobs`, the unsuccessful job of the previous run that it redrives, if any.
     pub revives: Vec<Option<JobId>>,
-    /// The outcome counts of the jobs that are not rerun.
+    /// The number of the workflow's finished jobs that are not rerun, by outcome.
     pub ended: EndCounts,
-    /// The outcomes of the jobs that are not rerun but have children in `jobs`.
+    /// The outcomes of the jobs that are not rerun, but on which the rerun jobs depend.
     pub parents: Vec<ParentRow>,
-    /// The new [`super::WorkflowRow::reruns`]. Empty below `THIRD_RELEASE`.
+    /// How often each job of the workflow will have been rerun after this retry, by position: the new
+    /// [`super::WorkflowRow::reruns`]. Empty below `THIRD_RELEASE`.
     pub reruns: Vec<u8>,
-    /// The number of live steps that the retry replaces. None of them may have started.
+    /// The number of the workflow's unfinished jobs that the retry cancels and replaces. None of them may have started.
     pub replaces: u32,
-    /// Jobs whose received event was sent ahead: the index in `jobs`, and the key of [`WorkflowCommand::Stage`].
+    /// The rerun jobs whose previously received event was sent in a separate command because of its size: the job's
+    /// index in `jobs`, and the key under which [`WorkflowCommand::Stage`] stored the event.
     pub staged: Vec<(u32, Name)>,
 }
 
@@ -78,7 +82,8 @@ impl WorkflowCommand {
         }
     }
 
-    /// Returns the size of the parent results and other retry data that the command carries.
+    /// Returns the size in bytes of the data that a workflow retry carries besides its jobs, mainly the results of
+    /// their dependencies.
     pub(crate) fn result_bytes(&self) -> usize {
         match self {
             Self::Retry(retry) => {

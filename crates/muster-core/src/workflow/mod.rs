@@ -32,10 +32,10 @@ use crate::protocol::ids::{JobId, TenantId, Timestamp};
 use crate::storage::restore::{RestoreError, wrong};
 use crate::storage::rows::{Rows, Stored};
 
-/// The maximum size of the parent results that a job receives with its lease. For the remaining parents, it receives
-/// the ids without the results.
+/// The maximum total size of its dependencies' results that a workflow job receives when it starts. For the remaining
+/// dependencies, it receives the ids without the results.
 pub const PARENT_RESULTS_MAX: usize = 1 << 20;
-/// The maximum size of the parent results that are stored for one workflow.
+/// The maximum total size of the results that one workflow stores for jobs that depend on them.
 const STORED_RESULTS_MAX: usize = 64 << 20;
 /// The maximum number of finished workflows that are retained per tenant.
 const ENDED_MAX: usize = 1_000;
@@ -50,30 +50,30 @@ fn capacity((_, retryable): EndedList) -> usize {
     if retryable { RETRYABLE_MAX } else { ENDED_MAX }
 }
 
-/// The `available_at` of a job that is waiting for its parents.
+/// The placeholder for the `available_at` of a workflow job that is still waiting for its dependencies.
 pub(crate) const UNKNOWN: Timestamp = Timestamp::MAX;
-/// Replaces the position of a job that has finished.
+/// The placeholder in a workflow's dependency graph for the table position of a job that has finished.
 const NO_JOB: JobRef = JobRef::LAST;
-/// Marks the end of a list of links.
+/// Marks the end of a linked list of the jobs that wait for one job in a workflow's dependency graph.
 const NONE: u32 = u32::MAX;
 
-/// A job in the graph.
+/// A job in a workflow's dependency graph.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Node {
-    /// The number of the live job, or `NONE`.
+    /// The job's position in the table of live jobs, or `NO_JOB` if it has finished.
     number: JobRef,
-    /// The number of parents that the job is waiting for.
+    /// The number of unfinished dependencies that this workflow job is waiting for.
     pending: u32,
-    /// The number of unfinished children.
+    /// The number of unfinished jobs in the workflow that depend on this job.
     children: u32,
-    /// The index of the first link in the job's list of waiting children.
+    /// The index of the first element of the linked list of jobs that wait for this workflow job.
     links: u32,
 }
 
 // Including its name, parents and links, a workflow step adds about half the memory of a plain job.
 const _: () = assert!(size_of::<WorkflowJob>() <= 64 && size_of::<Node>() <= 16);
 
-/// An element of a parent's linked list of waiting children.
+/// An edge in a workflow's dependency graph: an element of the linked list of jobs that wait for one job.
 #[derive(Clone, Copy, Debug)]
 struct Link {
     child: u32,
@@ -86,7 +86,7 @@ struct Graph {
     tenant: TenantId,
     nodes: Vec<Node>,
     links: Vec<Link>,
-    /// The total size of the stored parent results.
+    /// The total size in bytes of the results of finished jobs that are stored for the jobs that depend on them.
     kept: usize,
 }
 
@@ -110,7 +110,8 @@ impl Graph {
         self.nodes[position as usize].number != NO_JOB
     }
 
-    /// Adds the edges from a job's parents, so that the job waits for the parents that are still live.
+    /// Adds the edges from a workflow job's dependencies, so that the job waits for the dependencies that have not
+    /// finished.
     fn link(&mut self, member: &WorkflowJob) {
         for parent in &member.parents {
             let node = &mut self.nodes[parent.position as usize];
@@ -127,8 +128,8 @@ impl Graph {
         }
     }
 
-    /// Returns the positions of the live jobs that wait for this job. They are sorted, because the order of links
-    /// differs after a restart.
+    /// Returns the workflow positions of the unfinished jobs that wait for the job at `position`. They are sorted,
+    /// because the order of links differs after a restart.
     fn waiting_for(&self, position: u32) -> Vec<u32> {
         let mut found = Vec::new();
         let mut at = self.nodes[position as usize].links;
@@ -148,15 +149,16 @@ impl Graph {
 pub(crate) struct Workflows {
     pub(crate) rows: Rows<WorkflowRow>,
     pub(crate) parents: Rows<ParentRow>,
-    /// The graphs of the unfinished workflows.
+    /// The dependency graphs of the unfinished workflows, by workflow id.
     graphs: BTreeMap<JobId, Graph>,
-    /// The finished workflows, in order of their finish time.
+    /// The retained finished workflows in order of their finish time, in separate lists by tenant and by whether they
+    /// can be retried.
     ended: BTreeMap<EndedList, BTreeSet<(Timestamp, JobId)>>,
-    /// The memory usage of the rows, graphs and stored parent results, excluding the jobs.
+    /// The memory usage of the workflows' rows, dependency graphs and stored results, excluding their jobs.
     pub(crate) memory: TenantTotals,
 }
 
-/// The overhead of a workflow's row, or of a parent's row excluding its result.
+/// The memory overhead in bytes of a workflow's row, or of the stored outcome of one of its jobs excluding the result.
 const ROW_MEMORY: u64 = 320;
 
 /// Returns the memory usage of a workflow. While it is unfinished, it has a graph with a node and about two links for
@@ -193,14 +195,15 @@ impl Workflows {
     }
 }
 
-/// A workflow step that has finished in this entry.
+/// A workflow job that has finished in the current log entry, and whose dependants must still be unblocked or
+/// cancelled.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberEnd {
     spec: Arc<JobSpec>,
     state: JobState,
     result: Bytes,
     error: Option<JobError>,
-    /// Whether the step was cancelled because a parent did not finish with the required outcome.
+    /// Whether the workflow job was cancelled because a dependency did not finish with the required outcome.
     skipped: bool,
 }
 
@@ -243,7 +246,7 @@ impl Core {
             .collect()
     }
 
-    /// Returns the outcomes of a job's parents, with up to 1 MiB of their results.
+    /// Returns the outcomes of the jobs that a workflow job depends on, with up to 1 MiB of their results.
     pub fn parents_of(&self, spec: &JobSpec) -> Vec<ParentEnd> {
         let Some(member) = spec.member() else {
             return Vec::new();
@@ -262,13 +265,15 @@ impl Core {
         parents.collect()
     }
 
-    /// Returns the outcome of a finished parent that still has unfinished children, including its full stored result.
+    /// Returns the outcome of the finished workflow job at `position`, including its full stored result, as long as
+    /// unfinished jobs depend on it.
     pub fn parent_end(&self, tenant: TenantId, workflow: JobId, position: u32) -> Option<&ParentEnd> {
         self.workflow(tenant, workflow)?;
         Some(&self.workflows.parents.get(&(workflow, position))?.end)
     }
 
-    /// Returns the number of parents that a job is waiting for, and the first few of them.
+    /// Returns the number of unfinished dependencies that a workflow job is waiting for, and the ids and states of the
+    /// first few.
     pub(crate) fn parents_waited_for(&self, number: JobRef) -> Option<(u32, Vec<(JobId, JobState)>)> {
         const SHOWN: usize = 20;
         let job = &self.jobs[number];
@@ -282,7 +287,7 @@ impl Core {
         Some((graph.nodes[member.position as usize].pending, shown.collect()))
     }
 
-    /// Rebuilds the dependency graphs, once all jobs have been restored.
+    /// Rebuilds the dependency graphs of the unfinished workflows, once all jobs have been restored.
     pub(crate) fn restore_workflows(&mut self) -> Result<(), RestoreError> {
         let flows = &mut self.workflows;
         for row in flows.rows.iter() {

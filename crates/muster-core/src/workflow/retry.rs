@@ -17,7 +17,8 @@ use crate::protocol::hash::{Effect, text};
 use crate::protocol::ids::{JobId, Millis, TenantId};
 use crate::protocol::reply::{Refusal, Reply};
 
-/// The event name under which staged events are stored. It contains a space, so no published event or waiting job has it.
+/// The event name under which received events are stored ahead of a workflow retry that is too large for one command.
+/// It contains a space, so no published event or waiting job has it.
 const STAGED: &str = "workflow retry";
 
 impl Core {
@@ -109,8 +110,9 @@ impl Core {
         self.resolve_dependants();
     }
 
-    /// Lets steps return to their original positions in held ordering keys, up to the first step that cannot. That step and all later ones go
-    /// to the end of their keys, so that no step waits for a dependency behind it.
+    /// Decides which jobs of a workflow retry return to their original positions in ordering keys that dead jobs hold:
+    /// all of them up to the first job that cannot. That job and all later ones go to the end of their keys, so that no
+    /// job waits for a dependency behind it.
     fn limit_returns(&self, tenant: TenantRef, jobs: &mut [JobSpec]) {
         let mut previous = Some(0);
         for spec in jobs.iter_mut().filter(|spec| spec.ordering.is_some()) {

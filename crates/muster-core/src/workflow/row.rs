@@ -6,26 +6,28 @@ use serde::{Deserialize, Serialize};
 use crate::jobs::job::{JobError, JobSpec, JobState};
 use crate::protocol::ids::{JobId, Millis, Name, TenantId, Timestamp};
 
-/// The outcome that a job requires of a parent. If the parent finishes differently, the job is cancelled.
+/// The outcome that a workflow job requires of a job that it depends on (its parent). If the parent finishes
+/// differently, the job is cancelled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Need {
-    /// The parent must succeed.
+    /// The job runs only if this dependency succeeds.
     #[default]
     Succeeded = 0,
-    /// The parent may finish in any state.
+    /// The job runs once this dependency has finished, in any state.
     Ended = 1,
-    /// The parent must die or expire. Cancellation does not count as a failure.
+    /// The job runs only if this dependency becomes dead or expires. Cancellation does not count as a failure.
     Failed = 2,
-    /// The parent may finish in any state. Once all dependencies have finished, the job runs only if a step of the
-    /// workflow died or expired.
+    /// The dependency may finish in any state. Once all dependencies have finished, the job runs only if a job of the
+    /// workflow became dead or expired.
     AnyFailed = 3,
-    /// The parent may finish in any state. Cancelling the workflow does not cancel the job.
+    /// The job runs once this dependency has finished, in any state, and cancelling the workflow does not cancel the
+    /// job.
     Finally = 4,
 }
 
 impl Need {
-    /// Returns whether a parent that finished in `state` satisfies this requirement.
+    /// Returns whether a dependency that finished in `state` satisfies this requirement.
     pub fn is_met_by(self, state: JobState) -> bool {
         match self {
             Self::Succeeded => state == JobState::Succeeded,
@@ -35,31 +37,31 @@ impl Need {
     }
 }
 
-/// A parent of a job.
+/// A dependency of a workflow job: another job of the workflow, and the outcome that is required of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Parent {
-    /// The parent's position in the workflow, which is lower than the job's.
+    /// The dependency's position in the workflow, which is lower than that of the job that depends on it.
     pub position: u32,
-    /// The outcome that the job requires of the parent.
+    /// The outcome that the dependent job requires of this dependency.
     pub need: Need,
 }
 
 /// A job's position and dependencies in its workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkflowJob {
-    /// The workflow.
+    /// The id of the workflow that the job belongs to.
     pub workflow: JobId,
-    /// The job's zero-based position. Parents come before their children.
+    /// The job's zero-based position in the workflow. A job comes after all of its dependencies.
     pub position: u32,
     /// The job's name within the workflow.
     pub name: Name,
-    /// The job's parents, sorted by position.
+    /// The jobs of the workflow that this job depends on, sorted by position.
     pub parents: Vec<Parent>,
 }
 
 impl WorkflowJob {
-    /// Returns [`Need::AnyFailed`] or [`Need::Finally`] if the step waits for the workflow as a whole. All its
-    /// dependencies then have that need.
+    /// Returns [`Need::AnyFailed`] or [`Need::Finally`] if the job is a failure handler or a final step, which depends
+    /// on the outcome of the workflow as a whole. All its dependencies then have that requirement.
     pub fn condition(&self) -> Option<Need> {
         let need = self.parents.first()?.need;
         matches!(need, Need::AnyFailed | Need::Finally).then_some(need)
@@ -71,18 +73,19 @@ impl WorkflowJob {
 pub struct EndCounts {
     /// Jobs that succeeded.
     pub succeeded: u32,
-    /// Jobs that died.
+    /// The number of jobs that failed permanently and became dead.
     pub dead: u32,
-    /// Jobs that were cancelled, other than skipped jobs.
+    /// The number of jobs that were cancelled, other than those skipped because of a dependency's outcome.
     pub cancelled: u32,
     /// Jobs that expired.
     pub expired: u32,
-    /// Jobs that were cancelled because a parent did not finish with the required outcome.
+    /// The number of jobs that were cancelled because a dependency did not finish with the required outcome.
     pub skipped: u32,
 }
 
 impl EndCounts {
-    /// Counts a finished job. `skipped` is true if a parent's outcome caused the job to be cancelled.
+    /// Counts a finished job of the workflow. `skipped` is true if a dependency's outcome caused the job to be
+    /// cancelled.
     pub fn add(&mut self, state: JobState, skipped: bool) {
         let count = match state {
             _ if skipped => &mut self.skipped,
@@ -111,9 +114,10 @@ pub struct WorkflowRow {
     pub name: Name,
     /// The total number of jobs.
     pub jobs: u32,
-    /// The counts of finished jobs.
+    /// The number of the workflow's finished jobs, by outcome.
     pub ended: EndCounts,
-    /// The hash of the workflow's jobs, which distinguishes a retry from a different workflow with the same id.
+    /// The hash of the workflow's jobs, which distinguishes a duplicate submission from a different workflow with the
+    /// same id.
     pub fingerprint: u64,
     /// When the workflow was accepted.
     pub created_at: Timestamp,
@@ -121,7 +125,8 @@ pub struct WorkflowRow {
     pub ended_at: Timestamp,
     /// The number of times that the workflow has been retried.
     pub retries: u32,
-    /// How often each step was run again, by position. Empty before the first retry, and after retries below `THIRD_RELEASE`.
+    /// How often workflow retries have rerun each job, indexed by the job's position. Empty before the first retry, and
+    /// after retries below `THIRD_RELEASE`.
     pub reruns: Vec<u8>,
     /// How long the workflow can be retried after it finishes: the longest retention of a step that died, expired or
     /// was cancelled. 0 if there is no such step, and [`Millis::MAX`] for forever.
@@ -129,12 +134,13 @@ pub struct WorkflowRow {
 }
 
 impl WorkflowRow {
-    /// Returns whether [`Self::step`] can identify the latest run of each step.
+    /// Returns whether [`Self::step`] can identify the latest run of each of the workflow's jobs. It cannot after a
+    /// retry that did not record `reruns`.
     pub fn tracks_runs(&self) -> bool {
         self.retries == 0 || !self.reruns.is_empty()
     }
 
-    /// Returns the id of the latest run of a step.
+    /// Returns the job id of the latest run of the workflow step at `position`.
     pub fn step(&self, position: u32) -> JobId {
         let reruns = self.reruns.get(position as usize).copied().unwrap_or_default();
         (0..reruns).fold(self.id.member(position), |id, _| id.retried())
@@ -144,28 +150,29 @@ impl WorkflowRow {
         (0..self.jobs).map(|position| self.step(position)).collect()
     }
 
-    /// Returns the list of finished workflows to which this workflow belongs.
+    /// Returns the key of the list in which this workflow is retained once it has finished: its tenant, and whether it
+    /// can be retried.
     pub(super) fn list(&self) -> super::EndedList {
         (self.tenant, self.retry_window != 0)
     }
 }
 
-/// The outcome of a parent, as delivered to its children.
+/// The outcome of a finished workflow job (a parent), as delivered to the jobs that depend on it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParentEnd {
-    /// The parent's name within the workflow.
+    /// The finished job's name within the workflow.
     pub name: Name,
-    /// The parent's job id.
+    /// The id of the finished workflow job.
     pub job: JobId,
-    /// The parent's kind.
+    /// The kind of the finished workflow job.
     pub kind: Name,
-    /// The parent's final state.
+    /// The final state of the finished workflow job.
     pub state: JobState,
-    /// The result that the parent's handler returned.
+    /// The result that the handler of the finished workflow job returned.
     pub result: Bytes,
     /// Whether `result` and the message of `error` were omitted because of a size limit. They are still in the history.
     pub left_out: bool,
-    /// The parent's error, if it did not succeed.
+    /// The error of the finished workflow job, if it did not succeed.
     pub error: Option<JobError>,
 }
 
@@ -175,7 +182,8 @@ impl ParentEnd {
         self.result.len() + self.error.as_ref().map_or(0, |error| error.message.len())
     }
 
-    /// Subtracts the size of the result and error message from `remaining`, or omits both if they do not fit.
+    /// Fits this outcome into a size budget: subtracts the size of the result and error message from `remaining`, or
+    /// omits both if they do not fit.
     pub fn fit(&mut self, remaining: &mut usize) {
         if let Some(left) = remaining.checked_sub(self.bytes()) {
             *remaining = left;
@@ -188,10 +196,10 @@ impl ParentEnd {
     }
 }
 
-/// The outcome of a finished job, stored until all its children have finished.
+/// The outcome of a finished workflow job, stored until all jobs that depend on it have finished.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParentRow {
-    /// The workflow.
+    /// The id of the workflow that the finished job belongs to.
     pub workflow: JobId,
     /// The job's position in the workflow.
     pub position: u32,

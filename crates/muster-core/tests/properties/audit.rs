@@ -4,7 +4,8 @@ use muster_core::{Applied, AuditedCall, Command, Core, Event};
 
 use crate::model::Check;
 
-/// Wraps a command as a node would when it proposes it for a caller, if such calls are audited.
+/// Wraps a command with an audit record as a node would when it proposes the command for a caller, if such calls are
+/// audited.
 pub fn audited(command: Command) -> Command {
     if !is_audited(&command) {
         return command;
@@ -30,7 +31,7 @@ fn is_audited(command: &Command) -> bool {
     matches!(command, Command::Once { .. } | Command::Cancel { .. })
 }
 
-/// The expected last record of the hash chain.
+/// The number and hash of the record that is expected at the end of the audit log's hash chain.
 #[derive(Default)]
 pub struct Chain {
     last: u64,

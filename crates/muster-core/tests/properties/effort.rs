@@ -1,4 +1,5 @@
-//! Counts the events that the scripts cause, because an empty history would satisfy any model.
+//! Counts the events that the generated test scripts cause, to check that they exercise the core: a run in which
+//! nothing happens would satisfy any model.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use proptest::test_runner::TestRunner;
 use crate::run::Run;
 use crate::script;
 
-/// The number of times that each kind of event occurred.
+/// The number of times that each kind of event, such as a job start or a lost lease, occurred in a generated test run.
 #[derive(Default)]
 pub struct Effort(BTreeMap<String, u32>);
 

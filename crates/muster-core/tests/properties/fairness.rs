@@ -10,7 +10,7 @@ use muster_core::{
 const SESSION: SessionId = SessionId(1);
 const KIND: &str = "work";
 
-/// A core with one session, which every tenant keeps busy.
+/// A test fixture for fair sharing: a core with one worker session, which every tenant keeps busy.
 struct Bench {
     core: Core,
     now: u64,
@@ -18,7 +18,7 @@ struct Bench {
     credits: u64,
     /// The running jobs, oldest first.
     running: Vec<(JobId, LeaseId, Name)>,
-    /// The number of starts of each tenant.
+    /// The number of jobs that each tenant has started.
     starts: BTreeMap<Name, u64>,
 }
 

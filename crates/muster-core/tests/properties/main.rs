@@ -29,7 +29,7 @@ use proptest::test_runner::{Config, FileFailurePersistence};
 
 use crate::run::Run;
 
-/// The default number of histories in the main test.
+/// The default number of random command histories that the main property test runs.
 const CASES: u32 = 1_000;
 
 /// Returns the number of cases for a test whose default is `usual`. `MUSTER_CASES` sets the number for the main test,

@@ -1,4 +1,4 @@
-//! A plain worker and plain jobs, for tests of a single feature.
+//! A worker session and a job with default settings, for property tests of a single feature.
 
 use muster_core::{
     JobId, JobOptions, JobSpec, KindVersions, Origin, Payload, Priority, SessionId, SessionSpec, WorkerClass,

@@ -1,8 +1,8 @@
-//! Tests the bound on how many jobs can overtake a job.
+//! Tests the bound on how many jobs of higher priority can overtake a waiting job.
 //!
-//! With aging `a`, a job of level `l` that became available at `t` starts before every startable job of its tenant with
-//! level `m` that became available after `t + (l - m) × a`. No job that arrives after `t + 4a` can overtake it, so no
-//! job starves. The strict and FIFO orders have their own bounds.
+//! With aging `a`, a job of priority level `l` that became available at `t` starts before every startable job of its
+//! tenant with level `m` that became available after `t + (l - m) × a`. No job that arrives after `t + 4a` can overtake
+//! it, so no job starves. The strict and FIFO orders have their own bounds.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,8 @@ fn arrivals() -> impl Strategy<Value = Vec<Arrival>> {
     prop::collection::vec(one, 1..120)
 }
 
-/// Returns the indexes of the jobs in the order in which they start.
+/// Simulates the `arrivals` on a worker with two slots and the given priority `aging`. Returns the indexes of the jobs
+/// in the order in which they start.
 fn starts(arrivals: &[Arrival], aging: Millis) -> Vec<usize> {
     let mut core = Core::new();
     let mut index = 0;

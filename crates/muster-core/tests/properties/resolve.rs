@@ -1,4 +1,5 @@
-//! Converts a script's actions to commands that are meaningful in the current state.
+//! Converts the actions of a random test script to state machine commands that refer to the jobs and sessions that
+//! currently exist.
 
 use bytes::Bytes;
 use muster_core::{
@@ -15,11 +16,12 @@ use crate::samples::{
 };
 use crate::script::{Act, End, Job};
 
-/// Converts actions to commands, and holds the state for doing so that the model does not have.
+/// Converts the actions of a test script to state machine commands. Remembers the ids, sessions and commands that it
+/// has generated.
 #[derive(Default)]
 pub struct Resolver {
     minted: u128,
-    /// The opened sessions, each with its total credits so far.
+    /// The worker sessions opened so far, each with the total number of free slots (credits) that it has announced.
     sessions: Vec<(SessionId, u64)>,
     /// All commands so far, from which duplicates are picked.
     commands: Vec<Command>,
@@ -183,7 +185,7 @@ impl Resolver {
                 by_other,
                 grace,
             } => {
-                // Only a few jobs run at a time, so favour them to cover the cancellation of running jobs too.
+                // Only a few jobs run at a time, so favour running jobs in order to cover their cancellation too.
                 let running: Vec<_> = model.jobs.iter().filter(|job| job.lease.is_some()).collect();
                 let some = if at % 4 == 0 { pick(&running, at / 4) } else { None };
                 let job = some.copied().or_else(|| pick(&model.jobs, *at))?;

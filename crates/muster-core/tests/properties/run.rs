@@ -1,4 +1,5 @@
-//! Runs the core, a replica and the model together, and compares them after every entry.
+//! Runs a test script against the state machine, a replica and the reference model, and compares them after every log
+//! entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use crate::model::{Check, MemoryFloors, Model, same_past};
 use crate::resolve::{Resolver, setup_commands};
 use crate::script::{Move, ScriptEntry};
 
-/// The rows that a store would hold after writing the changes taken so far.
+/// An in-memory stand-in for the on-disk store: the rows of state that the checkpoints so far have written.
 #[derive(Default)]
 pub struct Rows(BTreeMap<RowKey, Row>);
 
@@ -41,10 +42,10 @@ fn rows_of(core: &Core) -> BTreeMap<RowKey, Row> {
 pub struct Run {
     core: Core,
     replica: Core,
-    /// A core that was restored from rows in the middle of the run.
+    /// A further replica, restored from checkpointed rows in the middle of the run. `None` before that point.
     restored: Option<Core>,
     rows: Rows,
-    /// The rows that were taken early, ahead of the next checkpoint.
+    /// Changed rows that were taken from the state machine between checkpoints. The next checkpoint writes them first.
     ahead: Vec<Row>,
     model: Model,
     resolver: Resolver,
@@ -57,7 +58,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// Creates a cluster that starts at this feature level.
+    /// Creates a test run and applies its setup commands, which set the cluster's feature level to `level`.
     pub fn new(level: u32) -> Result<Self, String> {
         let core = Core::new();
         let mut model = Model::new();
@@ -80,7 +81,8 @@ impl Run {
         Ok(run)
     }
 
-    /// Runs a script. At step `cut`, a core is restored from rows and then applies the rest of the log.
+    /// Runs a test script. After step `cut`, a further replica is restored from the checkpointed rows and applies the
+    /// rest of the log.
     pub fn follow(mut self, script: &[ScriptEntry], cut: usize) -> Result<Effort, String> {
         for (at, step) in script.iter().enumerate() {
             self.step(step)
@@ -166,7 +168,8 @@ impl Run {
         model.now = model.now.max(self.clock);
         model.ticked = false;
         self.times.insert(model.index, model.now);
-        // Finished jobs and closed sessions are evicted at the end of an entry, so read the floors before applying it.
+        // Finished jobs and closed sessions are evicted from memory at the end of an entry, so read the log indexes
+        // that bound the evicted ones before applying it.
         let known = MemoryFloors {
             ended_floor: self.core.meta().ended_floor,
             closed_floor: self.core.meta().closed_floor,
@@ -326,7 +329,7 @@ impl Run {
                     } else {
                         row.result.clone()
                     };
-                    // A dead job that holds its ordering key has no expiry.
+                    // A dead job that still blocks its ordering key never expires from the history.
                     let held = |event: &Event| matches!(event, Event::OrderHeld { job, .. } if *job == row.spec.id);
                     let leaves_at = if applied.events.iter().any(held) {
                         0
@@ -366,8 +369,8 @@ impl Run {
         Ok(())
     }
 
-    /// Checks that the core requests a tick no later than the next timer, and requests no immediate tick once all due
-    /// timers have fired.
+    /// Checks that the state machine asks for a `Tick` command no later than the model's next timer, and does not ask
+    /// for one immediately after all due timers have fired.
     fn timers(&self, last: Option<&Command>) -> Check {
         let due = self.core.next_due();
         if let Some(timer) = self.model.next_timer()

@@ -70,7 +70,7 @@ pub fn class(number: usize) -> WorkerClass {
     }
 }
 
-/// Returns tenant settings with this weight and the predefined quota number `quota`.
+/// Returns tenant settings with this weight. `quota` selects one of several predefined quotas, where 0 and 1 mean none.
 pub fn settings(weight: u32, quota: usize) -> TenantSettings {
     let rate = |count, period, burst| Some(RateLimit { count, period, burst });
     let (jobs_max, bytes_max, enqueue_rate) = match quota {
@@ -174,5 +174,5 @@ pub const GRACES: [Option<Millis>; 5] = [None, None, Some(0), Some(3_000), Some(
 /// Default values for `expires_in`. The last one is out of range.
 pub const EXPIRIES: [Option<Millis>; 4] = [None, None, Some(3_000), Some(0)];
 
-/// Numbers of guaranteed slots. The last one is out of range.
+/// The values that a test script can set as a tenant's guaranteed worker slots. The last one is out of range.
 pub const GUARANTEES: [u32; 6] = [0, 1, 2, 4, 1_000_000, 1_000_001];

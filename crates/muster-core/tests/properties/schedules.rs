@@ -1,5 +1,5 @@
-//! Tests that each tick is decided exactly once while schedules change and competing leaders propose ticks on time,
-//! late or twice.
+//! Tests that each scheduled time (tick) of a schedule gets exactly one outcome, while schedules change and competing
+//! leaders propose ticks on time, late or twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,11 +28,12 @@ pub const OVERLAPS: [Overlap; 5] = [
 #[derive(Clone, Debug)]
 enum Act {
     Wait(u64),
-    /// A leader computes the due ticks, and proposes them immediately or later.
+    /// A leader computes which schedules are due to run. It proposes the result immediately if `at_once` is set, and
+    /// otherwise leaves it for a later action.
     Look {
         at_once: bool,
     },
-    /// An earlier proposal arrives, possibly as a duplicate.
+    /// A command that a leader computed earlier to advance the schedules is applied late, possibly for the second time.
     Late(usize),
     Set {
         name: usize,
@@ -47,7 +48,7 @@ enum Act {
     Quota(u64),
     Zones(u8),
     Clock(i64),
-    /// The core is restored from its rows.
+    /// The state machine is rebuilt from its stored rows, as after a restart.
     Restore,
 }
 
@@ -91,7 +92,8 @@ fn instants(period: u64, after: Timestamp, until: Timestamp) -> impl Iterator<It
     (first..=until / period).map(move |number| number * period)
 }
 
-/// Returns the command that a leader would propose: the last three due ticks run, and earlier ones are missed.
+/// Returns the command that a leader would propose to advance the due schedules. For each schedule, the last three due
+/// times run and earlier ones count as missed.
 pub fn look(core: &Core) -> ScheduleCommand {
     let now = core.time_of_day();
     let found = core.due_schedules(now, 10).into_iter().map(|due| {
@@ -116,7 +118,7 @@ struct Run {
     core: Core,
     index: u64,
     now: Timestamp,
-    /// The proposals computed so far, which may still arrive.
+    /// All commands computed so far to advance the schedules. Any of them may still be applied late.
     found: Vec<ScheduleCommand>,
     decided: BTreeSet<(ScheduleId, Timestamp)>,
     /// The live job of each schedule that does not allow overlaps.
@@ -198,7 +200,7 @@ impl Run {
         if let Some(twice) = now_decided.intersection(&self.decided).next() {
             return Err(format!("{twice:?} was decided twice"));
         }
-        // Check that no tick between the old and the new `done` was silently skipped.
+        // Check that every scheduled time that the schedule has advanced past has an outcome or is waiting to run.
         for (id, view) in self.views() {
             let Some(old) = before.get(&id).filter(|old| old.row.revision == view.row.revision) else {
                 continue;
@@ -232,7 +234,7 @@ impl Run {
                 return Ok(());
             }
             Act::Look { at_once } => {
-                // Replicated time advances only with a log entry.
+                // The state machine's clock advances only when it applies a log entry.
                 self.entry(Command::Tick)?;
                 let found = look(&self.core);
                 self.found.push(found.clone());

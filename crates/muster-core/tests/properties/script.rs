@@ -7,7 +7,7 @@ use muster_core::LEVEL_MAX;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-/// One log entry.
+/// One log entry of a test script: a clock movement, followed by the actions that become the entry's commands.
 #[derive(Clone, Debug)]
 pub struct ScriptEntry {
     pub time: Move,
@@ -18,13 +18,13 @@ pub struct ScriptEntry {
 #[derive(Clone, Debug)]
 pub enum Move {
     Forward(u64),
-    /// Advances to the time at which the core's next tick is due.
+    /// Advances to the time at which the state machine's next timer is due.
     ToDue,
     /// Moves backwards, as when a new leader's clock is behind.
     Back(u64),
 }
 
-/// A job whose names and most options are given as indexes.
+/// A job in a test script. Its names and several options are indexes into tables of sample values.
 #[derive(Clone, Debug)]
 pub struct Job {
     pub tenant: usize,
@@ -39,7 +39,7 @@ pub struct Job {
     pub timeout: u64,
     pub expires: u64,
     pub labelled: bool,
-    /// True if the job prefers workers with the label.
+    /// True if the job prefers workers that have the sample label `disk=fast`.
     pub prefers: bool,
     pub key: Option<u8>,
     pub seed: u64,
@@ -64,7 +64,7 @@ pub enum End {
     Throttle { key: usize, retry_after: u64 },
 }
 
-/// One command.
+/// An action of a test script, which becomes at most one state machine command.
 #[derive(Clone, Debug)]
 pub enum Act {
     Enqueue(Job),
@@ -113,17 +113,17 @@ pub enum Act {
         ends: Vec<(usize, End)>,
         credits: u64,
     },
-    /// Reports under a lease that has already ended.
+    /// Reports an outcome under any lease that was ever granted, which has usually ended already.
     ReportLate {
         pick: usize,
         end: End,
     },
-    /// Reports under a valid lease, but through a different session.
+    /// Reports a job's outcome under its current lease, but from a session that does not hold the lease.
     ReportForOther {
         pick: usize,
         end: End,
     },
-    /// Saves a step for a job that is running or has run.
+    /// Saves the result of a named step of a job, under the job's latest lease, which may have ended.
     Step {
         pick: usize,
         name: usize,
@@ -173,7 +173,7 @@ pub enum Act {
         priority: usize,
         by_other: bool,
     },
-    /// Sends a note with progress and a job checkpoint, usually for an attempt that is still running.
+    /// Sends progress, log lines and a job checkpoint, usually for an attempt that is still running.
     SendNote {
         pick: usize,
         late: u64,
@@ -320,7 +320,7 @@ fn step() -> impl Strategy<Value = ScriptEntry> {
     (time, vec(act(), 0..5)).prop_map(|(time, acts)| ScriptEntry { time, acts })
 }
 
-/// Generates a complete script.
+/// Generates a random test script of 1 to 69 log entries.
 pub fn script() -> impl Strategy<Value = Vec<ScriptEntry>> {
     vec(step(), 1..70)
 }

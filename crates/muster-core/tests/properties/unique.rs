@@ -25,7 +25,7 @@ enum Act {
         delay: Millis,
         expires: Millis,
     },
-    /// Retries an earlier call unchanged.
+    /// Retries an earlier enqueue call unchanged.
     Repeat(usize),
     Cancel(usize),
     /// Ends the oldest running attempt.
@@ -73,7 +73,7 @@ struct Job {
     lease: Option<LeaseId>,
     started: bool,
     ended: Option<JobState>,
-    /// The time at which the job acquired its key.
+    /// The time at which the job acquired its unique key, or `None` if it has not acquired it.
     acquired_at: Option<Timestamp>,
     superseded: bool,
     /// True if cancellation of the running attempt was requested.
@@ -103,7 +103,7 @@ struct Run {
     session: u128,
     /// The jobs, in the order in which they were enqueued.
     jobs: Vec<Job>,
-    /// The accepted calls, each with the id of the job that it returned.
+    /// The accepted enqueue calls, each with the id of the job that it returned.
     calls: Vec<(JobSpec, JobId)>,
 }
 
@@ -133,7 +133,7 @@ impl Run {
         self.entry(vec![Command::OpenSession(Box::new(hello)), credits]);
     }
 
-    /// Applies the commands in one entry, after a tick that fires all due timers. Returns the last reply.
+    /// Applies the commands in one log entry, after a `Tick` command that fires all due timers. Returns the last reply.
     fn entry(&mut self, mut commands: Vec<Command>) -> Reply {
         self.index += 1;
         commands.insert(0, Command::Tick);
@@ -199,7 +199,7 @@ impl Run {
         next.first().copied()
     }
 
-    /// Gives each free key to the job that is waiting for it.
+    /// Gives each free unique key in the model to the job that is waiting for it.
     fn hand_over(&mut self) {
         for key in ["a", "b", "c"] {
             if let (None, Some(next)) = (self.holder(key), self.next(key)) {
@@ -208,8 +208,8 @@ impl Run {
         }
     }
 
-    /// Predicts the reply to a call: the job's id and whether it already existed, or the id of the conflicting holder
-    /// as the error.
+    /// Predicts the reply to an enqueue: the job's id and whether it already existed. The error is the id of the job
+    /// that holds the unique key.
     fn expected(&self, spec: &JobSpec) -> Result<(JobId, bool), JobId> {
         let unique = spec.unique().expect("all are");
         let Some(holder) = self.holder(&unique.key) else {

@@ -29,7 +29,8 @@ fn delay_is_relative_and_start_time_is_absolute() {
     assert_eq!((bed.tick(), bed.started()), (2_000, vec![2]));
 }
 
-/// Replicated time has jumped one hour ahead, and the offset then corrects the clock.
+/// The log's clock has jumped one hour ahead of the wall clock, and the test then corrects that by setting the clock
+/// offset.
 #[test]
 fn setting_clock_moves_only_jobs_with_absolute_start() {
     let mut bed = Harness::new();

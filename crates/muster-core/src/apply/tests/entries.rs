@@ -84,7 +84,7 @@ fn feature_level_can_only_increase() {
     assert_eq!(bed.core.level(), LEVEL_MAX);
 }
 
-/// Compares two entries that have the same effects but different replies.
+/// Compares the state hashes after two log entries that have the same effects but different replies.
 #[test]
 fn hash_covers_replies_from_level_2() {
     let hash = |level, commands: Vec<Command>| {

@@ -12,7 +12,7 @@ fn of_kind(kind: &str, id: u128) -> JobSpec {
     }
 }
 
-/// Opens a session for the kinds `mail`, `report` and `new`, the last of which has never run.
+/// Opens a worker session for the kinds `mail`, `report` and `new`. No job of the kind `new` has ever run.
 fn open_for_all(bed: &mut Harness, credit_total: u64) {
     let mut hello = hello(1, bed.index);
     let mail = hello.class.kinds[0].clone();
@@ -24,7 +24,8 @@ fn open_for_all(bed: &mut Harness, credit_total: u64) {
     bed.report(1, vec![], credit_total);
 }
 
-/// By weight, the tenant gets two of the three slots. A mail job takes one second and a report takes ten.
+/// The expected wait follows from the mean run times of the jobs ahead. By weight, the tenant gets two of the three
+/// slots. A mail job takes one second and a report takes ten.
 #[test]
 fn backlog_wait_is_estimated_from_run_times() {
     let mut bed = Harness::new();
@@ -70,7 +71,8 @@ fn backlog_wait_is_estimated_from_run_times() {
     assert_eq!(explain(&bed, 41).backlog.and_then(|backlog| backlog.wait), None);
 }
 
-/// Two mail jobs can run concurrently, and each takes four seconds.
+/// The expected wait at a concurrency limit follows from mean run times. Two mail jobs can run concurrently, and each
+/// takes four seconds.
 #[test]
 fn wait_at_full_limit_is_estimated() {
     let mut bed = Harness::new();
@@ -93,7 +95,8 @@ fn wait_at_full_limit_is_estimated() {
     assert_eq!(wait(&bed, 5), None, "two limits hold it up");
 }
 
-/// A report takes an hour and a mail job takes a second. The limit allows one job at a time.
+/// The expected wait at a concurrency limit of one is based on the running job. A report takes an hour and a mail job
+/// takes a second.
 #[test]
 fn full_limit_estimate_uses_running_job_not_waiting_jobs() {
     let mut bed = Harness::new();
@@ -145,7 +148,8 @@ fn full_limit_estimate_uses_only_its_own_jobs() {
     assert_eq!((ends("fast"), ends("slow")), (1_000, 4_000));
 }
 
-/// There is one slot, and it is in use.
+/// Jobs in a paused queue, or in a queue with a separate share, do not count as ahead of a job. The worker has one
+/// slot, which is in use.
 #[test]
 fn backlog_counts_only_competing_jobs() {
     let mut bed = Harness::new();

@@ -17,7 +17,7 @@ pub(super) fn expected(bed: &Harness, job: u128) -> Option<u64> {
     Some(at - bed.now)
 }
 
-/// Returns the job's only reason, which must be a limit.
+/// Returns the only reason why the job is not running, which must be a limit.
 fn limit(bed: &Harness, job: u128) -> LimitWait {
     match &reasons(bed, job)[..] {
         [WaitReason::Limit(limit)] => limit.clone(),
@@ -25,7 +25,8 @@ fn limit(bed: &Harness, job: u128) -> LimitWait {
     }
 }
 
-/// Returns the levels of the job's reasons, which must all be limits.
+/// Returns the level (such as key, queue or tenant) of each limit that blocks the job. Panics if it waits for any other
+/// reason.
 fn blocking_levels(bed: &Harness, job: u128) -> Vec<LimitLevel> {
     let level = |reason| match reason {
         WaitReason::Limit(wait) => wait.level,
@@ -332,7 +333,8 @@ fn explains_job_that_costs_more_than_burst() {
     assert_eq!(expected(&bed, 1), None);
 }
 
-/// This holds at either level, and a tie goes to the narrower limit. The decisive limit is listed first.
+/// The job waits for whichever of the key's and the queue's rate limits admits it last, and a tie goes to the narrower
+/// limit. The explanation lists that limit first.
 #[test]
 fn job_waits_at_rate_limit_that_opens_last() {
     use LimitLevel::{Key, Queue};
@@ -410,7 +412,7 @@ fn position_is_correct_in_long_lane() {
     assert_eq!([2_000, 2_099].map(|id| before(&bed, id)), [1_999, 2_097]);
 }
 
-/// At most 2,000 tenants are scanned.
+/// An explanation scans at most 2,000 competing tenants, and omits the counts that would need more.
 #[test]
 fn share_counts_are_omitted_beyond_scan_limit() {
     let mut bed = Harness::new();
@@ -440,7 +442,8 @@ fn share_counts_are_omitted_beyond_scan_limit() {
     assert_eq!(before, [Some(2_000), None]);
 }
 
-/// The costs are chosen so that the two lanes have the same lookup hash.
+/// The costs are chosen so that the two jobs' lanes (groups of jobs with the same routing and limits) have the same
+/// lookup hash.
 #[test]
 fn jobs_with_different_costs_use_different_lanes() {
     let mut bed = Harness::new();

@@ -223,7 +223,8 @@ fn tenants_below_guarantee_share_by_weight() {
     assert_eq!(c, 0, "all is guaranteed to others");
 }
 
-/// A tenant that is one second ahead of the other has that lead valued at its new weight, not its old one.
+/// If a tenant has used one second more of its guaranteed slots than another, a weight change values that lead at the
+/// new weight, not the old one.
 #[test]
 fn weight_change_rescales_guarantee_usage() {
     let mut bed = with_tenants(&[("a", 8), ("b", 8)]);

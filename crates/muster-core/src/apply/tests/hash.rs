@@ -227,7 +227,7 @@ fn no_op_commands_do_not_affect_hash() {
     assert_eq!([open, quiet()].map(hash), [hash(Command::Tick); 2]);
 }
 
-/// Eviction changes the replicated state, so all replicas must stop at the same job.
+/// Evicting finished jobs from memory changes the replicated state, so all replicas must stop at the same job.
 #[test]
 fn finished_jobs_are_evicted_in_bounded_batches() {
     let mut bed = Harness::new();

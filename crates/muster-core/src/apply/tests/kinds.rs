@@ -94,7 +94,8 @@ fn paused_kind_starts_nothing_but_running_jobs_continue() {
     assert_eq!(bed.core.kinds(TenantId(1), "", 10)[0].paused, None);
 }
 
-/// After the kind is resumed, its first job represents the waiting jobs of all queues until another job overtakes it.
+/// After a kind is resumed, the scheduler considers only its first waiting job on behalf of all queues, and must switch
+/// when another job overtakes it.
 #[test]
 fn jobs_start_in_order_after_resume() {
     let started_after = |change: Command| {
@@ -246,8 +247,8 @@ fn worker_with_preferred_labels_gets_job_if_free() {
     assert_eq!(holder(&bed, 4), 1);
 }
 
-/// A node that was just restored has not parked any lanes at their limits yet. That must not affect which worker gets
-/// another job.
+/// A node that was just restored has not yet put any jobs on the wait lists of their limits. That must not affect which
+/// worker gets another job.
 #[test]
 fn preferred_worker_is_same_after_restore() {
     let mut bed = Harness::new();
@@ -268,7 +269,7 @@ fn preferred_worker_is_same_after_restore() {
     assert_eq!(holder(&bed, 3), 2);
 }
 
-/// The labelled worker's next job is a different one, and the preference does not override that.
+/// A job prefers a labelled worker whose next job is a different one. The preference must not override that order.
 #[test]
 fn preferred_labels_do_not_change_job_order() {
     let mut bed = Harness::new();

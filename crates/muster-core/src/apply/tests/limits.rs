@@ -92,7 +92,8 @@ fn each_level_limits_only_matching_jobs() {
     }
 }
 
-/// When key `a` opens, its first waiter is woken but finds key `b` closed. The next waiter must then be woken.
+/// When limit key `a` has capacity again, its first waiting job is considered but is blocked by key `b`. The next
+/// waiting job must then be considered.
 #[test]
 fn waiter_blocked_by_second_key_yields_to_next_waiter() {
     let mut bed = Harness::new();
@@ -279,7 +280,7 @@ fn new_limit_counts_jobs_already_running() {
     }
 }
 
-/// Usage is reported even for a rule that only exempts a name.
+/// The usage of a limit rule is reported even if the rule sets no limit and only exempts a name from broader rules.
 #[test]
 fn exempt_names_count_towards_rule_usage() {
     for (level, name) in [(Tenant, "*"), (Queue, "q"), (Kind, "mail")] {
@@ -299,8 +300,8 @@ fn exempt_names_count_towards_rule_usage() {
     }
 }
 
-/// A tenant without a rule has no limiter either. A new limiter starts closed if the concurrency limit has already been
-/// reached.
+/// A tenant without a limit rule has no limiter. A limiter that is created later must block new starts if the running
+/// jobs already reach its concurrency limit.
 #[test]
 fn new_tenant_limit_counts_jobs_already_running() {
     let mut bed = Harness::new();
@@ -438,7 +439,7 @@ fn limiter_row_is_deleted_when_bucket_refills() {
 }
 
 /// The limiter of a queue without jobs is retained while it has consumed tokens. Another queue can reuse the queue's
-/// number in the meantime.
+/// table position in the meantime.
 #[test]
 fn retained_limiter_ignores_queue_that_reuses_number() {
     let mut bed = Harness::new();
@@ -575,8 +576,8 @@ fn opening_throttled_key_without_jobs_removes_its_gate() {
     assert_eq!(bed.core.dispatch.gates().len(), before);
 }
 
-/// A tick fires a limited number of timers. A limiter's timer fires in time order with the others, after job timers
-/// with the same due time.
+/// One `Tick` command fires a limited number of timers. A rate limiter's timer fires in time order with the others,
+/// after job timers with the same due time.
 #[test]
 fn limiter_timer_fires_in_order_with_job_timers() {
     for (after, next) in [(1_000, 100), (1_001, 2)] {

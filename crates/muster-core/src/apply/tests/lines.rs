@@ -168,8 +168,8 @@ fn weight_can_be_set_and_removed_while_jobs_wait() {
     assert_eq!(bed.core.live().total(), 0);
 }
 
-/// When two queues wait at a limit key, the first represents both. Once either has a weight, they are scheduled
-/// separately.
+/// When jobs of two unweighted queues wait at a limit key, the scheduler considers only the first. Once either queue
+/// has a weight, they are scheduled separately.
 #[test]
 fn setting_weight_separates_queues_waiting_at_limit() {
     for (weighted, next) in [("a", 3), ("b", 2)] {
@@ -206,7 +206,7 @@ fn weight_range_and_weighted_queue_count_are_limited() {
     assert_eq!(bed.one(set_weight("more", 1)), Reply::Done);
 }
 
-/// Returns the share of the `default` tenant in the only fleet.
+/// Returns the `default` tenant's fair-share accounting for the test's only group of workers.
 fn share(bed: &Harness) -> ShareRow {
     let rows = bed.core.rows();
     let share = rows.into_iter().find_map(|row| match row {
@@ -216,8 +216,8 @@ fn share(bed: &Harness) -> ShareRow {
     share.expect("it competes")
 }
 
-/// Two jobs are each charged one second but take one millisecond. Their queue gets the difference back only if it had
-/// other jobs waiting.
+/// Two jobs are each charged an estimated second of their queue's fair share, but take one millisecond. The queue is
+/// refunded the difference only if it had other jobs waiting.
 #[test]
 fn queue_with_waiting_jobs_is_refunded_overcharge() {
     let owed = |bed: &Harness| share(bed).lines.iter().map(|line| line.owed).sum::<u64>();
@@ -298,7 +298,8 @@ fn weight_change_rescales_queue_usage() {
     }
 }
 
-/// The attempt's charge is not part of the line's tag, because all lines were reset while it was running.
+/// The long attempt's advance charge no longer counts in its queue's fair-share usage, because the usage of all queues
+/// was reset while it was running.
 #[test]
 fn long_attempt_does_not_penalise_queue_after_weight_change() {
     let mut bed = Harness::new();

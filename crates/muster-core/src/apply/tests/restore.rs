@@ -4,8 +4,8 @@ use super::enqueue;
 use crate::testing::*;
 use crate::*;
 
-/// Returns the rows of a state with a finished job (1), a running job (2), a waiting job (3), a fleet, a session and a
-/// paused queue.
+/// Returns the stored rows of a state with a finished job (1), a running job (2), a waiting job (3), a worker session
+/// and its fair-share group (fleet), and a paused queue.
 fn rows() -> Vec<Row> {
     let mut bed = Harness::new();
     bed.all((1..=3).map(|id| enqueue(job(id))).collect());
@@ -20,7 +20,8 @@ fn rows() -> Vec<Row> {
     bed.core.rows()
 }
 
-/// Applies `change` to the rows and returns the error with which the restore fails.
+/// Applies `change` to the stored rows of a valid state, and returns the error with which restoring the state then
+/// fails.
 fn restore_error(change: impl FnOnce(&mut Vec<Row>)) -> String {
     let mut rows = rows();
     change(&mut rows);
@@ -35,7 +36,8 @@ fn with(row: Row) -> String {
     restore_error(|rows| rows.push(row))
 }
 
-/// Returns the restore error after adding copies of the rows that `what` selects and may modify.
+/// Returns the error with which restoring a state fails after duplicates of some stored rows are added. `what` selects
+/// the rows and may modify the copies.
 fn with_duplicates(what: fn(&mut Row) -> bool) -> String {
     restore_error(|rows| {
         let mut copies = rows.clone();
@@ -44,7 +46,7 @@ fn with_duplicates(what: fn(&mut Row) -> bool) -> String {
     })
 }
 
-/// Returns the restore error after applying `change` to every row.
+/// Returns the error with which restoring a state fails after `change` is applied to every stored row.
 fn changed(change: fn(&mut Row)) -> String {
     restore_error(|rows| rows.iter_mut().for_each(change))
 }
@@ -57,8 +59,8 @@ fn change_job(row: &mut Row, id: u128, change: impl FnOnce(&mut JobRow)) {
     }
 }
 
-/// A restored node must charge the same for a kind as the other nodes, however many other kinds were created and
-/// removed without running.
+/// A restored node must estimate the same run time for a job kind as the other nodes, however many other kinds were
+/// created and removed without running.
 #[test]
 fn kinds_that_never_ran_do_not_exhaust_run_time_tracking() {
     let mut bed = Harness::new();
@@ -245,7 +247,8 @@ fn inconsistent_slot_reservations_are_rejected() {
     assert!(error.contains("a session that reserves slots of tenant 9"), "{error}");
 }
 
-/// A worker reserves its free slot for a job that needs four, while another job is waiting.
+/// A restored state reports the same next timer while a worker reserves its free slot for a job that needs four, and
+/// another job is waiting.
 #[test]
 fn restore_preserves_next_due_time() {
     let mut bed = Harness::new();

@@ -3,7 +3,7 @@
 use crate::testing::*;
 use crate::*;
 
-/// Returns the remaining delay of a job that was just returned.
+/// Returns the remaining delay of a job that was just snoozed or handed back.
 fn wait(bed: &Harness, job: u128) -> u64 {
     let row = bed.row(job);
     assert_eq!(row.state, JobState::Scheduled);

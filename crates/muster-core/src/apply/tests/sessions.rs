@@ -60,7 +60,7 @@ fn credits_are_cumulative_and_jobs_spread_over_sessions() {
     assert_eq!(bed.started(), [5]);
 }
 
-/// This holds even if one worker announces credits more often.
+/// Workers in two zones receive jobs alternately, even if one of them announces its free slots more often.
 #[test]
 fn workers_in_two_zones_get_jobs_alternately() {
     let mut bed = Harness::new();
@@ -116,8 +116,8 @@ fn paused_queue_starts_nothing() {
     assert_eq!(bed.started(), [1]);
 }
 
-/// Two queues wait at a limit key. When the key opens, the first queue represents both, until a worker connects that
-/// serves only the second.
+/// Jobs of two queues wait at a limit key. When the key has capacity, the scheduler considers only the first queue's
+/// job, until a worker connects that serves only the second queue.
 #[test]
 fn new_worker_gets_job_waiting_behind_other_queue() {
     let mut bed = Harness::new();
@@ -134,7 +134,8 @@ fn new_worker_gets_job_waiting_behind_other_queue() {
     assert_eq!(bed.started(), [3]);
 }
 
-/// The maximum number of starts per entry is not a multiple of three.
+/// The limit on job starts per log entry is exact for three different classes of workers, although it is not a multiple
+/// of three.
 #[test]
 fn starts_per_entry_are_limited_across_three_classes() {
     let mut bed = Harness::new();

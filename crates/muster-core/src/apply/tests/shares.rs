@@ -1,4 +1,4 @@
-//! Tests of fair shares within fleets.
+//! Tests of how tenants share a fleet (the workers that serve the same tenants, queues and kinds) by weight.
 
 use super::enqueue;
 use crate::testing::*;
@@ -11,7 +11,7 @@ fn of(tenant: &str, id: u128) -> JobSpec {
     }
 }
 
-/// Opens a session in the fleet that serves only `queue`.
+/// Opens a worker session that serves only `queue`, and offers `credit_total` slots.
 fn open_for(bed: &mut Harness, session: u128, queue: &str, credit_total: u64) {
     let mut hello = hello(session, bed.index);
     hello.class.queues = vec![queue.into()];
@@ -19,8 +19,8 @@ fn open_for(bed: &mut Harness, session: u128, queue: &str, credit_total: u64) {
     bed.report(session, vec![], credit_total);
 }
 
-/// Finishes all of a session's running jobs after `length` ms and announces `credit_total`. Returns the tenants of the
-/// jobs that start.
+/// Finishes all of a worker session's running jobs after `length` ms, and raises its cumulative offered slots to
+/// `credit_total`. Returns the tenants of the jobs that start.
 fn run_round(bed: &mut Harness, session: u128, length: u64, credit_total: u64) -> Vec<String> {
     bed.now += length;
     let running: Vec<JobRow> = bed
@@ -45,7 +45,7 @@ fn run_round(bed: &mut Harness, session: u128, length: u64, credit_total: u64) -
     started.collect()
 }
 
-/// There are enough tenants to trigger prefetching.
+/// The test has enough tenants to make the scheduler prefetch their data into the CPU cache.
 #[test]
 fn many_tenants_are_served_in_turn() {
     let mut bed = Harness::new();
@@ -63,8 +63,8 @@ fn many_tenants_are_served_in_turn() {
     assert_eq!(second, names, "each its second");
 }
 
-/// Two tenants share a slow fleet. One of them has already used a thousand times as much in another fleet that it had
-/// to itself.
+/// Two tenants share one group of workers equally, although one of them has already used a thousand times as much on
+/// other workers that it had to itself.
 #[test]
 fn usage_in_one_fleet_does_not_affect_another() {
     let mut bed = Harness::new();
@@ -125,7 +125,7 @@ fn shares_survive_while_fleet_has_no_sessions() {
     assert_eq!(fleets(&bed), 0);
 }
 
-/// A tenant whose jobs are blocked by its own limit does not accumulate credit in the meantime.
+/// A tenant whose jobs are blocked by its own limit does not build up a claim to extra worker time in the meantime.
 #[test]
 fn tenant_blocked_by_limit_accumulates_no_credit() {
     let mut bed = Harness::new();
@@ -197,7 +197,7 @@ fn share(bed: &Harness, tenant: &str) -> Vec<ShareRow> {
     rows.flatten().collect()
 }
 
-/// Returns the most recently created fleet.
+/// Returns the stored fair-share state of the most recently created group of workers (fleet).
 fn fleet(bed: &Harness) -> FleetRow {
     let rows = bed.core.rows().into_iter().filter_map(|row| match row {
         Row::Fleet(row) => Some(row),
@@ -206,8 +206,8 @@ fn fleet(bed: &Harness) -> FleetRow {
     rows.max_by_key(|row| row.id).expect("there is one")
 }
 
-/// A job of tenant `late` is expected to take ten seconds but takes one. In the meantime, tenant `other` uses three
-/// times as much.
+/// A tenant catches up on its fair share after it was overcharged. A job of tenant `late` is expected to take ten
+/// seconds but takes one, and in the meantime tenant `other` uses three times as much.
 #[test]
 fn overcharged_tenant_catches_up() {
     for guaranteed_slots in [0, 1_000] {
@@ -255,8 +255,8 @@ fn overcharged_tenant_catches_up() {
     }
 }
 
-/// Runs jobs of `narrow` while slots are reserved for a job of `tenant`. Returns the tenant's share and the fleet's
-/// virtual time before and after.
+/// Runs jobs of tenant `narrow` while a worker reserves slots for a four-slot job of `tenant`. Returns the fair-share
+/// state of `tenant`, and the workers' fair-queueing virtual time before and after.
 fn gather_for(tenant: &str) -> (ShareRow, u64, u64) {
     let mut bed = Harness::new();
     for tenant in ["narrow", "wide"] {
@@ -336,7 +336,8 @@ fn number_of_idle_fleets_is_limited() {
     assert!(fleets.into_iter().eq(2..=1_025), "the first is forgotten");
 }
 
-/// The only job has already started, so no tenant is competing.
+/// A job's explanation includes its tenant's fair share even if no tenant is competing for workers, because the only
+/// job has already started.
 #[test]
 fn share_is_explained_when_no_tenant_competes() {
     for slots in [1, 2] {
@@ -350,8 +351,8 @@ fn share_is_explained_when_no_tenant_competes() {
     }
 }
 
-/// One of two attempts started below the guarantee. The normal tag alone would not retain the share, because other
-/// tenants have used more.
+/// A tenant's fair-share state is retained for the usage of its guaranteed slots, under which one of its two attempts
+/// started. Its ordinary usage alone would not retain it, because other tenants have used more.
 #[test]
 fn guarantee_usage_is_retained() {
     let mut bed = Harness::new();
@@ -369,8 +370,8 @@ fn guarantee_usage_is_retained() {
     assert_eq!(share.guarantee_tag * 2, share.tag);
 }
 
-/// An attempt runs much longer than estimated. In the meantime, its tenant starts and finishes another job, and the
-/// other tenant uses three slots continuously.
+/// The extra run time of an attempt that exceeds its estimate is charged to its tenant's fair share only once. In the
+/// meantime, the tenant starts and finishes another job, and the other tenant uses three slots continuously.
 #[test]
 fn usage_beyond_estimate_is_charged_once() {
     for (slots, expected) in [(1, 14..=16), (6, 0..=0)] {
@@ -394,8 +395,8 @@ fn usage_beyond_estimate_is_charged_once() {
     }
 }
 
-/// During a long attempt, the tenant starts other jobs that also run longer than estimated. Those must still be charged
-/// in full.
+/// During a long attempt, the tenant starts other jobs that also run longer than estimated. Their run time must still
+/// be charged in full to its fair share.
 #[test]
 fn prepaid_usage_does_not_discount_other_attempts() {
     let mut bed = Harness::new();
@@ -421,8 +422,8 @@ fn prepaid_usage_does_not_discount_other_attempts() {
     assert!((14..=17).contains(&of_long), "{of_long} of 30 starts");
 }
 
-/// The tenant's other jobs wait at a limit throughout, so it never becomes idle. Its tag is instead raised to the
-/// virtual time by a start.
+/// A long attempt's run time is not charged twice if a job start has already raised its tenant's fair-share usage to
+/// the current virtual time. The tenant's other jobs wait at a limit throughout, so it never becomes idle.
 #[test]
 fn usage_prepaid_by_start_is_not_charged_again() {
     let mut bed = Harness::new();
@@ -442,7 +443,8 @@ fn usage_prepaid_by_start_is_not_charged_again() {
     assert!((13..=17).contains(&of_long), "{of_long} of 30 starts");
 }
 
-/// Two attempts have been running for the same time, and a third job of their tenant is waiting.
+/// Two attempts have been running for the same time, and a third job of their tenant is waiting. Finishing one uses up
+/// half of the fair-share usage that the tenant has paid in advance.
 #[test]
 fn finished_attempt_consumes_its_part_of_prepaid_usage() {
     let mut bed = Harness::new();
@@ -534,7 +536,8 @@ fn lowering_weight_gives_no_credit_for_earlier_charges() {
     assert!((25..=45).contains(&of_lowered), "{of_lowered} of 60 starts");
 }
 
-/// The time that the attempt has already used was paid for at the old weight.
+/// After a tenant's weight is lowered, the time that its running attempt has already used is not charged again, because
+/// it was paid for at the old weight.
 #[test]
 fn long_attempt_does_not_penalise_tenant_after_weight_change() {
     let mut bed = Harness::new();

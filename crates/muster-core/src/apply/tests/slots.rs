@@ -90,7 +90,7 @@ fn job_wider_than_every_worker_is_unroutable() {
     assert_eq!(holder(&bed, 1), Some(2));
 }
 
-/// A stream of narrow jobs keeps two workers with four slots each busy. When it is the wide job's turn, one worker
+/// A stream of one-slot jobs keeps two workers with four slots each busy. When it is a four-slot job's turn, one worker
 /// starts nothing until it has four free slots, while the other continues.
 #[test]
 fn wide_job_is_not_starved_by_narrow_jobs() {
@@ -160,8 +160,8 @@ fn gathering_stops_when_job_is_paused_or_cancelled() {
     assert_eq!(holder(&bed, 5), Some(1));
 }
 
-/// The worker declared four slots but returns credits for only three. A job that needs four waits without blocking
-/// other jobs.
+/// The worker declared four slots but offers only three of them again as jobs finish. A job that needs four waits
+/// without blocking other jobs.
 #[test]
 fn worker_that_withholds_credits_does_not_gather() {
     let mut bed = Harness::new();
@@ -178,7 +178,7 @@ fn worker_that_withholds_credits_does_not_gather() {
     assert_eq!((holder(&bed, 5), holder(&bed, 100)), (Some(1), None));
 }
 
-/// A session that is lost or quiet stops gathering, and another session takes over.
+/// A worker that is lost or draining stops reserving slots for a multi-slot job, and another worker takes over.
 #[test]
 fn another_worker_takes_over_gathering() {
     let mut bed = Harness::new();
@@ -213,8 +213,8 @@ fn gathers(bed: &Harness) -> [bool; 2] {
     [1, 2].map(|id| session_row(bed, id).gathers.is_some())
 }
 
-/// Sets up two workers with four slots each, one of which is free. The first worker gathers for a job that needs four
-/// slots. Also returns the jobs that each worker started, the first of which has finished.
+/// Sets up two workers with four slots each, one of which is free. The first worker is reserving slots for a job that
+/// needs four. Also returns the jobs that each worker started, the first of which has finished.
 fn one_of_two_gathers() -> (Harness, [Vec<u128>; 2]) {
     let mut bed = Harness::new();
     open(&mut bed, 1, 4);
@@ -230,7 +230,8 @@ fn one_of_two_gathers() -> (Harness, [Vec<u128>; 2]) {
     (bed, [first, second])
 }
 
-/// Both workers initially have the same number of free slots. The choice is made again when more slots become free.
+/// The worker with the most free slots reserves them for a multi-slot job. Both workers initially have the same number,
+/// and the choice is made again when more slots become free.
 #[test]
 fn worker_with_most_free_slots_gathers() {
     let (mut bed, [_, second]) = one_of_two_gathers();
@@ -242,7 +243,8 @@ fn worker_with_most_free_slots_gathers() {
     assert_eq!(gathers(&bed), [false, false], "the job cannot start");
 }
 
-/// The gathering worker finishes its jobs without returning credits for their slots.
+/// The worker that is reserving slots for a multi-slot job finishes its jobs without offering their slots again, so
+/// another worker takes over.
 #[test]
 fn worker_that_cannot_free_enough_slots_stops_gathering() {
     let (mut bed, [first, _]) = one_of_two_gathers();
@@ -252,8 +254,8 @@ fn worker_that_cannot_free_enough_slots_stops_gathering() {
     assert_eq!(gathers(&bed), [false, true]);
 }
 
-/// When another worker takes over the gathering, the slot that the first worker had reserved goes to the tenant whose
-/// turn it is now.
+/// When another worker takes over the reservation of slots for a multi-slot job, the slot that the first worker had
+/// reserved goes to the tenant whose turn it is now.
 #[test]
 fn moved_gathering_keeps_its_turn() {
     let mut bed = Harness::new();
@@ -303,8 +305,9 @@ fn gathering_is_specific_to_tenant_and_slot_count() {
     assert_eq!(explained, [(true, 2), (false, 2), (false, 2), (false, 2)]);
 }
 
-/// Three workers of one fleet, each in its own zone, are gathering, two of them for the same tenant. Meanwhile, a
-/// fourth worker starts a job that is charged one millisecond.
+/// Three workers, each in its own zone, are reserving slots for multi-slot jobs, two of them for the same tenant. A
+/// fourth worker starts a job that is charged one millisecond, and each waiting tenant is credited with that time only
+/// once.
 #[test]
 fn gathering_tenant_is_credited_once() {
     let mut bed = Harness::new();
@@ -404,8 +407,8 @@ fn job_with_gathered_slots_still_obeys_cluster_limit() {
     assert_eq!(bed.started(), [4]);
 }
 
-/// The first new job closes the limit key of the job for which session 1 is gathering, so the second new job gets the
-/// gathered slots.
+/// The first new job fills the limit key of the multi-slot job for which session 1 is reserving slots, so the second
+/// new job gets the reserved slots.
 #[test]
 fn gathered_slots_are_released_when_limit_blocks_job() {
     let mut bed = with_wide_job(3, &["k"]);
@@ -418,8 +421,8 @@ fn gathered_slots_are_released_when_limit_blocks_job() {
     assert_eq!([5, 6].map(|id| holder(&bed, id)), [Some(2), Some(1)]);
 }
 
-/// Session 1 starts gathering, and then session 4 connects with enough free slots. The two classes must still take
-/// turns.
+/// Session 1 starts reserving slots for a multi-slot job, and then session 4 connects with enough free slots. The
+/// labelled and the unlabelled workers must still take turns.
 #[test]
 fn gathering_class_keeps_its_turn() {
     let mut bed = with_wide_job(3, &[]);

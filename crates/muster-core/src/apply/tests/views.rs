@@ -69,8 +69,8 @@ fn jobs_are_listed_by_queue_kind_and_state() {
     );
 }
 
-/// Key `a` admits two of its three jobs, one in each session. Key `b` has one job, and tenant `other` has its own key
-/// `a`.
+/// Sets up a concurrency limit of 2 per limit key. Key `a` admits two of its three jobs, one in each worker session.
+/// Key `b` has one job, and tenant `other` has its own key `a`.
 fn limited() -> Harness {
     let mut bed = Harness::new();
     bed.set_tenant("other", TenantSettings::default());
@@ -128,8 +128,8 @@ fn cluster_limit_usage_is_visible_to_every_tenant() {
     assert_eq!(bed.core.limit_uses(Some(TenantId(2)), 0, 100).uses.len(), 1);
 }
 
-/// Covers three cases: the last job is removed while the limiter is closed, with or without a rate; it finishes when
-/// the bucket is full; and the rule is deleted after it has finished.
+/// A limiter without jobs is removed in three cases: its last job is removed while it is throttled, with or without a
+/// rate; the job finishes when the token bucket is full; and the rule is deleted after the job has finished.
 #[test]
 fn limiter_without_jobs_is_removed_promptly() {
     let gates = |bed: &Harness| bed.core.rows().iter().filter(|row| matches!(row, Row::Gate(_))).count();
@@ -223,7 +223,8 @@ fn limiter_does_not_stay_closed_for_cancelled_job() {
     assert_eq!(bed.started(), [3]);
 }
 
-/// Other jobs use the same limiter, so it still exists after the job that it was closed for is removed.
+/// A rate limiter that is saving its tokens for one costly job admits other jobs again when that job is cancelled.
+/// Those jobs use the same limiter, so it still exists afterwards.
 #[test]
 fn shared_limiter_reopens_when_its_job_is_cancelled() {
     let levels = [
@@ -261,7 +262,8 @@ fn shared_limiter_reopens_when_its_job_is_cancelled() {
     }
 }
 
-/// A costly job closes the limiter for an hour, and then becomes unable to start or is no longer next in line.
+/// A rate limiter blocks all jobs for an hour to save tokens for a costly job. It must admit them again when that job
+/// becomes unable to start or is no longer next in line.
 #[test]
 fn limiter_reopens_when_its_job_cannot_start() {
     let (tenant, name): (Name, Name) = ("default".into(), "other".into());
@@ -312,7 +314,8 @@ fn limiter_reopens_when_its_job_cannot_start() {
     }
 }
 
-/// The workers are busy with other jobs. If the limiter reopened, cheaper jobs could take its tokens in the meantime.
+/// A rate limiter keeps saving tokens for a costly job whose priority is raised while the workers are busy. If it
+/// reopened, cheaper jobs could take its tokens in the meantime.
 #[test]
 fn limiter_stays_closed_when_its_job_gains_priority() {
     let mut bed = Harness::new();
@@ -406,7 +409,7 @@ fn sessions_are_counted_by_node_and_by_kind() {
     assert_eq!(sessions, [("mail", 2), ("other", 0)]);
 }
 
-/// Uses two jobs with 5-byte payloads. One has metadata, and the other gets a stored error.
+/// Checks the memory accounting for two jobs with 5-byte payloads. One has metadata, and the other gets a stored error.
 #[test]
 fn memory_accounting_matches_estimates() {
     let mut bed = Harness::new();
@@ -438,7 +441,8 @@ fn memory_accounting_matches_estimates() {
     );
 }
 
-/// A dead job's ordering key stays held even if it has no live jobs.
+/// The memory accounting includes idempotency and ordering keys. An ordering key that a dead job blocks still counts,
+/// even if it has no live jobs.
 #[test]
 fn memory_of_keys_is_counted() {
     let ordered = |id: u128| {
@@ -465,7 +469,8 @@ fn memory_of_keys_is_counted() {
     assert_eq!(bed.core.memory(), 2 * 288 + 256, "two held keys, and their queue");
 }
 
-/// A job with limit keys that no other job uses also needs memory for its lane and gates.
+/// A job with limit keys that no other job uses also needs memory for its own scheduling lane and for the keys'
+/// limiters.
 #[test]
 fn memory_of_limit_keys_is_counted_while_in_use() {
     let mut bed = Harness::new();
@@ -553,7 +558,8 @@ fn fingerprint_covers_kind_version_and_payload() {
     }
 }
 
-/// Nodes act on these events, which are emitted when a worker connects, a limit closes and the worker is lost.
+/// The state machine emits the events that nodes act on when a worker connects, a rate limit starts to block jobs and
+/// the worker is lost.
 #[test]
 fn session_limit_and_lease_events_are_emitted() {
     let mut bed = Harness::new();
@@ -607,7 +613,8 @@ fn duplicate_administrative_requests_are_reported() {
     assert!(core.has_applied_request(RequestId(1)));
 }
 
-/// Uses more kinds than the number of unused routes that are retained.
+/// The scheduler retains a limited number of routes (a job's requirements for a worker) that no job uses. The test
+/// creates more kinds than that.
 #[test]
 fn unused_routes_are_evicted() {
     let mut bed = Harness::new();

@@ -1,4 +1,4 @@
-//! Verifies fleets by recomputing them.
+//! Verifies the indexes of worker fleets by recomputing them.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ impl Fleets {
         same("changed fleets", self.marked_count, dirty)
     }
 
-    /// Returns the timers that should exist for the idle fleets.
+    /// Returns the expiry timers that should exist for the fleets that have no worker sessions.
     pub(crate) fn timers(&self) -> impl Iterator<Item = Timer> {
         self.idle.iter().map(|(since, id)| timer(*since, *id))
     }

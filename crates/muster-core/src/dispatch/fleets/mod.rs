@@ -1,7 +1,7 @@
 //! Fleets: the workers that serve the same tenants, queues and kinds, regardless of labels.
 //!
-//! Each fleet has its own virtual time and its own tag for each active tenant, so a tenant's usage of one fleet does
-//! not affect its share of another.
+//! Each fleet has its own fair-queueing virtual time and its own tag for each active tenant, so a tenant's usage of one
+//! fleet does not affect its share of another.
 
 mod check;
 
@@ -14,35 +14,36 @@ use crate::protocol::hash::FixedState;
 use crate::protocol::ids::{Millis, Timestamp};
 use crate::storage::row::{Changes, FleetKey, FleetRow, Row, RowKey};
 
-/// Id of a fleet. Ids are never reused.
+/// The id of a fleet: the workers that serve the same tenants, queues and kinds. Ids are never reused.
 pub(crate) type FleetId = u64;
 
-/// How long a fleet without sessions is retained, so that restarting all of its workers does not reset the shares.
+/// How long the fair-share state of a fleet of workers is retained after its last session closes, so that restarting
+/// all of its workers does not reset the tenants' shares.
 const IDLE_RETENTION: Millis = 3_600_000;
-/// The maximum number of fleets without sessions that are retained.
+/// The maximum number of worker fleets without sessions whose fair-share state is retained.
 const IDLE_FLEETS_MAX: usize = 1_024;
 
 #[derive(Debug)]
 struct Fleet {
     row: FleetRow,
-    /// The classes in the fleet.
+    /// The classes of worker sessions that make up the fleet.
     classes: BTreeSet<ClassRef>,
     dirty: bool,
     written: bool,
 }
 
-/// All fleets.
+/// The fair-share state of all fleets. A fleet is the workers that serve the same tenants, queues and kinds.
 #[derive(Debug, Default)]
 pub(crate) struct Fleets {
     by_id: HashMap<FleetId, Fleet, FixedState>,
     by_key: BTreeMap<FleetKey, FleetId>,
-    /// The fleets without sessions, longest idle first.
+    /// The fleets that have no worker sessions, longest idle first.
     idle: BTreeSet<(Timestamp, FleetId)>,
-    /// The fleets that have been marked dirty. Some may have been removed since.
+    /// The fleets that have changed since the last checkpoint. Some may have been removed since.
     marked: Vec<FleetId>,
-    /// The number of dirty fleets that still exist.
+    /// The number of fleets that have changed since the last checkpoint and still exist.
     marked_count: usize,
-    /// The fleets whose rows must be deleted.
+    /// The removed fleets whose stored rows the next checkpoint must delete.
     deleted: Vec<FleetId>,
 }
 
@@ -56,7 +57,7 @@ impl FleetKey {
     }
 }
 
-/// Returns the timer that removes a fleet that has had no sessions since `since`.
+/// Returns the timer that removes a fleet of workers that has had no sessions since `since`.
 fn timer(since: Timestamp, id: FleetId) -> Timer {
     Timer::fleet(since.saturating_add(IDLE_RETENTION), id)
 }
@@ -66,12 +67,12 @@ impl Fleets {
         self.by_id.get(&id).map(|fleet| &fleet.row)
     }
 
-    /// Returns the fleet's virtual time: the tag of its most recent start.
+    /// Returns the fleet's fair-queueing virtual time: the start tag of the job that started most recently.
     pub(super) fn virtual_time(&self, id: FleetId) -> u64 {
         self.get(id).map_or(0, |fleet| fleet.virtual_time)
     }
 
-    /// Returns the fleet's virtual time for guaranteed starts.
+    /// Returns the fleet's separate fair-queueing virtual time for jobs that start under a tenant's slot guarantee.
     pub(super) fn guarantee_time(&self, id: FleetId) -> u64 {
         self.get(id).map_or(0, |fleet| fleet.guarantee_time)
     }
@@ -93,8 +94,8 @@ impl Fleets {
         }
     }
 
-    /// Adds a new class to its fleet and returns the fleet's id. If the fleet does not exist, creates it with the id
-    /// `next`.
+    /// Adds a new class of worker sessions to the fleet that serves the same tenants, queues and kinds, and returns the
+    /// fleet's id. If the fleet does not exist, creates it with the id `next`.
     pub(super) fn join(&mut self, key: FleetKey, class: ClassRef, next: &mut FleetId, timers: &mut Timers) -> FleetId {
         let id = match self.by_key.get(&key) {
             Some(id) => *id,
@@ -143,7 +144,7 @@ impl Fleets {
         }
     }
 
-    /// Removes a class from its fleet. A fleet without classes is retained for a limited time.
+    /// Removes a class of worker sessions from its fleet. A fleet without classes is retained for a limited time.
     pub(super) fn leave(&mut self, id: FleetId, class: ClassRef, now: Timestamp, timers: &mut Timers) {
         let Some(fleet) = self.by_id.get_mut(&id) else { return };
         fleet.classes.remove(&class);
@@ -162,7 +163,7 @@ impl Fleets {
         }
     }
 
-    /// Removes a fleet without sessions. The tenants' shares in it are pruned lazily.
+    /// Removes a fleet that has no worker sessions. The tenants' fair-share records for it are pruned lazily.
     pub(crate) fn forget(&mut self, id: FleetId, timers: &mut Timers) {
         let Some(fleet) = self.by_id.remove(&id) else { return };
         let since = fleet.row.idle_since;
@@ -184,20 +185,21 @@ impl Fleets {
         new
     }
 
-    /// Returns whether the fleet with this key exists and is not idle.
+    /// Returns whether the fleet with this key exists and has worker sessions.
     pub(crate) fn is_in_use(&self, key: &FleetKey) -> bool {
         let fleet = self.by_key.get(key).and_then(|id| self.get(*id));
         fleet.is_some_and(|fleet| fleet.idle_since == 0)
     }
 
-    /// Returns all rows, ordered by id.
+    /// Returns the stored form of every fleet, ordered by id.
     pub(crate) fn rows(&self) -> Vec<FleetRow> {
         let mut rows: Vec<_> = self.by_id.values().map(|fleet| fleet.row.clone()).collect();
         rows.sort_unstable_by_key(|row| row.id);
         rows
     }
 
-    /// Returns the number of rows that `take_changes` would produce.
+    /// Returns the number of fleet rows that the next checkpoint must write or delete, as `take_changes` would produce
+    /// them.
     pub(crate) fn changes_len(&self) -> usize {
         self.marked_count + self.deleted.len()
     }

@@ -1,4 +1,4 @@
-//! Verifies the limits, counts, timers and wait lists of gates.
+//! Verifies the limits, counts, timers and wait lists of all limiters (gates).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -152,7 +152,7 @@ impl Core {
         same("changed limiters", self.dispatch.gates.marked_count, dirty)
     }
 
-    /// Checks that a tenant, queue or kind in use refers to its gate, and has a gate if a rule matches it.
+    /// Checks that a tenant, queue or kind in use refers to its limiter, and has a limiter if a limit rule matches it.
     fn check_own_gate(
         &self,
         level: LimitLevel,
@@ -172,8 +172,8 @@ impl Core {
         })
     }
 
-    /// Checks that every parked lane is in the wait list of one of its gates, and that either the gate rejects the lane
-    /// or a ready lane represents it.
+    /// Verifies the wait lists of limiters. Every blocked (parked) lane of jobs must be in the wait list of one of its
+    /// limiters, and either that limiter rejects the lane, or an earlier ready lane represents it.
     pub(in crate::dispatch) fn check_wait_lists(&self) -> Result<(), String> {
         let mut wait_lists: BTreeMap<(GateRef, ReadyKey), BTreeSet<_>> = BTreeMap::new();
         let mut never: BTreeMap<GateRef, BTreeSet<LaneRef>> = BTreeMap::new();

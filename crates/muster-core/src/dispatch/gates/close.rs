@@ -1,4 +1,5 @@
-//! Closes and reopens gates.
+//! Closes and reopens gates: the limiters that stop jobs from starting because of a rate, a concurrency limit, a
+//! throttle or a pause.
 
 use super::gate::{Gate, GateKey};
 use crate::collections::refs::{GateRef, LaneRef, TenantRef};
@@ -11,8 +12,8 @@ use crate::tenants::gcra;
 use crate::tenants::limit::LimitLevel;
 
 impl Core {
-    /// Shuts a gate because its rate has rejected `job`. Nothing starts through the gate before `at`, unless the job is
-    /// removed or can no longer start.
+    /// Shuts a limiter because its rate has rejected `job`, so that tokens accumulate for that job. No job that the
+    /// limiter covers starts before `at`, unless `job` is removed or can no longer start.
     pub(crate) fn shut(&mut self, number: GateRef, at: Timestamp, job: JobId) {
         let digest = self.dispatch.gates[number].digest;
         self.effects.note(Effect::Shut, digest, at);
@@ -23,7 +24,8 @@ impl Core {
         self.emit_limit_closed(number, at, false);
     }
 
-    /// Reopens the lane's gates that are shut for `job`, because the job was removed or may no longer be next.
+    /// Reopens the rate limiters that are shut to save tokens for `job`, because the job was removed or may no longer
+    /// be next.
     pub(in crate::dispatch) fn reopen_gates_shut_for(&mut self, job: JobId, lane: LaneRef) {
         let mut at = 0;
         while let Some((gate, _)) = self.next_gate(&self.dispatch.lanes[lane], &mut at) {
@@ -33,25 +35,25 @@ impl Core {
         }
     }
 
-    /// Reopens the gates that are shut for jobs that cannot start anyway: no worker accepts them, their queue or kind
-    /// is paused, or they cost more than a new rule admits.
+    /// Reopens the rate limiters that are shut to save tokens for jobs that cannot start anyway: no worker accepts
+    /// them, their queue or kind is paused, or they cost more than a new rule admits.
     ///
-    /// Scans all shut gates once per entry, but only if the entry made a change that could have had this effect.
+    /// Scans all shut limiters once per log entry, but only if the entry made a change that could have had this effect.
     pub(crate) fn reopen_gates_of_stuck_jobs(&mut self) {
         if !std::mem::take(&mut self.entry.recheck_shut_gates) {
             return;
         }
         let mut stuck: Vec<GateRef> = self.dispatch.gates.shut.iter().copied().collect();
         stuck.retain(|gate| !self.is_shut_for_startable_job(*gate));
-        // Sort by key, because gate numbers can differ after a restore.
+        // Sort by key, because the table positions of gates can differ after a restore.
         stuck.sort_by(|a, b| self.dispatch.gates[*a].key.cmp(&self.dispatch.gates[*b].key));
         for gate in stuck {
             self.change_gate(gate, Gate::clear_shut);
         }
     }
 
-    /// Returns whether the gate is shut for an available job that would start if there were enough tokens and free
-    /// slots.
+    /// Returns whether a rate limiter is shut to save tokens for an available job that would start if there were enough
+    /// tokens and free slots.
     pub(super) fn is_shut_for_startable_job(&self, gate: GateRef) -> bool {
         let job = self.dispatch.gates[gate].shut_for.and_then(|id| self.live_number(id));
         job.is_some_and(|job| {
@@ -65,7 +67,7 @@ impl Core {
         })
     }
 
-    /// Closes a gate until `at` because a worker reported that it was throttled.
+    /// Stops the jobs that a limiter covers from starting until `at`, because a worker reported that it was throttled.
     pub(crate) fn throttle(&mut self, number: GateRef, at: Timestamp) {
         let digest = self.dispatch.gates[number].digest;
         self.effects.note(Effect::Throttled, digest, at);
@@ -98,7 +100,7 @@ impl Core {
         }
     }
 
-    /// Clears the rate usage and throttling of the gates of a tenant that has no jobs.
+    /// Clears the rate usage and throttling of all limiters of a tenant that has no jobs.
     pub(crate) fn reset_gates_of(&mut self, tenant: TenantId) {
         let gates = self.dispatch.gates.slab.iter().map(|(_, gate)| gate);
         let owned = gates.filter(|gate| gate.kept() && self.gate_tenant(&gate.key) == tenant);
@@ -117,7 +119,7 @@ impl Core {
         }
     }
 
-    /// Fires the earliest gate timer.
+    /// Fires the earliest limiter timer, which either lets the blocked jobs start again or removes an unused limiter.
     pub(crate) fn open_due_gate(&mut self) {
         let Some((_, key)) = self.dispatch.gates.timers.pop_first() else {
             return;
@@ -142,7 +144,8 @@ impl Core {
         self.drop_gate_if_unused(number);
     }
 
-    /// Modifies a gate, then updates its timer, its dirty flag, the indexes, and the lanes or tenants that it blocks.
+    /// Modifies a limiter, then updates its timer, its dirty flag and the indexes, and blocks or unblocks the jobs that
+    /// it covers.
     pub(in crate::dispatch) fn change_gate(&mut self, number: GateRef, change: impl FnOnce(&mut Gate)) {
         let was_closed = self.is_closed(number);
         let gates = &mut self.dispatch.gates;
@@ -174,8 +177,8 @@ impl Core {
         self.follow_gate(number, was_closed);
     }
 
-    /// Updates the lanes, tenants or classes behind a gate that may have opened or closed. `was_closed` is the gate's
-    /// previous state.
+    /// Blocks or unblocks the jobs that a limiter covers, after it may have opened or closed. `was_closed` is the
+    /// limiter's previous state.
     pub(in crate::dispatch) fn follow_gate(&mut self, number: GateRef, was_closed: bool) {
         let closed = self.is_closed(number);
         let gate = &self.dispatch.gates[number];
@@ -188,7 +191,7 @@ impl Core {
         }
     }
 
-    /// Looks up a gate's limit in the rule set again, and applies any change.
+    /// Looks up the limit rule that applies to a limiter again, and applies any change of rate or concurrency.
     pub(in crate::dispatch) fn refresh_limit(&mut self, number: GateRef) {
         let gate = &self.dispatch.gates[number];
         let (old, new) = (gate.limit, self.limit_of(&gate.key));

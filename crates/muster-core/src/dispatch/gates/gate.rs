@@ -1,4 +1,4 @@
-//! A gate: the limiter for one name, and its wait list of parked lanes.
+//! A gate: the limiter for the cluster or for one tenant, queue, kind or limit key, and its wait list of blocked jobs.
 
 use std::collections::BTreeSet;
 
@@ -9,23 +9,23 @@ use crate::protocol::ids::{JobId, Name, Timestamp};
 use crate::tenants::gcra;
 use crate::tenants::limit::{LimitLevel, LimitRule, RateLimit};
 
-/// The owner of a gate whose queue or kind is not in use. No queue or kind has this number.
+/// The `owner` of a limiter whose queue or kind is not in use. No queue or kind has this table position.
 pub(crate) const NO_OWNER: OwnerRef = OwnerRef::LAST;
-/// The number of the cluster's gate.
+/// The table position of the cluster-wide limiter.
 pub(crate) const CLUSTER: GateRef = GateRef::FIRST;
 
-/// Identifies the subject of a gate. Keys are ordered so that timers with the same time fire in the same order on every
-/// node.
+/// Identifies the cluster, tenant, queue, kind or limit key to which a limiter applies. Keys are ordered so that timers
+/// with the same time fire in the same order on every node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct GateKey {
     pub(crate) level: LimitLevel,
-    /// The tenant's number, or 0 for the cluster's gate.
+    /// The tenant's position in the tenant table, or 0 for the cluster-wide limiter.
     pub(crate) tenant: TenantRef,
-    /// The name of the queue, kind or limit key. Empty for the gate of the cluster or a tenant.
+    /// The name of the queue, kind or limit key. Empty for the limiter of the cluster or a tenant.
     pub(crate) name: Name,
 }
 
-/// The limit that a gate enforces.
+/// The rate limit and concurrency limit that a limiter enforces.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Limit {
     pub(crate) rate: Option<RateLimit>,
@@ -46,44 +46,46 @@ impl Limit {
     }
 }
 
-/// The limiter for one name.
+/// The rate and concurrency limiter for the cluster or for one tenant, queue, kind or limit key.
 ///
 /// Concurrency is derived from job states, not from permits that are acquired and released. The only state of a rate is
 /// its theoretical arrival time.
 #[derive(Debug)]
 pub(crate) struct Gate {
     pub(crate) key: GateKey,
-    /// For a queue's or kind's gate, the number of the queue or of the kind within its tenant, or `NO_OWNER` if it is
-    /// not in use. For all other gates, the tenant's number.
+    /// The table position of the queue or kind that this limiter applies to, or `NO_OWNER` if that queue or kind is not
+    /// in use. For all other limiters, the tenant's table position.
     pub(crate) owner: OwnerRef,
-    /// The hash of the key, which is included in the hash of effects.
+    /// The hash of `key`. It identifies the limiter in the hash of effects, which nodes compare to detect divergence.
     pub(crate) digest: u64,
     pub(crate) limit: Limit,
-    /// The theoretical arrival time of the rate, or 0 if the token bucket is full or there is no rate.
+    /// The state of the rate limit: its theoretical arrival time (GCRA), or 0 if the token bucket is full or there is
+    /// no rate limit.
     pub(crate) arrival: u128,
-    /// The time until which the gate is *shut*, meaning closed because its rate rejected a job, or 0 if it is not shut.
-    /// It reopens with the first `Tick` at or after this time, or earlier if that job is removed or can no longer
-    /// start.
+    /// The time until which the limiter is *shut*, meaning that it blocks all jobs to save tokens for a job that its
+    /// rate rejected, or 0 if it is not shut. It reopens with the first `Tick` at or after this time, or earlier if
+    /// that job is removed or can no longer start.
     pub(crate) shut_until: Timestamp,
-    /// The job for which the gate is shut.
+    /// The job that the rate limit rejected. The limiter blocks all jobs until it has enough tokens for this one.
     pub(crate) shut_for: Option<JobId>,
-    /// The time until which the gate is closed because a worker reported a throttle, or 0.
+    /// The time until which the limiter blocks all jobs because a worker reported that it was throttled, or 0.
     pub(crate) throttled_until: Timestamp,
     /// The reason why an operator paused the kind or suspended the tenant. A queue stores its own pause state instead.
     pub(crate) paused: Option<Name>,
-    /// The number of running jobs, for a limit key's gate. Other levels count their jobs elsewhere.
+    /// For the limiter of a limit key, the number of running jobs with that key. Other levels count their jobs
+    /// elsewhere.
     pub(crate) running: u32,
-    /// The number of available jobs, for a limit key's gate.
+    /// For the limiter of a limit key, the number of available jobs with that key.
     pub(crate) waiting: u64,
-    /// The reference count. For a limit key, this is the number of lanes that use the gate. For other levels, it is 1
-    /// while the owner is in use.
+    /// The limiter's reference count. For a limit key, this is the number of lanes whose jobs have the key. For other
+    /// levels, it is 1 while the tenant, queue or kind is in use.
     pub(crate) lanes: u32,
-    /// The time of the gate's timer, or 0 if it has none.
+    /// When the timer that reopens or removes this limiter fires, or 0 if it has no timer.
     pub(crate) timer: Timestamp,
     pub(crate) wait_list: WaitList,
-    /// Whether the gate's row must be written or deleted.
+    /// Whether the next checkpoint must write or delete this limiter's row.
     pub(crate) dirty: bool,
-    /// Whether a row for the gate has been handed to the store.
+    /// Whether a checkpoint has handed a row for this limiter to the store.
     pub(crate) written: bool,
 }
 
@@ -115,42 +117,43 @@ impl Gate {
         }
     }
 
-    /// Clears the shut state, so that the rate is checked again.
+    /// Stops saving tokens for a rejected job, so that the rate limit is checked again for the next job.
     pub(super) fn clear_shut(&mut self) {
         self.shut_until = 0;
         self.shut_for = None;
     }
 
-    /// Returns whether the gate could reject a job, and so needs to be checked.
+    /// Returns whether this limiter has a limit, throttle or pause that could block a job, and so needs to be checked.
     pub(in crate::dispatch) fn may_refuse(&self) -> bool {
         !self.limit.is_none() || self.closed_until() != 0 || self.paused.is_some()
     }
 
-    /// Returns the time until which the gate is shut or throttled, or 0 if it is neither. The gate reopens with the
-    /// first `Tick` at or after that time.
+    /// Returns the time until which the limiter blocks all jobs because of its rate or a throttle report, or 0 if it
+    /// does not. It reopens with the first `Tick` at or after that time.
     pub(super) fn closed_until(&self) -> Timestamp {
         self.shut_until.max(self.throttled_until)
     }
 
-    /// Returns whether `cost` exceeds the burst, so that the rate can never admit it.
+    /// Returns whether a job's `cost` exceeds the burst of the rate limit, so that the job can never be admitted.
     pub(crate) fn exceeds_burst(&self, cost: u32) -> bool {
         self.limit.rate.is_some_and(|rate| cost > rate.burst)
     }
 
-    /// Returns the earliest time at which the rate admits a start that costs `cost`.
+    /// Returns the earliest time at which the rate limit allows a job that costs `cost` tokens to start.
     pub(crate) fn admits_at(&self, cost: u32) -> Timestamp {
         self.limit
             .rate
             .map_or(0, |rate| gcra::admits_at(&rate, self.arrival, cost))
     }
 
-    /// Returns whether the gate has state that cannot be derived from its lanes, and so needs a row.
+    /// Returns whether the limiter has state that must be stored in a row: used tokens, a time until which it is
+    /// closed, or a pause.
     pub(crate) fn kept(&self) -> bool {
         self.arrival != 0 || self.closed_until() != 0 || self.paused.is_some()
     }
 
-    /// Returns when the gate's timer should fire, or 0 if it needs none. The timer either reopens the gate or, if no
-    /// lane uses the gate, removes it once its token bucket is full.
+    /// Returns when the limiter's timer should fire, or 0 if it needs none. The timer either reopens the limiter or, if
+    /// no jobs use it, removes it once its token bucket is full.
     pub(crate) fn due(&self) -> Timestamp {
         let closed = self.closed_until();
         if closed != 0 || self.lanes > 0 {
@@ -163,16 +166,18 @@ impl Gate {
     }
 }
 
-/// The lanes that a gate has rejected. They cost nothing until the gate opens.
+/// The lanes (groups of similar jobs) that a limiter has blocked. They cost the dispatcher nothing until the limiter
+/// opens.
 ///
-/// When it opens, the first lane for each worker class, width and line becomes ready and *represents* the lanes behind
-/// it. The next lane follows when that lane has started a job or is parked elsewhere.
+/// When it opens, the first lane for each worker class, number of slots and line becomes ready and *represents* the
+/// lanes behind it. The next lane follows when that lane has started a job or is parked elsewhere.
 #[derive(Debug, Default)]
 pub(crate) struct WaitList {
-    /// The parked lanes, grouped by class, width and line, so that a lane that waits for more slots or for its line's
-    /// turn does not block the others. There are few groups, so they are searched linearly.
+    /// The blocked lanes of jobs, grouped by worker class, slots per job and line (fair-share group of queues), so that
+    /// a lane that waits for more slots or for its line's turn does not block the others. There are few groups, so they
+    /// are searched linearly.
     groups: Vec<(ReadyKey, BTreeSet<(Turn, LaneRef)>)>,
-    /// The lanes whose jobs cost more than the burst. They wait for the rule to change.
+    /// The lanes whose jobs cost more than the burst of the rate limit. They wait for the limit rule to change.
     pub(crate) over_burst: BTreeSet<LaneRef>,
 }
 
@@ -203,17 +208,17 @@ impl WaitList {
         self.groups.len()
     }
 
-    /// Returns the keys of the groups that have parked lanes.
+    /// Returns the key (worker class, slots per job and line) of each group of blocked lanes.
     pub(crate) fn group_keys(&self) -> impl Iterator<Item = ReadyKey> {
         self.groups.iter().map(|(ready_key, _)| *ready_key)
     }
 
-    /// Returns the first lane of the group at index `at`.
+    /// Returns the blocked lane whose job is next in the group at index `at`, with that job's sort key.
     pub(in crate::dispatch) fn first_of(&self, at: usize) -> Option<(Turn, LaneRef)> {
         self.groups.get(at)?.1.first().copied()
     }
 
-    /// Returns the lanes of one group, in order of their turns.
+    /// Returns the blocked lanes of one group, in the order in which their next jobs would start.
     pub(crate) fn lanes(&self, ready_key: ReadyKey) -> impl Iterator<Item = (Turn, LaneRef)> {
         let lanes = self.groups.iter().find(|(own, _)| *own == ready_key);
         lanes.into_iter().flat_map(|(_, lanes)| lanes.iter().copied())

@@ -1,4 +1,4 @@
-//! Creates and removes gates, and resolves the limits that apply to them.
+//! Creates and removes limiters (gates), and resolves the limit rules that apply to them.
 
 use super::gate::{CLUSTER, Gate, GateKey, Limit, NO_OWNER};
 use crate::collections::refs::{GateRef, OwnerRef, Position, TenantRef};
@@ -9,14 +9,15 @@ use crate::tenants::gcra;
 use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 
 impl Core {
-    /// Creates the cluster's gate, which must be the first gate.
+    /// Creates the cluster-wide limiter, which must be the first entry in the table of limiters.
     pub(crate) fn make_cluster_gate(&mut self) {
         let cluster = self.gate_number(LimitLevel::Cluster, TenantRef::FIRST, &"".into());
         self.hold_gate(cluster);
         debug_assert_eq!(cluster, CLUSTER);
     }
 
-    /// Returns the number of a name's gate, creating the gate if necessary.
+    /// Returns the table position of the limiter for the cluster or for a tenant, queue, kind or limit key, creating
+    /// the limiter if necessary.
     pub(crate) fn gate_number(&mut self, level: LimitLevel, tenant: TenantRef, name: &Name) -> GateRef {
         let key = GateKey {
             level,
@@ -42,8 +43,8 @@ impl Core {
         number
     }
 
-    /// Links a tenant, queue or kind that has come into use to its gate. Most have none: a gate exists only if a rule
-    /// matches the name or the gate has state to retain.
+    /// Links a tenant, queue or kind that has come into use to its limiter, and returns the limiter. Most have none: a
+    /// limiter exists only if a limit rule matches the name or it has state to retain.
     pub(crate) fn find_gate(&mut self, level: LimitLevel, tenant: TenantRef, name: &Name) -> Option<GateRef> {
         let key = GateKey {
             level,
@@ -59,7 +60,7 @@ impl Core {
         Some(self.make_gate(key, limit))
     }
 
-    /// Stores a gate's number in its tenant, queue or kind, if that owner is in use.
+    /// Stores a reference to a limiter in the tenant, queue or kind that it applies to, if that owner is in use.
     fn link_gate_to_owner(&mut self, number: GateRef) {
         let key = &self.dispatch.gates[number].key;
         let Some(owner) = self.in_use(key) else { return };
@@ -76,7 +77,7 @@ impl Core {
         self.hold_gate(number);
     }
 
-    /// Returns the number of the tenant, queue or kind that `key` names, if it is in use.
+    /// Returns the table position of the tenant, queue or kind that a limiter's `key` names, if it is in use.
     pub(crate) fn in_use(&self, key: &GateKey) -> Option<OwnerRef> {
         let tenant = self.tenants.get(key.tenant)?;
         match key.level {
@@ -90,7 +91,8 @@ impl Core {
         }
     }
 
-    /// Creates the gates that a new rule requires for the tenants, queues or kinds in use. Scans each of them once.
+    /// Creates the limiters that a new limit rule requires for the tenants, queues or kinds in use. Scans each of them
+    /// once.
     pub(in crate::dispatch) fn make_missing_gates(&mut self, selector: &LimitSelector) {
         let level = selector.level;
         let concerns = |tenant: TenantRef, name: &Name| {
@@ -127,7 +129,7 @@ impl Core {
         }
     }
 
-    /// Unlinks a gate from a queue or kind that is no longer in use.
+    /// Unlinks a limiter from a queue or kind that is no longer in use.
     pub(in crate::dispatch) fn leave_gate(&mut self, number: GateRef) {
         self.release_gate(number);
         if let Some(gate) = self.dispatch.gates.slab.get_mut(number) {
@@ -135,7 +137,7 @@ impl Core {
         }
     }
 
-    /// Returns the rules that match a gate, most specific first. Only the first one applies.
+    /// Returns the limit rules that match a limiter's key, most specific first. Only the first one applies.
     pub(crate) fn rules_of<'a>(&'a self, key: &'a GateKey) -> impl Iterator<Item = &'a LimitRule> {
         let tenant = match key.level {
             LimitLevel::Cluster => "",
@@ -144,12 +146,12 @@ impl Core {
         self.dispatch.rule_set.of(key.level, tenant, &key.name)
     }
 
-    /// Returns the limit that the rule set specifies for a gate.
+    /// Returns the rate and concurrency limit of the most specific rule that matches a limiter's key.
     pub(crate) fn limit_of(&self, key: &GateKey) -> Limit {
         Limit::of(self.rules_of(key).next())
     }
 
-    /// Increments the gate's reference count.
+    /// Increments a limiter's reference count.
     pub(in crate::dispatch) fn hold_gate(&mut self, number: GateRef) {
         if self.dispatch.gates[number].lanes == 0 {
             self.change_gate(number, |gate| gate.lanes = 1);
@@ -158,7 +160,7 @@ impl Core {
         }
     }
 
-    /// Decrements the gate's reference count. At zero, removes the gate unless it has state to retain.
+    /// Decrements a limiter's reference count. At zero, removes the limiter unless it has state to retain.
     pub(in crate::dispatch) fn release_gate(&mut self, number: GateRef) {
         if self.dispatch.gates[number].lanes > 1 {
             self.dispatch.gates[number].lanes -= 1;
@@ -167,7 +169,7 @@ impl Core {
         let now = self.meta.now;
         self.change_gate(number, |gate| {
             gate.lanes = 0;
-            // If the gate is shut, the lane that caused it no longer exists.
+            // If the gate is shut to save tokens for a job, that job's lane no longer exists.
             gate.clear_shut();
             if let Some(rate) = &gate.limit.rate
                 && gcra::full_at(rate, gate.arrival) <= now
@@ -178,7 +180,7 @@ impl Core {
         self.drop_gate_if_unused(number);
     }
 
-    /// Removes a gate if it has no references and no state to retain.
+    /// Removes a limiter if it has no references and no state to retain.
     pub(in crate::dispatch) fn drop_gate_if_unused(&mut self, number: GateRef) {
         let gate = &self.dispatch.gates[number];
         if gate.lanes > 0 || gate.kept() {

@@ -1,8 +1,8 @@
-//! Gates enforce rate and concurrency limits without polling.
+//! Gates are the limiters that enforce rate and concurrency limits without polling.
 //!
-//! A job starts only if every gate of its lane admits it. The lane is parked at the first gate that rejects it, and
-//! costs nothing until that gate opens: at a known time for a rate or a throttle report, or when an attempt ends for
-//! concurrency.
+//! A job starts only if every gate of its lane (the tenant's jobs with the same routing and limits) admits it. The lane
+//! is parked in the wait list of the first gate that rejects it, and costs nothing until that gate opens: at a known
+//! time for a rate or a throttle report, or when an attempt ends for concurrency.
 //!
 //! A gate whose rate rejects a job closes to all jobs until it can admit that job, so that cheaper jobs cannot starve
 //! it. It reopens immediately if the job is removed or can no longer start. If several rates reject a job, only the
@@ -31,24 +31,25 @@ use crate::storage::row::RowKey;
 
 pub(crate) use self::gate::{CLUSTER, Gate, GateKey};
 
-/// All gates, indexed by number.
+/// The table of all rate and concurrency limiters (gates), with their indexes and timers.
 #[derive(Debug, Default)]
 pub(crate) struct Gates {
-    /// The cluster's gate is number 0 and always exists.
+    /// The limiters by table position. The cluster-wide limiter is at position 0 and always exists.
     slab: Slab<GateRef, Gate>,
     by_key: Table<GateKey, GateRef>,
-    /// The number of tenant gates.
+    /// The number of tenant-level limiters.
     tenant_count: u32,
     timers: BTreeSet<(Timestamp, GateKey)>,
-    /// The gates that are shut because their rate rejected a job.
+    /// The limiters that are blocking all jobs to save tokens for a job that their rate rejected.
     shut: BTreeSet<GateRef>,
-    /// The number of gates that could reject a start, plus the number of paused queues.
+    /// The number of limiters that could block a job, plus the number of paused queues.
     limited: u32,
-    /// The gates that have been marked dirty. Some may have been removed since, and their numbers reused.
+    /// The limiters that have changed since the last checkpoint. Some may have been removed since, and their table
+    /// positions reused.
     marked: Vec<GateRef>,
-    /// The number of dirty gates that still exist.
+    /// The number of limiters that have changed since the last checkpoint and still exist.
     marked_count: usize,
-    /// The rows to delete for gates that have been removed.
+    /// The keys of the stored rows of removed limiters, which the next checkpoint must delete.
     deleted: BTreeSet<RowKey>,
 }
 
@@ -75,17 +76,17 @@ impl Gates {
         self.slab.len()
     }
 
-    /// Returns the number of gates, excluding those of the cluster and of tenants, which exist even without jobs.
+    /// Returns the number of limiters, excluding those of the cluster and of tenants, which exist even without jobs.
     pub(crate) fn of_jobs(&self) -> usize {
         self.len().saturating_sub(1 + self.tenant_count as usize)
     }
 
-    /// Returns the gates whose number is at least `from`.
+    /// Returns the limiters whose table position is at least `from`.
     pub(crate) fn iter_from(&self, from: GateRef) -> impl Iterator<Item = (GateRef, &Gate)> {
         self.slab.iter_from(from)
     }
 
-    /// Returns whether any gate could reject a start. If none could, gates are not checked at all.
+    /// Returns whether any limiter or paused queue could block a job. If none could, limits are not checked at all.
     pub(super) fn may_refuse(&self) -> bool {
         self.limited > 0
     }
@@ -95,7 +96,7 @@ impl Gates {
         self.limited = self.limited + u32::from(paused) - u32::from(was_paused);
     }
 
-    /// Returns the time of the earliest gate timer.
+    /// Returns the earliest time at which a limiter reopens or can be removed.
     pub(super) fn first_timer(&self) -> Option<Timestamp> {
         self.timers.first().map(|(at, _)| *at)
     }

@@ -1,11 +1,13 @@
-//! Moves lanes between their worker classes and the wait lists of gates.
+//! Parks a lane (a group of similar jobs) in the wait list of the limiter that blocks it, and offers it to workers
+//! again when the limiter opens.
 
 use crate::collections::refs::{GateRef, LaneRef};
 use crate::core::Core;
 use crate::dispatch::lane::LaneState;
 
 impl Core {
-    /// Removes a ready lane from its classes and parks it in the wait list that `lane_state` names.
+    /// Stops offering a lane's jobs to workers because a limiter blocks them, and adds the lane to the wait list of the
+    /// limiter that `lane_state` names.
     pub(in crate::dispatch) fn park(&mut self, number: LaneRef, lane_state: LaneState) {
         let Some(turn) = self.dispatch.lanes[number].head else {
             return;
@@ -18,7 +20,8 @@ impl Core {
         self.wake_wait_lists_of(number);
     }
 
-    /// Sets a lane's state and returns the previous state.
+    /// Records whether a lane's jobs are ready or blocked by a limiter, and updates the count of blocked lanes. Returns
+    /// the previous state.
     pub(in crate::dispatch) fn set_lane_state(&mut self, number: LaneRef, lane_state: LaneState) -> LaneState {
         let before = std::mem::replace(&mut self.dispatch.lanes[number].state, lane_state);
         self.dispatch.parked += u32::from(lane_state != LaneState::Ready);
@@ -26,7 +29,8 @@ impl Core {
         before
     }
 
-    /// Adds a lane to a gate's wait list. The lane must not be listed as ready for its classes.
+    /// Adds a lane of blocked jobs to the wait list of the limiter that `lane_state` names. The lane must not be listed
+    /// as ready for its worker classes.
     pub(in crate::dispatch) fn add_to_wait_list(&mut self, number: LaneRef, lane_state: LaneState) {
         let Some(turn) = self.dispatch.lanes[number].head else {
             return;
@@ -48,7 +52,7 @@ impl Core {
         }
     }
 
-    /// Removes a parked lane from its wait list and makes it ready for its classes.
+    /// Removes a lane from the wait list of the limiter that blocked it, and offers its jobs to workers again.
     pub(crate) fn unpark(&mut self, number: LaneRef) {
         let Some(turn) = self.dispatch.lanes[number].head else {
             return;
@@ -74,7 +78,7 @@ impl Core {
         }
     }
 
-    /// Unparks the first lane of each group in a gate's wait list, if the gate is open.
+    /// If a limiter is open, offers the first lane of each group in its wait list to workers again.
     pub(super) fn wake_wait_list(&mut self, number: GateRef) {
         let wait_list = &self.dispatch.gates[number].wait_list;
         if wait_list.is_empty() || self.is_closed(number) {
@@ -89,7 +93,7 @@ impl Core {
         }
     }
 
-    /// Unparks the first waiting lanes at each open gate of a lane.
+    /// For each open limiter that applies to a lane's jobs, offers the first lanes in its wait list to workers again.
     pub(in crate::dispatch) fn wake_wait_lists_of(&mut self, lane: LaneRef) {
         if self.dispatch.parked == 0 {
             return;

@@ -1,4 +1,4 @@
-//! Finds the gate that rejects a start.
+//! Determines which limiter (gate), if any, prevents a job from starting.
 
 use super::gate::{CLUSTER, Gate};
 use crate::collections::refs::{GateRef, LaneRef, TenantRef};
@@ -10,7 +10,8 @@ use crate::tenants::kind::Kind;
 use crate::tenants::limit::LimitLevel;
 
 impl Core {
-    /// Returns whether the gate rejects every job, regardless of its cost.
+    /// Returns whether a limiter blocks every job regardless of its cost: it is saving tokens, throttled, paused or at
+    /// its concurrency limit.
     pub(crate) fn is_closed(&self, number: GateRef) -> bool {
         let gate = &self.dispatch.gates[number];
         if gate.closed_until() != 0 {
@@ -23,7 +24,7 @@ impl Core {
         self.pause_note(gate).is_some()
     }
 
-    /// Returns the operator's reason if the gate is paused.
+    /// Returns the operator's reason if the limiter's queue or kind is paused, or its tenant is suspended.
     pub(crate) fn pause_note<'a>(&'a self, gate: &'a Gate) -> Option<&'a Name> {
         if gate.key.level == LimitLevel::Queue {
             let queue = self.queues.get(gate.owner.queue()).filter(|queue| queue.paused);
@@ -32,17 +33,17 @@ impl Core {
         gate.paused.as_ref()
     }
 
-    /// Returns whether the gate has reached its concurrency limit.
+    /// Returns whether a limiter has reached its concurrency limit.
     pub(crate) fn is_full(&self, gate: &Gate) -> bool {
         gate.limit.concurrency != 0 && self.running_at(gate) >= u64::from(gate.limit.concurrency)
     }
 
-    /// Returns the kind that owns a kind-level gate, if the kind is in use.
+    /// Returns the job kind to which a kind-level limiter applies, if the kind is in use.
     fn kind_at(&self, gate: &Gate) -> Option<&Kind> {
         self.tenants[gate.key.tenant].kinds.get(gate.owner.kind())
     }
 
-    /// Returns the number of running jobs that the gate covers.
+    /// Returns the number of running jobs that a limiter covers.
     pub(crate) fn running_at(&self, gate: &Gate) -> u64 {
         match gate.key.level {
             LimitLevel::Cluster => self.live.running,
@@ -56,7 +57,7 @@ impl Core {
         }
     }
 
-    /// Returns the number of available jobs that the gate covers.
+    /// Returns the number of available jobs that a limiter covers.
     pub(crate) fn waiting_at(&self, gate: &Gate) -> u64 {
         match gate.key.level {
             LimitLevel::Cluster => self.live.available,
@@ -70,14 +71,15 @@ impl Core {
         }
     }
 
-    /// Returns whether the tenant's own gate is open or absent.
+    /// Returns whether the tenant-level limiter, if the tenant has one, currently lets jobs start.
     pub(in crate::dispatch) fn tenant_is_open(&self, number: TenantRef) -> bool {
         let gate = self.tenants[number].gate;
         self.dispatch.gates.limited == 0 || gate.is_none_or(|gate| !self.is_closed(gate))
     }
 
-    /// Returns the lane's next gate at or after the cursor `at`, with the tokens that a start takes from it, and
-    /// advances the cursor. Gates are ordered narrowest first: limit keys, kind, queue, tenant, cluster.
+    /// Returns the next limiter that applies to a lane's jobs, at or after the cursor `at`, with the tokens that one
+    /// job takes from it, and advances the cursor. Limiters are ordered narrowest first: limit keys, kind, queue,
+    /// tenant, cluster.
     pub(super) fn next_gate(&self, lane: &Lane, at: &mut usize) -> Option<(GateRef, u32)> {
         let cost = lane.limits.cost;
         loop {
@@ -97,17 +99,18 @@ impl Core {
         }
     }
 
-    /// Returns all gates of a lane, narrowest first, each with the tokens that a start takes from it.
+    /// Returns all limiters that apply to a lane's jobs, narrowest first, each with the tokens that one job takes from
+    /// it.
     pub(crate) fn gates_of<'a>(&'a self, lane: &'a Lane) -> impl Iterator<Item = (GateRef, u32)> + use<'a> {
         let mut at = 0;
         std::iter::from_fn(move || self.next_gate(lane, &mut at))
     }
 
-    /// Returns the state in which to park the lane if one of its gates is closed or its cost exceeds a burst. Available
-    /// tokens are not checked.
+    /// Returns the state in which to park a lane if one of its limiters blocks every job, or if its jobs cost more than
+    /// a limiter's burst. Available tokens are not checked.
     ///
-    /// Only the bursts of the tenant and cluster gates are checked, because closing those gates blocks the whole tenant
-    /// or cluster instead of parking the lane.
+    /// For the tenant and cluster limiters only the burst is checked, because closing them blocks the whole tenant or
+    /// cluster instead of parking the lane.
     pub(in crate::dispatch) fn closed_gate(&self, number: LaneRef) -> Option<LaneState> {
         if self.dispatch.gates.limited == 0 {
             return None;
@@ -126,8 +129,8 @@ impl Core {
         never.map(|(gate, _)| LaneState::ExceedsBurst(gate))
     }
 
-    /// Returns the gate whose rate would admit the lane's next job last, and the time at which it would. Returns `None`
-    /// if all rates admit the job now.
+    /// Returns the limiter whose rate limit delays the lane's next job the longest, and the time at which it would
+    /// admit the job. Returns `None` if all rate limits admit the job now.
     pub(in crate::dispatch) fn refusing_rate(&self, number: LaneRef) -> Option<(GateRef, Timestamp)> {
         if self.dispatch.gates.limited == 0 {
             return None;
@@ -142,7 +145,7 @@ impl Core {
         last
     }
 
-    /// Takes the tokens for one start from every rate that applies to the lane.
+    /// Takes the tokens for one starting job from every rate limit that applies to the jobs of `lane`.
     pub(in crate::dispatch) fn take_tokens(&mut self, lane: LaneRef) {
         if self.dispatch.gates.limited == 0 {
             return;

@@ -1,4 +1,4 @@
-//! The stored form of gates, and their dirty flags.
+//! Converts limiters (gates) to and from stored rows, and tracks which of them have changed since the last checkpoint.
 
 use super::Gates;
 use super::gate::GateKey;
@@ -11,8 +11,8 @@ use crate::storage::row::{Changes, GateRow, Row, RowKey};
 use crate::tenants::limit::LimitLevel;
 
 impl Gates {
-    /// Marks a gate as dirty, so that its row is written, or deleted if the gate has no state to retain. A gate that
-    /// neither has nor needs a row is not marked.
+    /// Marks a limiter as changed, so that the next checkpoint writes its row, or deletes the row if it has no state to
+    /// retain. A limiter that neither has nor needs a row is not marked.
     pub(super) fn note(&mut self, number: GateRef) {
         let gate = &mut self.slab[number];
         let wanted = gate.kept() || gate.written;
@@ -25,7 +25,8 @@ impl Gates {
         gate.dirty = wanted;
     }
 
-    /// Marks the gates as clean after a restore, when every gate with state to retain already has a row.
+    /// Marks all limiters as unchanged after a restore, when every limiter with state to retain already has a stored
+    /// row.
     pub(in crate::dispatch) fn mark_all_written(&mut self) {
         let kept = self.slab.iter().filter(|(_, gate)| gate.kept());
         for number in kept.map(|(gate, _)| gate).collect::<Vec<_>>() {
@@ -37,7 +38,7 @@ impl Gates {
         self.marked_count = 0;
     }
 
-    /// Compacts the list of dirty gates if it has too many stale entries.
+    /// Compacts the list of limiters that have changed since the last checkpoint, if it has too many stale entries.
     pub(in crate::dispatch) fn compact_marks(&mut self) {
         if self.marked.len() > 2 * self.marked_count + 4096 {
             let gates = &self.slab;
@@ -48,7 +49,8 @@ impl Gates {
         }
     }
 
-    /// Returns the number of rows that `take_gates` would produce.
+    /// Returns the number of limiter rows that the next checkpoint must write or delete, as `take_gates` would produce
+    /// them.
     pub(in crate::dispatch) fn changes_len(&self) -> usize {
         self.marked_count + self.deleted.len()
     }
@@ -64,7 +66,7 @@ impl Core {
         RowKey::Gate(key.level, self.gate_tenant(key), key.name.clone())
     }
 
-    /// Returns the id of a gate's tenant, or 0 for the cluster's gate.
+    /// Returns the id of the tenant that a limiter belongs to, or 0 for the cluster-wide limiter.
     pub(super) fn gate_tenant(&self, key: &GateKey) -> TenantId {
         match key.level {
             LimitLevel::Cluster => TenantId(0),
@@ -72,7 +74,7 @@ impl Core {
         }
     }
 
-    /// Returns the row for a gate, or `None` if the gate has no state to retain.
+    /// Returns the stored form of a limiter, or `None` if it has no state to retain.
     fn gate_row(&self, number: GateRef) -> Option<GateRow> {
         let gate = self.dispatch.gates.slab.get(number).filter(|gate| gate.kept())?;
         Some(GateRow {
@@ -87,13 +89,13 @@ impl Core {
         })
     }
 
-    /// Returns the rows of all gates.
+    /// Returns the stored form of every limiter that has state to retain.
     pub(crate) fn gate_rows(&self) -> impl Iterator<Item = GateRow> {
         let numbers = self.dispatch.gates.slab.iter().map(|(number, _)| number);
         numbers.filter_map(move |number| self.gate_row(number))
     }
 
-    /// Moves the changed gate rows into `changes`.
+    /// Moves the limiter rows that have changed since the last checkpoint into `changes`.
     pub(in crate::dispatch) fn take_gates(&mut self, changes: &mut Changes) {
         self.dispatch.gates.marked_count = 0;
         for number in std::mem::take(&mut self.dispatch.gates.marked) {
@@ -110,7 +112,7 @@ impl Core {
         changes.delete.extend(std::mem::take(&mut self.dispatch.gates.deleted));
     }
 
-    /// Restores a gate from its row.
+    /// Restores a limiter from its stored row.
     pub(crate) fn restore_gate(&mut self, row: GateRow) -> Result<(), RestoreError> {
         let tenant = match row.level {
             LimitLevel::Cluster => TenantRef::FIRST,

@@ -11,8 +11,9 @@ use crate::protocol::ids::Millis;
 use crate::session::Session;
 
 impl Core {
-    /// Estimates the backlog ahead of a job. `reasons` and `share` come from the job's explanation. Returns `None` if
-    /// the job is not available, if no worker accepts it, or if its tenant has too many lanes to examine.
+    /// Estimates how many of the tenant's jobs will start before this job, and how long that takes. `reasons` and
+    /// `share` come from the job's explanation. Returns `None` if the job is not available, if no worker accepts it, or
+    /// if its tenant has too many lanes to examine.
     pub(super) fn backlog(&self, number: JobRef, reasons: &[WaitReason], share: Option<&ShareView>) -> Option<Backlog> {
         let job = &self.jobs[number];
         let own = &self.dispatch.lanes()[job.lane];
@@ -60,7 +61,8 @@ impl Core {
         Some(Backlog { before, wait })
     }
 
-    /// Estimates how long a concurrency limit that is full takes to admit the job, after the jobs ahead of it.
+    /// Estimates how long a job must wait for a concurrency limit that has been reached, including the run time of the
+    /// jobs that start before it.
     fn time_at_full(&self, gate: GateRef, number: JobRef) -> Option<Millis> {
         let mean = |lane: &Lane| self.tenants[lane.tenant].kinds.mean_run(lane.kind);
         let first = self
@@ -76,14 +78,15 @@ impl Core {
         first.checked_add(rest)
     }
 
-    /// Returns the expected slot time of a job in this lane, or `None` if no attempt of its kind has finished yet.
+    /// Returns the expected run time of a job in `lane` multiplied by its slots, or `None` if no attempt of its kind
+    /// has finished yet.
     fn slot_time_of(&self, lane: &Lane) -> Option<u128> {
         let mean = self.tenants[lane.tenant].kinds.mean_run(lane.kind)?;
         Some(u128::from(mean) * u128::from(lane.slots))
     }
 
-    /// Estimates how long the lane's workers take to process `work` slot time, given the current share of the tenant
-    /// and of the lane's line.
+    /// Estimates how long the workers that accept the jobs of `lane` take to process `work` (run time multiplied by
+    /// slots), given the current fair share of the tenant and of the jobs' queue.
     fn time_for(&self, work: u128, lane: &Lane, share: &ShareView) -> Option<Millis> {
         let sessions = self.sessions.iter().map(|(_, session)| session);
         let accepting = sessions.filter(|session| lane.classes.contains(&session.class));

@@ -16,7 +16,8 @@ use crate::protocol::ids::{JobId, SessionId, TenantId};
 use crate::tenants::gcra;
 use crate::tenants::limit::LimitLevel;
 
-/// The maximum number of lanes or tenants that are examined individually.
+/// The maximum number of lanes (groups of similar jobs) or tenants that are examined individually to explain why a job
+/// is waiting.
 const EXAMINED_MAX: usize = 2_000;
 
 impl Core {
@@ -63,8 +64,9 @@ impl Core {
         })
     }
 
-    /// Returns the session that is gathering slots for jobs of this job's tenant and width. Ties are broken by
-    /// subscription, because class numbers differ between nodes.
+    /// Returns the worker that is reserving free slots for a job of the same tenant that needs as many slots as this
+    /// job. Ties are broken by the jobs that the workers accept, because the table positions of worker classes differ
+    /// between nodes.
     fn gatherer_for(&self, number: JobRef) -> Option<Holder> {
         let job = &self.jobs[number];
         let lane = &self.dispatch.lanes()[job.lane];
@@ -116,7 +118,7 @@ impl Core {
         reasons
     }
 
-    /// Describes what blocks a job within its ordering key, if anything.
+    /// Describes the earlier jobs or the dead job with the same ordering key that a job is waiting for, if any.
     fn order_wait(&self, number: JobRef) -> Option<OrderWait> {
         let job = &self.jobs[number];
         if job.order == NO_ORDER {
@@ -133,8 +135,8 @@ impl Core {
         })
     }
 
-    /// Returns the pauses and limits that currently block the job: first the gate at which its lane is parked, then the
-    /// others from narrowest to widest.
+    /// Returns the pauses and limits that currently block the job: first the one in whose wait list the job is, then
+    /// the others from narrowest to widest.
     fn refusing_gates(&self, job: &Job) -> Vec<WaitReason> {
         let lane = &self.dispatch.lanes()[job.lane];
         let parked_at = match lane.state {
@@ -190,7 +192,7 @@ impl Core {
     }
 }
 
-/// Returns whether the reason persists until an operator acts.
+/// Returns whether this reason for a job's wait persists until an operator acts.
 fn needs_operator(reason: &WaitReason) -> bool {
     match reason {
         WaitReason::Paused { .. } => true,

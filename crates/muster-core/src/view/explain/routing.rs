@@ -12,9 +12,9 @@ use crate::rollout::{RolloutKey, RolloutRow, RolloutState, Side};
 use crate::storage::rows::Stored;
 use crate::tenants::limit::LimitLevel;
 
-/// The maximum number of queues that a problem names.
+/// The maximum number of queues that are named when explaining that the workers for a kind serve only other queues.
 const QUEUES_MAX: usize = 5;
-/// The maximum number of problems that are reported for one rollout.
+/// The maximum number of job kinds that are reported as being left without a worker by one rollout.
 const PROBLEMS_MAX: usize = 10;
 
 fn excluded_by(row: &RolloutRow, build: &Name, rule: RolloutRule) -> RoutingCause {
@@ -37,7 +37,8 @@ impl Core {
         })
     }
 
-    /// Returns the rollout rule that excludes the workers that would accept the jobs of an unserved lane.
+    /// For a lane of jobs that no worker receives, returns the reason why a rollout excludes the workers that would
+    /// otherwise accept them, if it does.
     fn rollout_cause(&self, lane: &Lane) -> Option<RoutingCause> {
         let rollout = self.rollout_of(lane)?;
         let candidates = || {
@@ -60,8 +61,8 @@ impl Core {
         Some(excluded_by(rollout, &rollout.build, rule))
     }
 
-    /// Returns the queues that the workers for a lane's kind subscribe to, if none of those workers serves the lane's
-    /// queue.
+    /// For a lane of jobs that no worker receives, returns the queues that the workers for their kind serve, if none of
+    /// those workers serves the jobs' queue.
     fn queue_cause(&self, lane: &Lane) -> Option<RoutingCause> {
         let route = &self.dispatch.routes().get(lane.route).key;
         let tenant = &self.tenants[lane.tenant].row.name;
@@ -81,9 +82,9 @@ impl Core {
         })
     }
 
-    /// Returns the kinds that a rollout leaves without a worker until an operator acts. They are derived from the kinds
-    /// of the connected workers, so no job has to be waiting yet. `with_backlog` also examines every lane, which covers
-    /// versions, labels and tenants.
+    /// Returns the job kinds that a rollout leaves without a worker until an operator acts. They are derived from the
+    /// kinds of the connected workers, so no job has to be waiting yet. If `with_backlog` is true, the waiting jobs are
+    /// also examined, which covers versions, labels and tenants.
     pub fn rollout_problems(&self, row: &RolloutRow, with_backlog: bool) -> Vec<RoutingProblem> {
         let key = row.key();
         let mut problems = self.uncovered_kinds(row, &key);
@@ -136,7 +137,8 @@ impl Core {
         excluded
     }
 
-    /// Returns the next job of each lane under a rollout that no undrained worker serves, ordered by id.
+    /// Finds jobs that are covered by a rollout and that no worker can receive, except workers that are draining.
+    /// Returns the next job of each such lane (group of similar jobs), ordered by id.
     pub fn unserved_jobs_in_rollouts(&self) -> Vec<UnservedJob> {
         let unserved = |number: LaneRef| {
             let lane = &self.dispatch.lanes()[number];

@@ -1,4 +1,4 @@
-//! Computes a job's position in its lane and its estimated start time.
+//! Computes a job's position among similar available jobs, and its estimated start time.
 
 use super::EXAMINED_MAX;
 use crate::collections::refs::{GateRef, JobRef};
@@ -71,7 +71,7 @@ impl Core {
         })
     }
 
-    /// Returns the tokens that jobs with earlier turns will take from a gate's rate, or `None` if the order of the
+    /// Returns the tokens that the jobs ahead of this job will take from a rate limit, or `None` if the order of the
     /// waiting jobs cannot be determined.
     fn tokens_before(&self, gate: GateRef, number: JobRef) -> Option<u64> {
         let mut tokens = 0_u64;
@@ -82,10 +82,11 @@ impl Core {
         Some(tokens)
     }
 
-    /// Returns the lanes that wait at a gate, each with the number of its jobs that have an earlier turn than this job.
+    /// Returns the lanes (groups of similar jobs) that wait for a limiter, each with the number of its jobs that will
+    /// start before this job.
     ///
-    /// Returns `None` if not all waiting lanes were found, or if turns alone do not determine their order, because
-    /// different tenants and weighted queues are served by their shares.
+    /// Returns `None` if not all waiting lanes were found, or if the jobs' sort keys alone do not determine their
+    /// order, because different tenants and weighted queues are served by their fair shares.
     pub(super) fn jobs_ahead_at(&self, gate: GateRef, number: JobRef) -> Option<Vec<(&Lane, u64)>> {
         let job = &self.jobs[number];
         let gate = &self.dispatch.gates()[gate];

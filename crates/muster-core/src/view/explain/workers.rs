@@ -1,4 +1,5 @@
-//! Finds the workers that could run a job, and its tenant's rank among their tenants.
+//! Finds the workers that could run a job, and the standing of the job's tenant among the tenants that compete for
+//! those workers.
 
 use std::collections::BTreeSet;
 
@@ -51,7 +52,7 @@ impl Core {
                 found.running += session.leases.len() as u64;
                 let free = session.free();
                 found.free += free;
-                // A gathering session's free slots are reserved for the wide job.
+                // These free slots do not count if the session is reserving them for a multi-slot job.
                 if session.row.gathers.is_none() {
                     found.most_free = found.most_free.max(free);
                 }
@@ -60,7 +61,8 @@ impl Core {
         found
     }
 
-    /// Returns the weight of a lane's line, and the total weight of that line and all lines that compete with it.
+    /// Returns the fair-share weight of the queue of the lane's jobs, and the total weight of that queue and the
+    /// tenant's other queues with available jobs. All unweighted queues together count as one queue.
     fn line_share(&self, lane: &Lane) -> (u32, u64) {
         let queues = self.tenants[lane.tenant].weighted.values().copied();
         let waiting = queues
@@ -74,7 +76,7 @@ impl Core {
     pub(super) fn share_view(&self, lane: LaneRef) -> Option<ShareView> {
         let lane = &self.dispatch.lanes()[lane];
         let classes = lane.classes.iter().map(|class| &self.dispatch.classes()[*class]);
-        // Break ties by subscription, because class numbers differ between nodes.
+        // Break ties by the jobs that each class accepts, because the table positions of classes differ between nodes.
         let class = classes.max_by(|a, b| (a.sessions, &a.what).cmp(&(b.sessions, &b.what)))?;
         let tenant = &self.tenants[lane.tenant];
         let weight = tenant.row.settings.weight;

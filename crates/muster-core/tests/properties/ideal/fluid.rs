@@ -1,8 +1,9 @@
-//! Computes the ideal allocation with a fluid model.
+//! Computes the ideal fair division of worker slots among tenants, treating jobs as infinitely divisible (a fluid
+//! model).
 
 use std::collections::BTreeMap;
 
-/// A job that arrives during the run.
+/// A job that is enqueued during a fairness test, `after` milliseconds after the previous job.
 #[derive(Clone, Debug)]
 pub(super) struct Arrival {
     pub(super) after: u64,
@@ -12,7 +13,7 @@ pub(super) struct Arrival {
     pub(super) run: u64,
 }
 
-/// The fixed configuration of a run.
+/// The workers, weights and slot guarantees of a fairness test, which stay fixed while it runs.
 #[derive(Clone, Debug)]
 pub(super) struct Fleet {
     /// The number of slots of each worker.
@@ -21,7 +22,7 @@ pub(super) struct Fleet {
     pub(super) weights: Vec<u32>,
     /// The guaranteed slots of each tenant.
     pub(super) guarantees: Vec<u32>,
-    /// The weight of the second queue, or 0 for none. The first queue never has a weight.
+    /// The fair-share weight of each tenant's second queue, or 0 for none. The first queue never has a weight.
     pub(super) queue_weight: u32,
 }
 
@@ -37,13 +38,14 @@ impl Fleet {
         }
     }
 
-    /// Returns the line of a queue. Without queue weights, all queues share one line.
+    /// Returns the index of the queue's line (the group of queues that receives one share of a tenant's time). Without
+    /// queue weights, all queues are in line 0.
     pub(super) fn line(&self, queue: usize) -> usize {
         if self.queue_weight == 0 { 0 } else { queue }
     }
 }
 
-/// Worker time received by tenant and line, in slots × ms.
+/// The worker time received, in slots × ms, keyed by tenant and line (a group of queues with one fair share).
 pub(super) type Service = BTreeMap<(usize, usize), f64>;
 
 /// Divides `capacity` by water filling among claimants, each given as (weight, floor, demand). No claimant receives
@@ -83,13 +85,15 @@ pub(super) fn fill(capacity: f64, demands: &[(f64, f64, f64)]) -> Vec<f64> {
 #[derive(Default)]
 pub(super) struct Ideal {
     pub(super) now: f64,
-    /// The slots and remaining work of each job, by tenant and line, oldest first.
+    /// The slots and remaining work of each unfinished job, oldest first, keyed by tenant and line (a group of queues
+    /// with one fair share).
     pub(super) lines: BTreeMap<(usize, usize), Vec<(f64, f64)>>,
     pub(super) service: Service,
 }
 
 impl Ideal {
-    /// Returns the current service rate of each job, by line and in the line's order.
+    /// Returns the number of slots, possibly fractional, that each job receives when `slots` are divided fairly. The
+    /// keys and order are those of `self.lines`.
     fn rates(&self, fleet: &Fleet, slots: u32) -> BTreeMap<(usize, usize), Vec<f64>> {
         let demand = |line: &(usize, usize)| self.lines[line].iter().map(|(slots, _)| *slots).sum::<f64>();
         let tenants: Vec<usize> = (0..fleet.weights.len()).collect();

@@ -1,9 +1,10 @@
 //! Compares the scheduler with an ideal max-min fair allocation.
 //!
-//! The ideal continuously divides the fleet's busy slots among active tenants by weight, and redistributes unused
+//! The ideal continuously divides the busy worker slots among active tenants by weight, and redistributes unused
 //! capacity (water filling). Each tenant receives at least its guarantee, and oversubscribed guarantees are divided by
-//! weight. A tenant's lines share in the same way, and each line runs its jobs in order of arrival. The test compares
-//! the cumulative slot time of each tenant and line at every start and end of a job.
+//! weight. A tenant's lines (groups of queues with one share each) share in the same way, and each line runs its jobs
+//! in order of arrival. The test compares the cumulative slot time of each tenant and line at every start and end of a
+//! job.
 //!
 //! A real scheduler deviates because jobs are not preempted. The unit of error is a *round*: all slots for the longest
 //! run time. A tenant must stay within `tenants + 1` rounds of the ideal, and a line within `tenants + 2`.
@@ -19,8 +20,9 @@ use xxhash_rust::xxh3::xxh3_64;
 use self::fluid::{Arrival, Fleet};
 use self::real::error;
 
-/// Returns an overloaded fleet with two tenants of equal weight. One has single-slot jobs in two queues with weights
-/// 1:4, and the other has multi-slot jobs. The run times are similar, but vary so that jobs finish at different times.
+/// Returns a test case in which two tenants of equal weight overload one worker. One tenant has single-slot jobs in two
+/// queues with weights 1:4, and the other has multi-slot jobs. The run times are similar, but vary so that jobs finish
+/// at different times.
 fn busy() -> (Fleet, Vec<Arrival>) {
     let fleet = Fleet {
         workers: vec![8],
@@ -38,8 +40,8 @@ fn busy() -> (Fleet, Vec<Arrival>) {
     (fleet, arrivals.collect())
 }
 
-/// Returns a fleet with an initial backlog of single-slot jobs, where `jobs` is the number of jobs per tenant. The
-/// tenants' jobs arrive in turns, so all tenants compete until one runs out of jobs.
+/// Returns a test case with one worker and an initial backlog of single-slot jobs, where `jobs` is the number of jobs
+/// per tenant. The tenants' jobs arrive in turns, so all tenants compete until one runs out of jobs.
 fn backlog(weights: &[u32], guarantees: &[u32], jobs: &[usize]) -> (Fleet, Vec<Arrival>) {
     let fleet = Fleet {
         workers: vec![8],
@@ -59,7 +61,8 @@ fn backlog(weights: &[u32], guarantees: &[u32], jobs: &[usize]) -> (Fleet, Vec<A
     (fleet, arrivals.collect())
 }
 
-/// Returns a fleet with two slots, one of them guaranteed, and run times that vary up to twice their mean.
+/// Returns a test case in which two tenants share two slots, one of which is guaranteed to the first tenant. Run times
+/// vary up to twice their mean.
 fn one_slot_guaranteed() -> (Fleet, Vec<Arrival>) {
     let (mut fleet, mut arrivals) = backlog(&[110, 100], &[1, 0], &[900, 900]);
     fleet.workers = vec![2];
@@ -136,7 +139,8 @@ fn fleet_and_arrivals() -> impl Strategy<Value = (Fleet, Vec<Arrival>)> {
     })
 }
 
-/// Uses random arrivals, run times, weights and workers, with either guarantees or multi-slot jobs.
+/// Checks that the scheduler stays close to the ideal fair allocation for random arrivals, run times, weights and
+/// workers, with either guarantees or multi-slot jobs.
 #[test]
 fn random_fleets_stay_close_to_ideal() {
     let defaults = Config::default();

@@ -1,4 +1,5 @@
-//! Runs the core with workers and measures its deviation from the ideal.
+//! Runs the state machine with simulated workers, and measures how far its scheduling deviates from the ideal fair
+//! allocation.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +14,14 @@ use crate::plain::{plain_job, plain_session};
 const START: u64 = 1_700_000_000_000;
 const QUEUES: [&str; 2] = ["mail", "media"];
 
-/// The real core, with simulated workers that run every job that they receive.
+/// The real state machine under test, with simulated workers that run every job that they receive.
 struct Real {
     core: Core,
     index: u64,
     credits: Vec<u64>,
     /// The lease, worker and start time of each running attempt, keyed by end time and job id.
     running: BTreeMap<(u64, u128), (LeaseId, usize, u64)>,
-    /// The worker time of the finished attempts.
+    /// The worker time that finished attempts have used, per tenant and group of queues.
     service: Service,
 }
 
@@ -97,7 +98,8 @@ impl Real {
         taken.iter().zip(&fleet.workers).all(|(taken, slots)| taken <= slots)
     }
 
-    /// Returns the worker time that each line has received by `now`, including running attempts.
+    /// Returns the worker time that each tenant and line (a group of queues with one fair share) has received by `now`,
+    /// including running attempts.
     fn received(&self, now: u64, arrivals: &[Arrival], fleet: &Fleet) -> Service {
         let mut service = self.service.clone();
         for ((_, job), (_, _, since)) in &self.running {
@@ -109,8 +111,8 @@ impl Real {
     }
 }
 
-/// Runs the workload and returns the largest deviation from the ideal worker time for any tenant and for any line. The
-/// unit is a round: all slots for the longest run time.
+/// Runs the workload and returns the largest deviation from the ideal fair worker time, first for any tenant and then
+/// for any line (a group of queues with one share). The unit is a round: all slots for the longest run time.
 pub(super) fn error(fleet: &Fleet, arrivals: &[Arrival]) -> Result<(f64, f64), String> {
     let mut real = Real::new(fleet);
     let mut ideal = Ideal {

@@ -1,4 +1,4 @@
-//! The actions of a history, defined so that they are valid in any state.
+//! The random actions of the property test that combines features. Each action is valid in any state.
 
 use muster_core::{Need, Occasion, OnConflict, OrderingPolicy, Overlap, Until};
 use proptest::collection::vec;
@@ -6,7 +6,8 @@ use proptest::option::weighted;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 
-/// The options of a job. There are few distinct keys, so that jobs conflict with each other.
+/// The options of a randomly generated job. There are few distinct unique and ordering keys, so that jobs conflict with
+/// each other.
 #[derive(Clone, Debug, Default)]
 pub struct Shape {
     pub delay: Option<u64>,
@@ -31,7 +32,8 @@ pub enum End {
     Stop,
 }
 
-/// One command. A number selects one of the objects that exist at that point.
+/// A random test action, which becomes one command. A `usize` selects one of the jobs, workflows or batches that exist
+/// at that point.
 #[derive(Clone, Debug)]
 pub enum Act {
     Enqueue(Vec<Shape>),

@@ -1,4 +1,4 @@
-//! Converts actions to commands. Jobs use only combinations of options that the API accepts.
+//! Converts random test actions to state machine commands. Jobs use only combinations of options that the API accepts.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::{Run, TENANT, tenant};
 use crate::plain::{plain_job, plain_session};
 use crate::schedules::{look, spec};
 
-/// The worker's number of slots.
+/// The number of job slots of the test's simulated worker.
 const SLOTS: u32 = 3;
 
 pub(super) fn pick<T>(all: impl IntoIterator<Item = T, IntoIter: ExactSizeIterator>, number: usize) -> Option<T> {
@@ -24,7 +24,7 @@ pub(super) fn pick<T>(all: impl IntoIterator<Item = T, IntoIter: ExactSizeIterat
     all.nth(at)
 }
 
-/// Returns one of the two names used for rules and schedules.
+/// Returns one of the two names that the test gives to event rules and schedules.
 pub(super) fn name(which: bool) -> Name {
     if which { "a" } else { "b" }.into()
 }

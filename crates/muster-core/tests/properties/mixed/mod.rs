@@ -21,7 +21,8 @@ use crate::model::Check;
 use crate::run::Rows;
 
 const TENANT: TenantId = TenantId(1);
-/// The number of final entries within which all jobs must finish. No history creates even half as many jobs.
+/// The maximum number of log entries that the test applies at its end while it waits for all jobs to finish. No
+/// generated test case creates even half as many jobs.
 const WIND_DOWN_ENTRIES: usize = 1_000;
 
 fn tenant() -> Name {
@@ -144,7 +145,8 @@ impl Run {
         Ok(())
     }
 
-    /// Stops all sources of new jobs and removes all external blockers, and then checks that every job finishes.
+    /// Ends a test run: deletes all event rules and schedules, removes everything that could block a job, and checks
+    /// that every job, workflow and batch then finishes.
     fn wind_down(&mut self) -> Check {
         let mut commands = self.new_worker();
         for name in [false, true].map(commands::name) {

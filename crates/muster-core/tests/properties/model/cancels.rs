@@ -22,7 +22,8 @@ impl Model {
         }
     }
 
-    /// Cancels one job and returns its new state, or `None` if the tenant has no such job.
+    /// Cancels one job in the model and returns its resulting state, or `None` if the tenant has no such job. A running
+    /// job stays running, with a cancellation request.
     fn cancel_one(&mut self, tenant: &Name, id: JobId, grace: Option<Millis>, known: MemoryFloors) -> Option<JobState> {
         let owner = self.tenant(tenant).map(|tenant| tenant.id)?;
         let job = self.known(id, known).filter(|job| job.tenant == owner)?;

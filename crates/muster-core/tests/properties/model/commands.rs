@@ -1,4 +1,4 @@
-//! Predicts the reply to each command.
+//! Checks the state machine's reply to each command against the reference model, and applies the command to the model.
 
 use muster_core::{
     Command, HistoryCommand, JobId, LEVEL_MAX, LogIndex, Name, Refusal, Reply, SECOND_RELEASE, SessionId,
@@ -8,8 +8,8 @@ use muster_core::{
 use super::limits::Bucket;
 use super::{Check, How, Job, Model, Redrive, Session, Tenant};
 
-/// The log indexes from which the core still remembers finished jobs and closed sessions. The model cannot predict
-/// them, so the test harness supplies them.
+/// The oldest log indexes for which the state machine still remembers finished jobs and closed sessions. The reference
+/// model cannot predict them, so the test harness supplies them.
 #[derive(Clone, Copy)]
 pub struct MemoryFloors {
     pub ended_floor: LogIndex,
@@ -25,7 +25,7 @@ pub fn expect(condition: bool, wanted: &str, reply: &impl std::fmt::Debug) -> Ch
 }
 
 impl Model {
-    /// Checks the reply to one command, and applies the command to the model.
+    /// Checks the state machine's reply to one command, and applies the command to the model.
     pub fn command(&mut self, command: &Command, reply: &Reply, known: MemoryFloors) -> Check {
         match command {
             Command::Bootstrap { cluster, .. } => {
@@ -396,7 +396,8 @@ impl Model {
         Ok(())
     }
 
-    /// Returns the job if the core still knows it: it is live, or finished at or after `ended_floor`.
+    /// Returns the job if the state machine still has it in memory: it is live, or finished at or after the log index
+    /// `ended_floor`.
     pub fn known(&self, id: JobId, known: MemoryFloors) -> Option<&Job> {
         self.job(id)
             .filter(|job| job.ended.is_none_or(|index| index >= known.ended_floor))

@@ -1,4 +1,4 @@
-//! Compares the core's observable state with the model's.
+//! Compares the state machine's observable state with the reference model.
 
 use muster_core::{AttemptEnd, Attempts, Core, JobFilter, JobRow, JobState, LeaseId, LiveCounts, Row, TenantId};
 
@@ -20,7 +20,7 @@ fn by_state(states: impl Iterator<Item = JobState>) -> [u64; 5] {
     counts
 }
 
-/// Returns the core's counters as an array.
+/// Returns the state machine's counts of live jobs by state as an array, for comparison with the model.
 fn counters(live: LiveCounts) -> [u64; 5] {
     [
         live.scheduled,
@@ -32,8 +32,9 @@ fn counters(live: LiveCounts) -> [u64; 5] {
 }
 
 impl Model {
-    /// Resolves the choices that the rules leave open by adopting each job's state and start time from the core. A job
-    /// that was leased in the same entry counts as having been available.
+    /// Copies a job's state and earliest start time from the state machine wherever the model allows several values, as
+    /// with backoff jitter. Fails if a value is not among those allowed. A job that was leased in the same log entry
+    /// counts as having been available.
     pub fn settle(&mut self, core: &Core) -> Check {
         for job in self.jobs.iter_mut().filter(|job| job.ended.is_none()) {
             let Some(row) = core.job(job.spec.id) else {
@@ -155,7 +156,7 @@ impl Model {
         }
         let failures: u64 = mine().map(|job| u64::from(job.failures)).sum();
         let crashes: u64 = mine().map(|job| u64::from(job.crashes)).sum();
-        // The rules do not specify whether the last attempt of a job with a pending cancellation also counts as a
+        // The specification leaves open whether the last attempt of a job with a pending cancellation also counts as a
         // failure.
         let open = mine().filter(|job| job.cancel_asked && !job.is_live()).count() as u64;
         let near = |seen: u64, wanted: u64| seen <= wanted + open && wanted <= seen + open;
@@ -406,8 +407,8 @@ impl Model {
         Ok(())
     }
 
-    /// Checks that the core remembers exactly the jobs that finished at or after `floor`, and that it forgot none too
-    /// early.
+    /// Checks that the state machine remembers exactly the jobs that finished at or after the log index `floor`, and
+    /// that it forgot no job within 60 seconds of its finishing.
     pub fn compare_memory(&self, rows: &[Row], floor: u64, ended_at: impl Fn(u64) -> u64) -> Check {
         let mut remembered: Vec<_> = rows
             .iter()
@@ -442,8 +443,8 @@ impl Model {
     }
 }
 
-/// Returns true if the stored attempts match the finished attempts, except for the omitted range after the first
-/// attempt.
+/// Returns true if a job's stored attempts (`kept`) match its finished attempts in the model (`past`). The stored list
+/// may omit a range of attempts after the first one.
 pub fn same_past(past: &[(LeaseId, How)], kept: &Attempts) -> bool {
     let left_out = kept.left_out as usize;
     let known = past.iter().enumerate().filter(|(at, _)| *at == 0 || *at > left_out);

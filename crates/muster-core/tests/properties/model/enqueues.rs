@@ -8,7 +8,8 @@ use muster_core::{
 use super::commands::{MemoryFloors, expect};
 use super::{Check, Job, Model, Redrive};
 
-/// Returns true if two requests count as the same, because they have the same kind, version and payload.
+/// Returns true if two enqueue requests count as duplicates when they share an id or idempotency key, because they have
+/// the same kind, version and payload.
 fn is_same_request(a: &JobSpec, b: &JobSpec) -> bool {
     a.kind == b.kind && a.schema_version == b.schema_version && a.payload == b.payload
 }
@@ -200,7 +201,8 @@ impl Model {
         let first = refused.unwrap_or_default();
         // The items that would be new jobs, which count towards the quota of later items.
         let mut new: Vec<&JobSpec> = Vec::new();
-        // Like `new`, but including the items that the quota rejects. A duplicate of any of them adds no job.
+        // Like `new`, but including the items that the quota rejects. A later item with the same id or idempotency key
+        // adds no job.
         let mut seen: Vec<&JobSpec> = Vec::new();
         for (at, (spec, answer)) in jobs.iter().zip(answers).enumerate() {
             let within = seen.iter().any(|earlier| {
@@ -253,7 +255,7 @@ impl Model {
         let Some(tenant) = self.tenant(&spec.tenant) else {
             return expect(answer.is_err(), "UnknownTenant", reply);
         };
-        // A retry returns the first redriven job, whatever has happened to the dead job since.
+        // A retried redrive returns the job that the first call created, whatever has happened to the dead job since.
         if self.known(spec.id, known).is_some() {
             return self.enqueue(spec, &answer, known, Some(from));
         }

@@ -1,4 +1,4 @@
-//! Compares the core's explanations of waiting jobs with the model.
+//! Checks the reasons that the state machine gives for why each job is waiting against the reference model.
 
 use muster_core::{Core, Explanation, JobState, LimitLevel, WaitReason};
 
@@ -6,7 +6,8 @@ use super::limits::HeldUp;
 use super::{Check, Job, Model};
 
 impl Model {
-    /// Checks that the core explains every live job with exactly the reasons that apply.
+    /// Checks that the state machine's explanation of why a job is waiting lists exactly the reasons that apply, for
+    /// every live job.
     pub fn same_explanations(&self, core: &Core) -> Check {
         let due = core.next_due().is_some_and(|due| due <= self.now);
         for job in self.jobs.iter().filter(|job| job.is_live()) {

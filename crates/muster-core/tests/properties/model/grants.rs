@@ -1,4 +1,5 @@
-//! Checks that each lease was permitted and in order, and that no startable job was left waiting.
+//! Checks that each assignment of a job to a worker was permitted and made in the right order, and that no startable
+//! job was left waiting.
 
 use muster_core::{Assignment, Core, GatherRow, JobState, TenantId};
 
@@ -6,7 +7,8 @@ use super::limits::HeldUp;
 use super::{Check, Job, Lease, Model, Session};
 
 impl Model {
-    /// Returns the key that orders a job among its tenant's jobs.
+    /// Returns the sort key that decides which of a tenant's jobs starts first: the job's available time offset by its
+    /// priority, then its order of acceptance.
     pub(super) fn turn(&self, job: &Job) -> (u64, u64) {
         let aging = self
             .tenants
@@ -23,7 +25,8 @@ impl Model {
             && job.expires_at().is_none_or(|instant| instant > self.now)
     }
 
-    /// Checks one lease against the preceding state, and applies it to the model.
+    /// Checks that the assignment of a job to a worker was permitted in the model's current state, and applies it to
+    /// the model.
     pub fn grant(&mut self, position: u32, given: &Assignment) -> Check {
         let fault = |what: &str| Err(format!("lease {:?} of job {}: {what}", given.lease, given.spec.id));
         if (given.lease.index, given.lease.position) != (self.index, position) {
@@ -124,15 +127,15 @@ impl Model {
         jobs.map(|job| u64::from(job.spec.options.slots)).sum()
     }
 
-    /// Returns true if the tenant uses fewer slots than it is guaranteed.
+    /// Returns true if the tenant's running jobs use fewer worker slots than the tenant is guaranteed.
     fn is_below_guarantee(&self, id: TenantId) -> bool {
         let tenant = self.tenants.iter().find(|tenant| tenant.id == id);
         tenant.is_some_and(|tenant| self.running_slots(id) < u64::from(tenant.settings.guaranteed_slots))
     }
 
-    /// Returns a job that should have started in `session` instead of `job`, because its tenant is below its guarantee
-    /// and the tenant of `job` is not. Returns `None` if a session of the same class gathered slots for the tenant of
-    /// `job`, because those slots are reserved for that tenant.
+    /// Returns a job that should have started in `session` instead of `job`, because its tenant has fewer than its
+    /// guaranteed slots and the tenant of `job` does not. Returns `None` if a worker of the same class (same accepted
+    /// jobs, labels and size) was reserving slots for a multi-slot job of the tenant of `job`.
     fn waits_below_guarantee(&self, job: &Job, session: &Session) -> Option<&Job> {
         let gathers = |other: &Session| {
             let own = other.gathers.is_some_and(|gathers| gathers.tenant == job.tenant);
@@ -152,7 +155,8 @@ impl Model {
         })
     }
 
-    /// Copies from the core which sessions are gathering slots, and for which tenants.
+    /// Copies from the state machine which worker sessions are reserving (gathering) free slots for a multi-slot job,
+    /// and for which tenants.
     pub fn take_gathers(&mut self, core: &Core) {
         for view in core.sessions() {
             let id = view.row.spec.session;
@@ -162,12 +166,13 @@ impl Model {
         }
     }
 
-    /// Checks that no session has free slots while a job that it accepts could start. If a job is blocked only until a
-    /// certain time, a tick must be scheduled.
+    /// Checks that no worker session has free slots while a job that it accepts could start. If a job is blocked only
+    /// until a certain time, the state machine must have a timer pending.
     pub fn work_is_conserved(&self, next_due: Option<muster_core::Timestamp>) -> Check {
         let waiting = |session: &&Session| session.free() > 0;
         for session in self.sessions.iter().filter(waiting) {
-            // A session that is gathering slots must have a waiting job for which it has too few.
+            // A session that is reserving slots for a multi-slot job must have too few free slots for a job that is
+            // waiting.
             if let Some(gathers) = session.gathers {
                 self.check_gathering(session, gathers)?;
                 continue;
@@ -193,10 +198,10 @@ impl Model {
         Ok(())
     }
 
-    /// Checks that a gathering session is justified: a job needs that many slots, the session does not have them yet,
-    /// and no other session of its class is gathering.
+    /// Checks that a session has reason to reserve (gather) slots for a multi-slot job: a waiting job needs that many,
+    /// the session does not have them yet, and no other session with the same worker class is reserving slots.
     fn check_gathering(&self, session: &Session, gathers: GatherRow) -> Check {
-        // While the cluster's limit blocks all starts, the core does not re-evaluate gathering.
+        // While the cluster-wide limit blocks all starts, the state machine does not re-evaluate slot reservations.
         if self.cluster_may_be_closed() {
             return Ok(());
         }
@@ -213,7 +218,7 @@ impl Model {
             job.tenant == gathers.tenant
                 && job.spec.options.slots == gathers.slots
                 && job.is_live()
-                // An expired job keeps waiting until a tick removes it.
+                // An expired job keeps waiting until a `Tick` command removes it.
                 && job.states == [JobState::Available]
                 && !self.is_paused(job)
                 && job.matches(&session.spec.class)
@@ -237,8 +242,8 @@ impl Model {
         Ok(())
     }
 
-    /// Checks that a session gathers slots whenever a startable job needs more slots than the sessions of its class
-    /// have free.
+    /// Checks that multi-slot jobs do not starve: if a startable job waits only because a worker has too few free
+    /// slots, one session of that worker's class must be reserving slots.
     pub fn wide_jobs_do_not_starve(&self) -> Check {
         for session in self
             .sessions

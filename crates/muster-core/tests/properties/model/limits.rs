@@ -1,10 +1,11 @@
-//! Models limits: the applicable rule, the tokens consumed and the jobs blocked.
+//! Models rate and concurrency limits: which rule applies, how many tokens a job start consumes, and which jobs are
+//! blocked.
 
 use muster_core::{JobId, JobSpec, JobState, LimitLevel, LimitRule, Name, RateLimit, Timestamp};
 
 use super::{Job, Model};
 
-/// Identifies one limiter by its level, tenant and name.
+/// Identifies the subject of a rate or concurrency limit: the cluster, or one tenant, queue, kind or limit key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limiter {
     pub level: LimitLevel,
@@ -12,14 +13,14 @@ pub struct Limiter {
     pub name: Name,
 }
 
-/// An exact token bucket.
+/// The model's token bucket for one rate limit, computed without rounding.
 #[derive(Clone, Debug)]
 pub struct Bucket {
     pub rate: RateLimit,
     /// The theoretical arrival time of the generic cell rate algorithm, in units of 1/`count` ms.
     pub arrival: u128,
-    /// The jobs that this bucket has or may have blocked, and until when. A block ends only with a tick or when the job
-    /// stops waiting.
+    /// The jobs that this rate limit has blocked or may have blocked, and until when. A block ends only with a `Tick`
+    /// command or when the job stops waiting.
     pub blocked_jobs: Vec<(JobId, Timestamp)>,
 }
 
@@ -27,7 +28,8 @@ pub struct Bucket {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HeldUp {
     No,
-    /// A rate limit may be closed because of a job with a higher cost.
+    /// A rate limit has enough tokens for the job, but may be blocking all starts because a job with a higher cost is
+    /// waiting for tokens.
     Perhaps,
     /// The job is blocked until a certain time.
     ForAWhile,
@@ -53,7 +55,7 @@ impl Bucket {
         after <= self.units(now) + u128::from(self.rate.burst) * u128::from(self.rate.period)
     }
 
-    /// Returns the earliest time at which the bucket allows a start with this cost.
+    /// Returns the earliest time at which the bucket has enough tokens to start a job that costs `cost` tokens.
     fn allows_at(&self, now: Timestamp, cost: u32) -> Timestamp {
         let mut at = now;
         let mut step = 1_u64 << 40;
@@ -108,7 +110,8 @@ impl Limiter {
     }
 }
 
-/// Returns the limiters that a start of this job must pass, each with its cost.
+/// Returns the limiters that must allow this job to start (those of the cluster, and of its tenant, queue, kind and
+/// limit keys), each with the job's cost in tokens.
 pub fn limiters(spec: &JobSpec) -> Vec<(Limiter, u32)> {
     let limits = &spec.options.limits;
     let at = |level, tenant: &Name, name: &Name| Limiter {
@@ -172,7 +175,7 @@ impl Model {
         }
     }
 
-    /// Returns the limiter's bucket, if its rule has a rate.
+    /// Returns a copy of the limiter's token bucket, or `None` if no rate limit applies to the limiter.
     pub fn bucket(&self, limiter: &Limiter) -> Option<Bucket> {
         let rate = self.rule_for(limiter)?.rate?;
         let known = self.buckets.iter().find(|(other, _)| other == limiter);
@@ -193,7 +196,8 @@ impl Model {
         }
     }
 
-    /// Returns true if the job costs more than the burst of a current rule.
+    /// Returns true if the job's cost in tokens exceeds the burst size of a rate limit that applies to it, so that it
+    /// cannot start under the current rules.
     pub fn too_costly(&self, spec: &JobSpec) -> bool {
         limiters(spec).iter().any(|(limiter, cost)| {
             let rate = self.rule_for(limiter).and_then(|rule| rule.rate);
@@ -207,8 +211,8 @@ impl Model {
             .count()
     }
 
-    /// Returns true if the cluster's limit blocks all starts or might do so. A rate limit that has blocked a job stays
-    /// closed until the next tick.
+    /// Returns true if the cluster-wide limit blocks all job starts or might do so. A rate limit that has blocked a job
+    /// keeps blocking until the next `Tick` command.
     pub fn cluster_may_be_closed(&self) -> bool {
         let cluster = Limiter {
             level: LimitLevel::Cluster,
@@ -222,7 +226,7 @@ impl Model {
         rule.rate.is_some() || (rule.concurrency != 0 && running >= rule.concurrency as usize)
     }
 
-    /// Returns whether the job's limiters prevent it from starting now.
+    /// Returns whether a rate limit, concurrency limit or throttled limit key prevents the job from starting now.
     pub fn held_up(&self, job: &Job) -> HeldUp {
         if self.too_costly(&job.spec) {
             return HeldUp::Certainly;
@@ -261,8 +265,8 @@ impl Model {
         limiters(&job.spec).iter().map(held).max().unwrap_or(HeldUp::No)
     }
 
-    /// Records the rate limits that may stay closed until a tick because they block a waiting job. Called at the end of
-    /// an entry.
+    /// Records the waiting jobs for which a rate limit has too few tokens, because such a limit may block all starts
+    /// until a later `Tick` command. Called at the end of a log entry.
     pub fn record_blocked_jobs(&mut self) {
         let now = self.now;
         let waiting: Vec<(JobId, Limiter, u32)> = self

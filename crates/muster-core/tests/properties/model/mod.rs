@@ -1,7 +1,7 @@
-//! A model of the documented queue behaviour, written with plain vectors and linear scans.
+//! A reference model of the documented queue behaviour, written with plain vectors and linear scans.
 //!
-//! The model predicts every result that the rules determine. Where the core has a choice, such as the tenant, the
-//! session or the jitter, the model checks that the choice is permitted and adopts it.
+//! The model predicts every result that the specification determines. Where the state machine has a choice, such as the
+//! tenant to serve, the worker session or the jitter, the model checks that the choice is permitted and adopts it.
 
 mod cancels;
 mod commands;
@@ -33,24 +33,24 @@ pub use self::compare::same_past;
 /// The result of a check, with a description of the failure as the error.
 pub type Check = Result<(), String>;
 
-/// The model's state.
+/// The expected state of the job queue, against which the property tests compare the real state machine.
 #[derive(Default)]
 pub struct Model {
     pub index: LogIndex,
     pub now: Timestamp,
     pub cluster: u128,
-    /// The active feature level.
+    /// The cluster's active feature level, which determines the commands and behaviours that are enabled.
     pub level: u32,
     pub tenants: Vec<Tenant>,
     pub jobs: Vec<Job>,
     pub sessions: Vec<Session>,
-    /// Paused queues.
+    /// The paused queues, as pairs of tenant and queue name.
     pub paused: Vec<(Name, Name)>,
-    /// Queues with weights.
+    /// The fair-share weight of each queue that has one, by tenant and queue name.
     pub weights: Vec<((Name, Name), u32)>,
-    /// Paused kinds.
+    /// The paused job kinds, as pairs of tenant and kind.
     pub paused_kinds: Vec<(Name, Name)>,
-    /// The limit rules.
+    /// The configured rate and concurrency limits.
     pub rules: Vec<LimitRule>,
     /// The token buckets of the rate limits that have been used.
     pub buckets: Vec<(Limiter, Bucket)>,
@@ -60,23 +60,25 @@ pub struct Model {
     pub holds: Vec<Hold>,
     /// The completed administrative requests, with their fingerprints and replies.
     pub requests: Vec<(RequestId, u64, Reply)>,
-    /// The leases that were revoked in this entry, with the reason.
+    /// The leases that the current log entry ended without a report from the worker, each with the reason.
     pub revoked: Vec<(JobId, LeaseId, How)>,
-    /// True if this entry contained a tick.
+    /// True if the current log entry contained a `Tick` command, which fires due timers.
     pub ticked: bool,
     /// The retention period of finished jobs, or 0 to retain them indefinitely.
     pub keep: u64,
-    /// The cancellation grace periods by tenant, level and name.
+    /// The cancellation grace periods of queues and job kinds. The key is the tenant, whether the name is a queue or a
+    /// kind, and the name.
     pub graces: BTreeMap<(Name, LimitLevel, Name), Millis>,
-    /// The default job options of queues and kinds, by tenant, level and name.
+    /// The default job options of queues and job kinds. The key is the tenant, whether the name is a queue or a kind,
+    /// and the name.
     pub defaults: BTreeMap<(Name, LimitLevel, Name), JobDefaults>,
-    /// The `on_cancel` jobs of the jobs that this entry cancelled.
+    /// The follow-up (`on_cancel`) jobs to enqueue at the end of the current log entry, for the jobs that it cancelled.
     pub followers: Vec<JobSpec>,
-    /// The bulk redrives.
+    /// The bulk redrives (operations that run many dead jobs again) that were started, including stopped ones.
     pub redrives: Vec<Redrive>,
 }
 
-/// A bulk redrive.
+/// The model of a bulk redrive, an operation that runs many of a tenant's dead jobs again as new jobs.
 pub struct Redrive {
     pub id: u64,
     pub tenant: Name,
@@ -99,11 +101,12 @@ pub struct Tenant {
 pub struct Job {
     pub spec: JobSpec,
     pub tenant: TenantId,
-    /// The job's possible states. There are several if the rules leave the choice to the core.
+    /// The states that the job may be in. There are several if the specification leaves the choice to the state
+    /// machine.
     pub states: Vec<JobState>,
     /// The lower and upper bound of the time at which the job becomes available.
     pub due: (Timestamp, Timestamp),
-    /// Position in the order of acceptance.
+    /// The job's position in the order in which jobs were accepted.
     pub order: u64,
     pub enqueued_at: Timestamp,
     pub attempts: u32,
@@ -112,18 +115,19 @@ pub struct Job {
     pub lease: Option<Lease>,
     /// The time at which a cancelled job loses its lease, or 0 if no grace period is running.
     pub cancel_until: Timestamp,
-    /// The finished attempts that the core records.
+    /// The lease and outcome of each finished attempt that the state machine is expected to record for the job.
     pub past: Vec<(LeaseId, How)>,
-    /// The names of the job's saved steps.
+    /// The names of the steps whose results the job's attempts have saved.
     pub steps: Vec<Name>,
     /// Every lease that the job has had, with the holder's report if it was accepted.
     pub leases: Vec<(LeaseId, SessionId, Option<AcceptedReport>)>,
-    /// The number of consecutive attempts that ended without a result. It is counted only from level 3 onwards.
+    /// The number of consecutive attempts that crashed, or were handed back or postponed. It is counted only from
+    /// feature level 3 onwards.
     pub returns: u32,
     pub cancel_asked: bool,
     pub redriven_from: Option<JobId>,
     pub result: Option<bytes::Bytes>,
-    /// The index of the entry that finished the job.
+    /// The index of the log entry that finished the job, or `None` while the job is live.
     pub ended: Option<LogIndex>,
     /// The time at which the job expires from the history, unless other jobs are waiting for it. 0 means never.
     pub leaves_at: Timestamp,
@@ -132,7 +136,8 @@ pub struct Job {
     pub notes: LatestNotes,
 }
 
-/// An accepted report and the feature level at that time. Below level 3, the core does not record the report's outcome.
+/// A worker's accepted report of an attempt's outcome, with the cluster's feature level at that time. Below level 3,
+/// the state machine does not record the outcome.
 pub struct AcceptedReport {
     pub outcome: AttemptOutcome,
     pub level: u32,
@@ -187,15 +192,16 @@ impl Job {
         self.ended.is_none()
     }
 
-    /// Returns the time at which the job expires, or `None` if it has no expiry or has started. An attempt without a
-    /// result does not count as a start.
+    /// Returns the time at which the job expires, or `None` if it has no expiry or has started. An attempt that
+    /// crashed, or was handed back or postponed, does not count as a start.
     pub fn expires_at(&self) -> Option<Timestamp> {
         let expires = self.spec.options.expires_in;
         let started = !self.leases.is_empty() && (self.returns == 0 || self.failures > 0);
         (expires != 0 && !started).then(|| self.spec.available_at + expires)
     }
 
-    /// Returns true if a worker class accepts this job.
+    /// Returns true if workers of this class can run the job, given their tenants, queues, kinds, versions, labels and
+    /// slots.
     pub fn matches(&self, class: &WorkerClass) -> bool {
         let spec = &self.spec;
         let named = |pattern: &Name| match pattern.strip_suffix('*') {
@@ -232,7 +238,8 @@ impl Model {
         Self::default()
     }
 
-    /// Copies the built-in tenants from a new core, and checks them.
+    /// Copies the built-in tenants from a new state machine into the model, and checks that they are the default tenant
+    /// and `_system`.
     pub fn found(&mut self, core: &muster_core::Core) -> Check {
         for view in core.tenants() {
             self.tenants.push(Tenant {
@@ -288,7 +295,8 @@ impl Model {
         own.map_or(0, |(_, weight)| *weight)
     }
 
-    /// Returns the job's line within its tenant: its queue if that has a weight, and otherwise `None`.
+    /// Identifies the group of queues (line) whose share of the tenant's time the job uses: the job's queue if that has
+    /// a weight, or `None` for the group of all unweighted queues.
     pub fn line<'a>(&self, job: &'a Job) -> Option<&'a Name> {
         let weight = self.weight_of(&job.spec.tenant, &job.spec.queue);
         (weight > 0).then_some(&job.spec.queue)

@@ -1,11 +1,11 @@
-//! Models notes from running attempts.
+//! Models the progress reports and job checkpoints (notes) that running attempts send.
 
 use bytes::Bytes;
 use muster_core::{Core, Note, NoteReply, Reply, Timestamp};
 
 use super::{Check, Job, Model};
 
-/// The latest notes from a job's attempts.
+/// The latest progress report and job checkpoint that a job's attempts have sent.
 #[derive(Default)]
 pub struct LatestNotes {
     /// The time and value of the last attempt's latest progress report.

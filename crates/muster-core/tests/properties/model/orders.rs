@@ -30,8 +30,8 @@ impl Group {
 }
 
 impl Model {
-    /// Returns the position of a new job in the order of acceptance. The redrive of a dead job that blocks its ordering
-    /// key takes that job's position and removes the block.
+    /// Returns the position of a new job in the order of acceptance. If the job redrives a dead job that blocks its
+    /// ordering key, it takes the dead job's position and removes the block.
     pub fn position_of(&mut self, spec: &JobSpec, redriven_from: Option<JobId>) -> u64 {
         let next = self.jobs.len() as u64;
         let group = Group::of(spec);
@@ -42,7 +42,8 @@ impl Model {
         hold.map_or(next, |at| self.holds.remove(at).order)
     }
 
-    /// Returns true if a job redrives a dead job that live jobs are waiting for, which exempts it from the quota.
+    /// Returns true if the new job redrives a dead job that is blocking live jobs with the same ordering key. Such a
+    /// redrive is exempt from the tenant's quota.
     pub fn unblocks(&self, spec: &JobSpec, redriven_from: Option<JobId>) -> bool {
         let group = Group::of(spec);
         Feature::UnblockingRedrives.is_active_at(self.level)
@@ -53,7 +54,8 @@ impl Model {
                 .any(|job| job.is_live() && Group::of(&job.spec) == group)
     }
 
-    /// Returns true if a job at position `order` would be the first of its ordering key.
+    /// Returns true if a job at position `order` in the order of acceptance is not blocked by an earlier live job or a
+    /// dead job with the same ordering key.
     pub fn is_first_in_order(&self, spec: &JobSpec, order: u64) -> bool {
         let Some(group) = Group::of(spec) else {
             return true;
@@ -63,7 +65,8 @@ impl Model {
         !self.holds.iter().any(|hold| hold.group == group) && !self.jobs.iter().any(before)
     }
 
-    /// Updates the ordering key of a job that has finished: either blocks the key or unblocks the next job.
+    /// Updates the ordering key of a job that has finished. A dead job with the strict policy blocks the key;
+    /// otherwise, the key's next job is unblocked.
     pub fn leave_order(&mut self, at: usize, state: JobState) {
         let job = &self.jobs[at];
         let Some(group) = Group::of(&job.spec) else { return };

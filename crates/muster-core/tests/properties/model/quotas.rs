@@ -1,4 +1,4 @@
-//! Models quotas by recounting usage for each call.
+//! Models tenants' enqueue quotas by recounting their live jobs and bytes for each call.
 
 use muster_core::{Core, JobSpec, RateLimit, TenantId, Timestamp};
 

@@ -56,7 +56,8 @@ impl Model {
                     let until = self.now + wait.1;
                     self.throttle(limiter, until);
                 }
-                // The job moves behind the jobs that are waiting for the key. Below level 3, it keeps its position.
+                // The job moves behind the jobs that are waiting for the throttled limit key. Below feature level 3, it
+                // keeps its position.
                 let behind = (self.level >= 3).then_some((0, 0));
                 (How::Uncounted, if carried { behind } else { Some(wait) })
             }

@@ -29,7 +29,8 @@ impl Model {
             }
             let job = &self.jobs[at];
             let expired = job.expires_at().is_some_and(|instant| instant <= now);
-            // A job that a worker has returned does not expire until its delay has elapsed.
+            // A job whose last attempt crashed, or was handed back or postponed, does not expire until its delay has
+            // elapsed.
             let due = job.returns == 0 || job.due.1 <= now;
             if job.is_live()
                 && job.lease.is_none()
@@ -150,7 +151,7 @@ impl Model {
         let job = &mut self.jobs[at];
         let backoff = &job.spec.options.backoff;
         if let (How::Uncounted, None, 3..) = (how, wait, level) {
-            // A job that is handed back keeps its position, unless that happens repeatedly.
+            // A job that its worker hands back keeps its position in the queue, unless that happens repeatedly.
             let again = since + job.returns.checked_sub(4).map_or(0, |more| 1_000_u64 << more.min(6));
             if again > now {
                 job.due = (again, again);
@@ -161,7 +162,7 @@ impl Model {
                 (_, Some(wait)) => wait,
                 (How::Failed | How::TimedOut, None) => wait_bounds(backoff, job.failures, level),
                 (How::Crashed, None) if level >= 3 && job.crashes > 1 => wait_bounds(backoff, job.crashes, level),
-                // Below level 3, the rules do not specify whether a crash causes a backoff.
+                // Below feature level 3, the specification leaves open whether a crash causes a backoff.
                 (How::Crashed, None) if level < 3 => (0, wait_bounds(backoff, job.failures, level).1.max(3_600_000)),
                 _ => (0, 0),
             };
@@ -174,7 +175,7 @@ impl Model {
             };
             job.due = (now + least, now + most);
             match how {
-                // A job that is handed back may keep its position.
+                // A job that its worker hands back may keep its position in the queue.
                 How::Uncounted if level < 3 && most == 0 => job.due = (0, now),
                 How::Crashed if level < 3 => job.due.0 = 0,
                 _ => {}
@@ -194,7 +195,7 @@ impl Model {
         job.ended = Some(index);
         job.leaves_at = match (keep, state) {
             (0, _) => 0,
-            // The time is rounded up, so that jobs that died at about the same time expire together.
+            // The history expiry time is rounded up, so that jobs that died at about the same time expire together.
             (_, Dead) => (now + keep).next_multiple_of(1 << (keep / 64).max(1).ilog2()),
             _ => now + keep,
         };
