@@ -1,4 +1,5 @@
-//! The decoder. Per-field functions are `#[inline]` for the same reason as in the encoder.
+//! The serde deserializer for the binary format of stored values. Per-field functions are `#[inline]`, because other
+//! crates could not inline them otherwise.
 
 use bincode::BorrowDecode;
 use bincode::error::DecodeError;
@@ -7,19 +8,19 @@ use serde::de::{self, DeserializeOwned, DeserializeSeed, IntoDeserializer, Visit
 
 use crate::{Error, SINGLE_BYTE_MAX};
 
-/// Maximum nesting depth. Without it, a value of a recursive type could overflow the stack.
+/// Maximum nesting depth of a decoded value. Without it, a value of a recursive type could overflow the stack.
 const DEPTH_MAX: u32 = 64;
-/// Maximum memory for the elements of all lists in one value. Without it, untrusted input could expand to far more
-/// memory than its own size, because a struct of zeros is encoded as one byte.
+/// Maximum memory, in bytes, for the elements of all lists in one decoded value. Without it, untrusted input could
+/// expand to far more memory than its own size, because a struct of zeros is encoded as one byte.
 const ELEMENTS_MAX: usize = 256 << 20;
 
 /// Where the decoder finds the number of fields of a struct.
 #[derive(Clone, Copy, Debug)]
 pub enum FieldCounts {
-    /// The count precedes the fields, as written by [`crate::encode_into`].
+    /// Each struct's field count is encoded before its fields, as written by [`crate::encode_into`].
     Written,
-    /// The count is not encoded. The function looks it up by the name of the struct, or of the enum and its variant. If
-    /// it returns `None`, decoding fails.
+    /// Field counts are not encoded. The function looks a count up by the name of the struct, or of the enum and its
+    /// variant. If it returns `None`, decoding fails.
     Known(fn(&str, Option<&str>) -> Option<u8>),
 }
 
@@ -43,10 +44,11 @@ pub fn decode_first_field<T: DeserializeOwned>(bytes: &[u8], counts: FieldCounts
 struct Decoder<'a> {
     rest: &'a [u8],
     counts: FieldCounts,
-    /// True while decoding an omitted field: every value is zero and no input is consumed.
+    /// True while decoding a trailing struct field that the input omits: every value decodes as zero and no input is
+    /// consumed.
     absent: bool,
     depth: u32,
-    /// The remainder of the [`ELEMENTS_MAX`] budget.
+    /// The number of bytes that list elements may still allocate, out of [`ELEMENTS_MAX`].
     memory_budget: usize,
 }
 
@@ -74,7 +76,8 @@ impl<'a> Decoder<'a> {
         Ok(value)
     }
 
-    /// Takes the next byte if it is a complete integer, which saves a call into bincode for most fields.
+    /// Consumes the next byte if it is a complete variable-length integer, which saves a call into bincode for most
+    /// fields.
     #[inline]
     fn small(&mut self) -> Option<u8> {
         if self.absent {
@@ -338,14 +341,15 @@ impl<'de> de::SeqAccess<'de> for Fields<'_, '_> {
     }
 }
 
-/// The elements of a list, tuple or map.
+/// Yields the encoded elements of a list, tuple or map to a serde visitor.
 struct Elements<'b, 'a> {
     decoder: &'b mut Decoder<'a>,
     left: usize,
 }
 
 impl Elements<'_, '_> {
-    /// Charges one more element to the memory budget. Returns false if no elements are left.
+    /// Counts off the next element, and charges its `size` in bytes to the decoder's memory budget. Returns false if no
+    /// elements are left.
     fn next(&mut self, size: usize) -> Result<bool, Error> {
         if self.left == 0 {
             return Ok(false);

@@ -1,4 +1,4 @@
-//! The encoder.
+//! The serde serializer for the binary format of stored values.
 //!
 //! Per-field functions are `#[inline]`, because other crates could not inline them otherwise and the calls would cost
 //! more than the work.
@@ -10,7 +10,7 @@ use serde::ser::{self, Serialize};
 
 use crate::{Error, SINGLE_BYTE_MAX};
 
-/// Maximum number of fields in a struct.
+/// Maximum number of fields that an encoded struct can have.
 const FIELDS_MAX: u8 = 250;
 
 /// Appends the encoding of `value` to `out`.
@@ -182,7 +182,7 @@ impl<'b, 'a> ser::Serializer for &'b mut Encoder<'a> {
 /// Writes the fields of a struct in order, and omits trailing fields that are zero.
 struct Fields<'b, 'a> {
     encoder: &'b mut Encoder<'a>,
-    /// The offset of the field count in the output.
+    /// The offset in the output of the byte that holds the struct's field count.
     begin: usize,
     written: u8,
     /// The number of fields up to and including the last nonzero field. `end` is the offset just after that field.

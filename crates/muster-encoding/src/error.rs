@@ -8,11 +8,11 @@ pub enum Error {
     /// The value was written by a newer version and has a field or variant that this version does not know.
     #[error("{holder} has {found} {parts}, but this version supports {known}")]
     Newer {
-        /// Name of the struct or enum.
+        /// The name of the struct, enum or variant that contains the unknown field or variant.
         holder: &'static str,
-        /// "fields" or "variants".
+        /// The word for the unknown part in the error message: "fields" or "variants".
         parts: &'static str,
-        /// The number of encoded fields, or the 1-based number of the variant.
+        /// The number of fields in the encoded data, or the 1-based number of the unknown variant.
         found: u32,
         /// The number of fields or variants that this version knows.
         known: u32,

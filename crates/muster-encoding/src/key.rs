@@ -1,4 +1,4 @@
-//! Encodes row keys as a tag byte followed by the key's parts, so that byte order matches key order.
+//! Encodes the storage keys of rows as a tag byte followed by the key's parts, so that byte order matches key order.
 //!
 //! Integers are big-endian. A name ends with a zero byte unless it is the last part. A zero inside a name is followed
 //! by 255, which never occurs in UTF-8.
@@ -7,17 +7,17 @@ use std::sync::Arc;
 
 use crate::Error;
 
-/// A part of a key.
+/// One component of a storage key, such as an integer or a name, encoded so that byte order matches value order.
 pub trait KeyPart {
-    /// Appends the part to `out`. `last` is true for the final part of the key.
+    /// Appends the encoding of this key component to `out`. `last` is true for the final component of the key.
     fn write(&self, last: bool, out: &mut Vec<u8>);
-    /// Reads the part from the start of `rest` and advances `rest` past it.
+    /// Decodes a key component from the start of `rest` and advances `rest` past it.
     fn read(last: bool, rest: &mut &[u8]) -> Result<Self, Error>
     where
         Self: Sized;
 }
 
-/// Encodes a key from its tag and its parts.
+/// Encodes a storage key as the byte `tag` followed by its parts.
 pub fn write_key(tag: u8, parts: &[&dyn KeyPart]) -> Vec<u8> {
     let mut out = vec![tag];
     for (at, part) in parts.iter().enumerate() {
@@ -26,7 +26,7 @@ pub fn write_key(tag: u8, parts: &[&dyn KeyPart]) -> Vec<u8> {
     out
 }
 
-/// Reads the parts of a key in order.
+/// Decodes the components of an encoded storage key in order.
 #[derive(Debug)]
 pub struct KeyParts<'a> {
     rest: &'a [u8],
@@ -34,7 +34,7 @@ pub struct KeyParts<'a> {
 }
 
 impl<'a> KeyParts<'a> {
-    /// Decodes a key from the bytes after its tag, which must contain exactly `left` parts.
+    /// Decodes a storage key from the bytes after its leading tag byte, which must contain exactly `left` parts.
     pub fn read<K>(rest: &'a [u8], left: usize, key: impl FnOnce(&mut Self) -> Result<K, Error>) -> Result<K, Error> {
         let mut parts = Self { rest, left };
         let key = key(&mut parts)?;
@@ -44,7 +44,7 @@ impl<'a> KeyParts<'a> {
         }
     }
 
-    /// Reads the next part.
+    /// Decodes the next component of the storage key.
     pub fn take<P: KeyPart>(&mut self) -> Result<P, Error> {
         self.left = self.left.saturating_sub(1);
         P::read(self.left == 0, &mut self.rest)

@@ -32,7 +32,7 @@ struct Old {
     name: String,
 }
 
-/// `Old` with the fields that later releases added.
+/// A later version of the test struct `Old`, with appended fields, for testing compatibility between versions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct New {
     number: u32,

@@ -1,4 +1,5 @@
-//! Continuous archiving: the leader uploads newly committed log entries in segments.
+//! Continuous archiving: the leader uploads newly committed Raft log entries to object storage, in objects called
+//! segments.
 //!
 //! There is no coordination between archivers. Each leader continues from the end of the archive in the object store.
 //! Segments from two leaders can overlap, which is harmless because they contain the same committed entries.
@@ -19,7 +20,7 @@ use crate::manifest::Position;
 use crate::repository::Repository;
 use crate::segment::{self, ArchiveEnd, ENTRIES_MAX, HEAD_BYTES_MAX};
 
-/// The status of log archiving, as seen by this node.
+/// The status of archiving the Raft log to object storage, as seen by this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveStatus {
     /// True if this node is archiving, because it is the leader.
@@ -28,40 +29,43 @@ pub struct ArchiveStatus {
     pub archived_index: LogIndex,
     /// The number of applied entries that are not archived yet.
     pub lag_entries: u64,
-    /// How long unarchived entries have been waiting.
+    /// How long applied log entries have been waiting to be archived.
     pub lag: Duration,
-    /// When the last segment was uploaded.
+    /// When this node last uploaded a batch of log entries (a segment) to the archive.
     pub last_sent: Option<Timestamp>,
     /// The number of gaps since this node started. A gap is a part of the log that was purged before it was archived.
     pub gaps: u64,
-    /// The error of the last round, if it failed.
+    /// The error of the last attempt to upload new log entries, if it failed.
     pub error: Option<String>,
 }
 
-/// One node's archiver for the cluster's log.
+/// Uploads the committed Raft log to object storage while this node is the leader, for point-in-time restores.
 pub(crate) struct Archiver {
     pub(crate) repository: Repository,
     pub(crate) key: Option<SigningKey>,
     pub(crate) trust: Trust,
     pub(crate) raft: Raft,
     pub(crate) bytes_max: u64,
-    /// The end of the archive. Known only while this node is archiving.
+    /// The point in the log at which the next uploaded segment continues the archive. Known only while this node is
+    /// archiving.
     end: Option<ArchiveEnd>,
-    /// The highest index that is known to be archived.
+    /// The highest log index that is known to be archived.
     known: LogIndex,
     /// The time since which unarchived entries have been waiting.
     waiting_since: Option<Instant>,
-    /// True if a gap was found and no round has succeeded since.
+    /// True if log entries were found to have been purged before they were archived, and no upload pass has succeeded
+    /// since.
     gap: bool,
     pub(crate) status: ArchiveStatus,
 }
 
-/// The result of one archiving round.
+/// The result of one pass that uploads all unarchived log entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Round {
-    /// The number of segments uploaded.
+    /// The number of log segments uploaded to the archive.
     pub(crate) sent: u64,
-    /// True if there is a gap. Restoring to a time after the gap requires a new backup.
+    /// True if log entries were purged before they were archived. Restoring to a time after that gap requires a new
+    /// backup.
     pub(crate) gap: bool,
 }
 
@@ -97,7 +101,8 @@ impl Archiver {
         self.publish();
     }
 
-    /// Finds out how far the archive reaches, so that this node can purge its log up to that index.
+    /// Looks up the last archived log index in the object store, so that this node can purge its log up to that index
+    /// even if it is not the archiver.
     pub(crate) async fn follow(&mut self) -> Result<()> {
         if let Some((last, _)) = self.newest().await? {
             self.note(last);
@@ -184,8 +189,9 @@ impl Archiver {
         log.read(from, to, usize::try_from(self.bytes_max).unwrap_or(usize::MAX))
     }
 
-    /// Returns the starting point of an archive that has no earlier segments. The clock is rarely stepped, so the
-    /// current offset is assumed to have applied at that point.
+    /// Returns the starting point of an archive that starts at log index `next` and has no earlier segments. The offset
+    /// between the cluster's clock and wall-clock time rarely changes, so the current offset is assumed to have applied
+    /// at that point.
     fn beginning(&self, next: LogIndex) -> ArchiveEnd {
         ArchiveEnd {
             clock_offset: self.raft.clock_offset(),
@@ -193,7 +199,8 @@ impl Archiver {
         }
     }
 
-    /// Reports a gap, only once until a round succeeds.
+    /// Logs and counts that the entries `from` to `to` were purged before they were archived. Does so only once until
+    /// an upload pass succeeds.
     fn report_gap(&mut self, from: LogIndex, to: LogIndex) {
         if std::mem::replace(&mut self.gap, true) {
             return;
@@ -255,7 +262,8 @@ impl Archiver {
         }
     }
 
-    /// Returns the last index and the path of the segment that reaches furthest.
+    /// Returns the last log index and the path of the archived segment that reaches furthest, or `None` if the archive
+    /// is empty.
     async fn newest(&self) -> Result<Option<(LogIndex, Path)>> {
         let purged = self.raft.store().log().bounds().purged.map_or(0, |purged| purged.index);
         // List only recent segments, because a long archive has many objects. A segment spans at most `ENTRIES_MAX`

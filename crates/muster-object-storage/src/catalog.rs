@@ -1,4 +1,5 @@
-//! Lists a repository's contents and finds the objects needed to reach a point in time.
+//! Lists a cluster's backups and archived log segments in object storage, and finds the objects needed to restore to a
+//! point in time.
 
 use futures::{StreamExt, TryStreamExt};
 use muster_core::LogIndex;
@@ -10,10 +11,10 @@ use crate::repository::Repository;
 use crate::sealed;
 use crate::segment::ENTRIES_MAX;
 
-/// Maximum number of manifests fetched concurrently.
+/// Maximum number of backup manifests fetched concurrently.
 const AT_ONCE: usize = 8;
 
-/// A backup in the catalog.
+/// A backup found in object storage, with the result of reading its manifest.
 #[derive(Debug)]
 pub struct Listed {
     /// The backup's name.
@@ -25,11 +26,11 @@ pub struct Listed {
 /// A segment of the archived log, as described by its object's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Segment {
-    /// The index of the first entry.
+    /// The index of the segment's first log entry.
     pub first: LogIndex,
-    /// The index of the last entry.
+    /// The index of the segment's last log entry.
     pub last: LogIndex,
-    /// The size of the object.
+    /// The size of the segment's object, in bytes.
     pub bytes: u64,
 }
 
@@ -38,18 +39,18 @@ pub struct Segment {
 pub struct Catalog {
     /// The backups in log order, oldest first.
     pub backups: Vec<Listed>,
-    /// The segments, sorted by first index.
+    /// The segments of the archived log, sorted by their first log index.
     pub segments: Vec<Segment>,
 }
 
 impl Catalog {
-    /// Reads all manifests and lists all log segments.
+    /// Reads the manifests of all of a cluster's backups, and lists all segments of its archived log.
     pub async fn load(repository: &Repository, trust: &Trust) -> Result<Self> {
         let (backups, segments) = futures::try_join!(Self::load_backups(repository, trust), segments(repository))?;
         Ok(Self { segments, ..backups })
     }
 
-    /// Reads all manifests, without listing the segments.
+    /// Reads the manifests of all of a cluster's backups, without listing the segments of its archived log.
     pub(crate) async fn load_backups(repository: &Repository, trust: &Trust) -> Result<Self> {
         let ids = backup_ids(repository).await?;
         let fetch = async |id: String| {
@@ -70,8 +71,8 @@ impl Catalog {
         })
     }
 
-    /// Lists the segments that contain entries after `index`. An archive may span years, so much older segments are not
-    /// requested.
+    /// Adds to the catalog the archived log segments that contain entries after `index`. An archive may span years, so
+    /// much older segments are not requested.
     pub(crate) async fn load_segments_after(&mut self, repository: &Repository, index: LogIndex) -> Result<()> {
         self.segments = segments_after(repository, index).await?;
         Ok(())
@@ -110,7 +111,8 @@ impl Catalog {
         self.segments.iter().map(|segment| segment.last).max()
     }
 
-    /// Returns the segments that lead from a backup to `target`, or to the end of the archive.
+    /// Returns the archived log segments to replay on the backup `from` in order to reach the log index `target`, or
+    /// the end of the archive. Fails if entries are missing in between.
     pub(crate) fn path(&self, from: &Manifest, target: Option<LogIndex>) -> Result<Vec<Segment>> {
         path(&self.segments, from.position.index, target).map_err(|(from_index, to)| Error::Gap {
             from: from_index,
@@ -120,8 +122,8 @@ impl Catalog {
     }
 }
 
-/// Selects the segments that lead from index `from` to `target`, or to the end of the archive. `segments` must be
-/// sorted by first index. If there is a gap, the error holds the first and last missing index.
+/// Selects the archived log segments that lead from index `from` to `target`, or to the end of the archive. `segments`
+/// must be sorted by first index. If there is a gap, the error holds the first and last missing index.
 pub(crate) fn path(
     segments: &[Segment],
     from: LogIndex,
@@ -169,7 +171,7 @@ pub(crate) async fn segments(repository: &Repository) -> Result<Vec<Segment>> {
     Ok(named(&repository.list("log", None).await?))
 }
 
-/// Lists all segments that reach beyond `index`, and possibly some earlier ones, sorted by first index.
+/// Lists all archived log segments that reach beyond `index`, and possibly some earlier ones, sorted by first index.
 pub(crate) async fn segments_after(repository: &Repository, index: LogIndex) -> Result<Vec<Segment>> {
     // Names start with the first index, and no segment has more than `ENTRIES_MAX` entries.
     let after = repository.segment(index.saturating_sub(ENTRIES_MAX), 0);
@@ -182,7 +184,8 @@ fn named(found: &[object_store::ObjectMeta]) -> Vec<Segment> {
     segments
 }
 
-/// Parses an object's name as a segment.
+/// Parses the range of log indexes from the name of an archived log segment. Returns `None` if the object is not a
+/// segment.
 pub(crate) fn segment(meta: &object_store::ObjectMeta) -> Option<Segment> {
     let (first, last) = meta.location.filename()?.strip_suffix(".seg")?.split_once('-')?;
     let (first, last) = (first.parse().ok()?, last.parse().ok()?);
@@ -194,7 +197,7 @@ pub(crate) fn segment(meta: &object_store::ObjectMeta) -> Option<Segment> {
     })
 }
 
-/// Reads a manifest, checks its signature and validates its contents.
+/// Reads a backup's manifest, checks its signature and validates its contents.
 pub(crate) async fn manifest(
     repository: &Repository,
     id: &str,

@@ -5,12 +5,12 @@
 
 use muster_store::LogEntry;
 
-/// The value of the hash chain after an entry.
+/// The running hash of all archived log entries up to a given entry, which links the archive's segments together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Chain(pub(crate) [u8; 32]);
 
 impl Chain {
-    /// Returns the value before the first entry of an archive.
+    /// Returns the initial hash for an archive whose first entry has the log index `first`.
     pub(crate) fn begin(cluster: u128, first: u64) -> Self {
         let mut hasher = blake3::Hasher::new_derive_key("muster backup archive, begin");
         hasher.update(&cluster.to_le_bytes());
@@ -18,7 +18,7 @@ impl Chain {
         Self(*hasher.finalize().as_bytes())
     }
 
-    /// Returns the value after appending `entry`.
+    /// Returns the running hash after appending `entry`.
     pub(crate) fn next(self, entry: &LogEntry) -> Self {
         let mut hasher = blake3::Hasher::new_keyed(&self.0);
         for number in [entry.position.term, entry.position.node, entry.position.index] {

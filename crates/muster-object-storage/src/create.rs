@@ -1,4 +1,4 @@
-//! Creates a backup: uploads the snapshot files that the location lacks, then the manifest.
+//! Creates a backup: uploads the snapshot files that the backup location does not have yet, then the manifest.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -39,9 +39,9 @@ pub struct Created {
     pub manifest: Manifest,
     /// The key that signed the backup, or `None` if it is unsigned.
     pub signed_by: Option<VerifyKey>,
-    /// The number of files that the location did not have yet.
+    /// The number of files uploaded, because the backup location did not have them yet.
     pub new_files: u64,
-    /// The total size of those files.
+    /// The total size of the uploaded files in bytes, before encryption.
     pub new_bytes: u64,
     /// How long the backup took.
     pub took: Duration,
@@ -127,7 +127,8 @@ impl BackupCreator {
         if stop.is_cancelled() {
             return Err(Error::Cancelled);
         }
-        // If the marker has expired, files that this backup relies on may have been pruned.
+        // If this backup's lock on the location (its marker) has expired, files that the backup relies on may have been
+        // pruned.
         marker.ensure_held().await?;
         let id = format!("{:020}-{:08x}", pinned.facts.position.index, rand::random::<u32>());
         let manifest = Manifest::new(id, raft.node(), &pinned.facts, files, to);
@@ -178,7 +179,7 @@ impl BackupCreator {
             .map_err(|error| Error::Invalid(format!("the hashing task failed: {error}")))?
     }
 
-    /// Lists the files that the repository already has, with their sizes.
+    /// Lists the snapshot files that earlier backups have already uploaded, with their sizes.
     async fn existing_files(&self) -> Result<HashMap<object_store::path::Path, u64>> {
         let found = self.repository.list("files", None).await?;
         Ok(found.into_iter().map(|meta| (meta.location, meta.size)).collect())

@@ -12,7 +12,7 @@ use crate::keys::VerifyKey;
 /// An error from a backup, restore or object storage operation.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// The location's URL is invalid or unusable.
+    /// The URL of the object storage location is invalid or unusable.
     #[error("location {url:?}: {reason}")]
     Location {
         /// The URL, with any credentials removed.
@@ -60,7 +60,7 @@ pub enum Error {
         /// The Raft layer's error.
         source: muster_raft::Error,
     },
-    /// A key is invalid or could not be read or generated.
+    /// A signing or encryption key is invalid, or could not be read or generated.
     #[error("{what}: {reason}")]
     Key {
         /// A description of the key.
@@ -68,16 +68,16 @@ pub enum Error {
         /// Why the key is unusable.
         reason: String,
     },
-    /// An object is unsigned, and unsigned objects are not allowed.
+    /// A backup manifest or log segment is unsigned, and unsigned objects are not allowed.
     #[error("{object} is not signed; if you trust its origin, pass --unsigned")]
     Unsigned {
-        /// The object.
+        /// The name of the unsigned object.
         object: String,
     },
     /// An object is signed with a key that is not trusted.
     #[error("{object} is signed with key {key}, which is not the trusted key")]
     UntrustedKey {
-        /// The object.
+        /// The name of the object whose signing key is not trusted.
         object: String,
         /// The key that signed the object.
         key: VerifyKey,
@@ -85,17 +85,17 @@ pub enum Error {
     /// An object is encrypted, and the matching private key was not supplied.
     #[error("{object} is encrypted to {to}, but {given}; pass the matching private key file to --decrypt-key")]
     Encrypted {
-        /// The object.
+        /// The name of the object that cannot be decrypted.
         object: String,
         /// The public key to which the object is encrypted.
         to: EncryptKey,
         /// A description of the keys that were supplied instead.
         given: String,
     },
-    /// An object's content differs from what was written.
+    /// A stored object's content differs from what was written, because it is corrupt or was modified.
     #[error("{object} is corrupt or was modified: {reason}")]
     Tampered {
-        /// The object.
+        /// The name of the corrupt or modified object.
         object: String,
         /// The check that failed.
         reason: String,
@@ -103,16 +103,17 @@ pub enum Error {
     /// A required object is missing.
     #[error("{object} is missing")]
     Missing {
-        /// The object.
+        /// The name of the object that is missing from object storage.
         object: String,
     },
-    /// A large payload was not found, but the store that responded may not be the one that it was written to.
+    /// A job's large payload was not found, but the object store that responded may not be the store that the payload
+    /// was written to.
     #[error(
         "the payload was not found, and {url} has no other object from the time it was stored; check that `url` in [payloads] \
          still leads to the same store"
     )]
     StoreUnconfirmed {
-        /// The location.
+        /// The URL of the object storage location for payloads.
         url: String,
     },
     /// Jobs in a backup refer to large payloads that cannot be read.
@@ -124,9 +125,9 @@ pub enum Error {
         lost: u64,
         /// The number of payloads that were checked.
         total: u64,
-        /// The job of the first lost payload.
+        /// The job whose payload was the first that could not be read.
         job: muster_core::JobId,
-        /// Why that payload cannot be read.
+        /// Why the first lost payload cannot be read.
         first: Box<Error>,
     },
     /// An object was written in the format of a newer version.
@@ -134,45 +135,45 @@ pub enum Error {
         "{object} uses format {found}, but this version supports formats up to {newest}; use a newer version of Muster"
     )]
     NewerFormat {
-        /// The object.
+        /// The name of the object whose format is too new.
         object: String,
-        /// The object's format.
+        /// The format version in which the object was written.
         found: u32,
         /// The newest format that this version supports.
         newest: u32,
     },
-    /// An object belongs to a different cluster than the repository that contains it.
+    /// An object belongs to a different cluster than the one whose backups are being read or written.
     #[error("{object} belongs to cluster {found:032x}, not to cluster {expected:032x}")]
     Foreign {
-        /// The object.
+        /// The name of the object that belongs to another cluster.
         object: String,
         /// The cluster id in the object.
         found: u128,
-        /// The cluster id of the repository.
+        /// The id of the cluster whose backups are being read or written.
         expected: u128,
     },
-    /// The location does not contain the requested cluster, or contains no cluster at all.
+    /// The backup location has no backups of the requested cluster, or of any cluster.
     #[error("{url} has no backups of {wanted}; clusters found: {found}")]
     NoSuchCluster {
-        /// The location.
+        /// The URL of the backup location.
         url: String,
-        /// The requested cluster.
+        /// A description of the cluster whose backups were requested.
         wanted: String,
-        /// The clusters in the location.
+        /// A list of the clusters that have backups in the location.
         found: String,
     },
-    /// The location contains several clusters, and none was chosen.
+    /// The backup location has backups of several clusters, and none was chosen.
     #[error("{url} has backups of several clusters: {found}; choose one with --from-cluster")]
     WhichCluster {
-        /// The location.
+        /// The URL of the backup location.
         url: String,
-        /// The clusters in the location.
+        /// A list of the clusters that have backups in the location.
         found: String,
     },
     /// The requested backup does not exist, or there are no backups at all.
     #[error("there is no backup {wanted}; see `muster backup list`")]
     NoSuchBackup {
-        /// The requested backup.
+        /// A description of the requested backup, for the error message.
         wanted: String,
     },
     /// Entries are missing from the archived log.
@@ -191,43 +192,44 @@ pub enum Error {
     /// The requested point in time cannot be restored.
     #[error("cannot restore to {wanted}: the available range is {from} to {to}")]
     OutOfRange {
-        /// The requested point.
+        /// A description of the point in time or log index that was requested.
         wanted: String,
-        /// The earliest restorable point.
+        /// The earliest point to which the cluster can be restored.
         from: String,
-        /// The latest restorable point.
+        /// The latest point to which the cluster can be restored.
         to: String,
     },
     /// Replaying the log produced a state that differs from a backup at the same position.
     #[error("{object}: the state hash at log index {index} is {found:016x}; expected {expected:016x}")]
     Diverged {
-        /// The object that records the expected hash.
+        /// The name of the backup object that records the expected state hash.
         object: String,
         /// The log index at which the hashes differ.
         index: LogIndex,
         /// The hash of the replayed state.
         found: u64,
-        /// The recorded hash.
+        /// The state hash that the backup recorded.
         expected: u64,
     },
-    /// A conflicting operation is running in the repository.
+    /// A conflicting operation, such as a backup or pruning, holds a lock on the backup location.
     #[error(
         "the backup location is in use by {what} (started {since}); wait for it to finish. The lock of a crashed \
          operation expires after 30 minutes"
     )]
     Busy {
-        /// A description of that operation.
+        /// A description of the operation that holds the lock.
         what: String,
-        /// When that operation started.
+        /// When the operation that holds the lock started.
         since: String,
     },
-    /// Another operation removed this operation's marker because it appeared to have expired.
+    /// This operation lost its lock on the backup location: another operation removed the lock because it appeared to
+    /// have expired.
     #[error("the operation's lock on the backup location expired before it finished; run the operation again")]
     Superseded,
     /// The operation was cancelled.
     #[error("the operation was interrupted; no partial results remain")]
     Cancelled,
-    /// The node has no `[backup]` table.
+    /// Backups are not configured: the node's configuration has no `[backup]` table.
     #[error("backups are not configured: cluster.toml has no [backup] url")]
     NotConfigured,
     /// The cluster has no state to back up yet.
@@ -236,10 +238,10 @@ pub enum Error {
     /// The arguments are invalid.
     #[error("{0}")]
     Invalid(String),
-    /// A data directory is not empty.
+    /// The data directory into which a node would be restored is not empty.
     #[error("data directory of node {node}: {reason}")]
     NotEmpty {
-        /// The node.
+        /// The id of the node whose data directory is not empty.
         node: u64,
         /// The directory, and how to fix the problem.
         reason: String,
@@ -247,12 +249,13 @@ pub enum Error {
     /// A required file does not exist.
     #[error("{path} does not exist")]
     NoFile {
-        /// The file.
+        /// The path of the missing file.
         path: PathBuf,
     },
 }
 
-/// Appends the root cause, which the library's message omits for TLS and connection errors.
+/// Formats an object store error together with its root cause, which the library's message omits for TLS and connection
+/// errors.
 fn with_cause(error: &object_store::Error) -> String {
     let (text, cause) = (error.to_string(), muster_tls::root_cause(error));
     if text.contains(&cause) {

@@ -26,7 +26,8 @@ pub const TARGETS: &[Target] = &[
     ("backup-age", encrypted),
 ];
 
-/// The result must not depend on how the bytes are split into chunks.
+/// Fuzz target for decrypting `age` files. Checks that the result does not depend on how the bytes are split into
+/// chunks.
 fn encrypted(bytes: &[u8]) {
     let keys = [DecryptKey::for_fuzzing()];
     let (mut opener, mut plain) = (Opener::new("it", &keys), Vec::new());
@@ -48,8 +49,8 @@ fn document<T: Serialize + DeserializeOwned + Debug + PartialEq>(bytes: &[u8]) {
     assert_eq!((again.document, again.rest), (opened.document, opened.rest));
 }
 
-/// Fuzzes a whole log segment. Its hashes keep the fuzzer from reaching the entries, which therefore have their own
-/// target.
+/// Fuzzes the decoding of a whole segment of the archived log. Its hashes keep the fuzzer from reaching the entries,
+/// which therefore have their own target.
 fn segment(bytes: &[u8]) {
     document::<SegmentHead>(bytes);
     decode(&Bytes::copy_from_slice(bytes));

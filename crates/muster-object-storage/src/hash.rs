@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 /// Identifies an unchanged file by its device, inode, size and modification time. Hard links have the same key.
 type Key = (u64, u64, u64, i64, i64);
 
-/// The hashes of files seen in earlier backups.
+/// A cache of the content hashes of files from earlier backups, so that unchanged files are not read again.
 #[derive(Debug, Default)]
 pub(crate) struct HashCache {
     known: HashMap<Key, [u8; 32]>,

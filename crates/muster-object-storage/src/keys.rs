@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::{Error, Result};
 
-/// The first line of a signing key file.
+/// The first line of the file that holds a backup signing key, which identifies the file's format.
 const HEADING: &str = "muster backup signing key 1; keep it secret";
 
 /// The key that signs a cluster's backups. Cheap to clone.
@@ -86,7 +86,8 @@ impl VerifyKey {
             .is_ok()
     }
 
-    /// Reads a key from 64 hexadecimal digits, or from a file that contains either those digits or a signing key.
+    /// Reads a backup verification key from 64 hexadecimal digits, or from a file that contains either those digits or
+    /// a signing key.
     pub fn read(text_or_file: &str) -> Result<Self> {
         if let Ok(key) = text_or_file.parse() {
             return Ok(key);
@@ -144,7 +145,7 @@ impl<'de> Deserialize<'de> for VerifyKey {
     }
 }
 
-/// Which signatures are accepted on objects that are read from a location.
+/// The policy for which signatures are accepted on backup manifests and archived log segments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trust {
     /// Accept only objects signed with one of these keys.

@@ -22,7 +22,7 @@ use crate::roots::Roots;
 const ALLOWED: &str =
     "expected a directory, file:///directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix";
 
-/// A directory or bucket that holds the backups of any number of clusters. Cheap to clone.
+/// A directory or object storage bucket that holds the backups of any number of clusters. Cheap to clone.
 #[derive(Clone)]
 pub struct Location {
     /// The URL for display, without credentials.
@@ -44,22 +44,23 @@ impl fmt::Display for Location {
     }
 }
 
-/// A cluster that has a repository in a location.
+/// A cluster that has written to a backup location, with the number and times of its backups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Writer {
-    /// The cluster.
+    /// The id of the cluster that wrote the backups.
     pub cluster: u128,
-    /// The number of its backups.
+    /// The number of backups that the cluster has in the location.
     pub backups: usize,
-    /// When its oldest backup was written, by the object store's clock.
+    /// When the cluster's oldest backup was written, by the object store's clock.
     pub first: Option<Timestamp>,
-    /// When its newest backup was written.
+    /// When the cluster's newest backup was written, by the object store's clock.
     pub last: Option<Timestamp>,
 }
 
 impl Writer {
-    /// Returns the cluster that replaced all the others: its first backup is later than their last, as happens after a
-    /// restore or recovery. Returns `None` if several clusters write to the location concurrently.
+    /// Returns the cluster that replaced all the others in a backup location: its first backup is later than their
+    /// last, as happens after a restore or recovery. Returns `None` if several clusters write to the location
+    /// concurrently.
     pub fn successor(writers: &[Self]) -> Option<Self> {
         let (newest, others) = writers.split_last()?;
         let first_backup = newest.first?;
@@ -83,7 +84,7 @@ pub(crate) fn instant(ms: i64) -> Timestamp {
 }
 
 impl Location {
-    /// Opens a location by its URL, or an existing directory by its path. No request is sent yet.
+    /// Opens an object storage location by its URL, or an existing directory by its path. No request is sent yet.
     ///
     /// Credentials and endpoints come from the environment variables that each provider's own tools use (`AWS_…`,
     /// `GOOGLE_…`, `AZURE_…`). `ca` is a PEM file with additional root certificates.
@@ -91,7 +92,7 @@ impl Location {
         Self::open_or_create(url, ca, false)
     }
 
-    /// Like `open`, but creates the directory if it does not exist.
+    /// Opens a location like `open`, but creates a local directory if it does not exist.
     pub fn create(url: &str, ca: Option<&FilePath>) -> Result<Self> {
         Self::open_or_create(url, ca, true)
     }
@@ -145,19 +146,19 @@ impl Location {
         self
     }
 
-    /// Returns the repository of a cluster, which need not exist yet.
+    /// Returns a handle to one cluster's backups and archived log in this location. They need not exist yet.
     pub fn repository(&self, cluster: u128) -> Repository {
         let root = self.root.clone().join(format!("cluster-{cluster:032x}"));
         Repository::new(self.store.clone(), root, cluster, self.encryption.clone())
     }
 
-    /// Returns the repository for a cluster's payloads that are too large for its log.
+    /// Returns a handle to the objects that hold a cluster's job payloads that are too large for its Raft log.
     pub(crate) fn payloads(&self, cluster: u128) -> Repository {
         let root = self.root.clone().join(format!("payloads-{cluster:032x}"));
         Repository::new(self.store.clone(), root, cluster, self.encryption.clone())
     }
 
-    /// Lists the clusters that have a repository in this location.
+    /// Lists the ids of the clusters that have backups or an archived log in this location.
     pub async fn clusters(&self) -> Result<Vec<u128>> {
         let root = (!self.root.as_ref().is_empty()).then_some(&self.root);
         let doing = || format!("listing {}", self.url);
@@ -172,7 +173,8 @@ impl Location {
         Ok(found)
     }
 
-    /// Returns the existing repository of the requested cluster, or of the only cluster if none is requested.
+    /// Returns a handle to the backups and archived log of the requested cluster, or of the only cluster in this
+    /// location if none is requested. Fails if there is no such cluster or the choice is ambiguous.
     pub async fn find(&self, cluster: Option<u128>) -> Result<Repository> {
         let found = self.clusters().await?;
         match (cluster, &found[..]) {
@@ -211,7 +213,8 @@ impl Location {
         Ok(writers)
     }
 
-    /// Returns the error that asks the user to choose one of these clusters.
+    /// Returns the error for a location with backups of several clusters, which asks the user to choose one of
+    /// `writers`.
     pub fn ambiguous_cluster_error(&self, writers: &[Writer]) -> Error {
         let names: Vec<_> = writers.iter().map(ToString::to_string).collect();
         Error::WhichCluster {
@@ -221,7 +224,7 @@ impl Location {
     }
 }
 
-/// Returns a function that builds errors for `url`, with its credentials removed.
+/// Returns a function that turns a reason into an invalid-location error for `url`, with the URL's credentials removed.
 fn wrong(url: &str) -> impl Fn(String) -> Error {
     let url = without_credentials(url);
     move |reason| Error::Location {
@@ -270,8 +273,8 @@ fn local(dir: PathBuf, make: bool, wrong: &impl Fn(String) -> Error) -> Result<A
     Ok(Arc::new(store.with_fsync(true)))
 }
 
-/// Returns the retry policy for requests to a provider. If the retries are exhausted, the archiver tries again in a
-/// later round.
+/// Returns the retry policy for requests to a cloud object store. If the retries are exhausted, the log archiver tries
+/// again in its next pass.
 #[cfg(feature = "cloud")]
 fn retry() -> object_store::RetryConfig {
     object_store::RetryConfig {
@@ -281,8 +284,8 @@ fn retry() -> object_store::RetryConfig {
     }
 }
 
-/// The timeout of one request to a provider. The library's default of 30 s includes the body, so a large file would
-/// never get through a slow link. The deadlines in [`Repository`] end stalled requests.
+/// The timeout of one request to a cloud object store. The library's default of 30 s includes the body, so a large file
+/// would never get through a slow link. The deadlines in [`Repository`] end stalled requests.
 #[cfg(feature = "cloud")]
 const REQUEST_MAX: &str = "24h";
 

@@ -15,7 +15,7 @@ use crate::serde_hex;
 pub struct Position {
     /// Term of the leader that proposed the entry.
     pub term: u64,
-    /// The id of that leader.
+    /// The node id of the leader that proposed the entry.
     pub node: u64,
     /// Index of the entry.
     pub index: u64,
@@ -46,18 +46,18 @@ pub struct Member {
     pub voter: bool,
 }
 
-/// Live jobs by state.
+/// The number of live (unfinished) jobs in each state, as recorded in a backup's manifest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Jobs {
-    /// Jobs that are waiting for their start time.
+    /// The number of jobs that are waiting for their start time.
     pub scheduled: u64,
-    /// Jobs that are ready to start.
+    /// The number of jobs that are ready to start.
     pub available: u64,
-    /// Jobs that are leased to a worker.
+    /// The number of jobs that are leased to a worker.
     pub running: u64,
-    /// Jobs that are waiting for their backoff to end.
+    /// The number of jobs that are waiting for their backoff to end.
     pub retrying: u64,
-    /// Jobs that are waiting for other jobs. Manifests written by release 0.2 lack this count.
+    /// The number of jobs that are waiting for other jobs. Manifests written by release 0.2 lack this count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked: Option<u64>,
 }
@@ -81,10 +81,10 @@ impl From<LiveCounts> for Jobs {
     }
 }
 
-/// A file of the state store.
+/// One file of the node's on-disk state, as listed in a backup's manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManifestFile {
-    /// The file's name in the state store.
+    /// The file's name in the node's on-disk state store.
     pub name: String,
     /// The file's size.
     pub bytes: u64,
@@ -93,37 +93,38 @@ pub struct ManifestFile {
     pub blake3: [u8; 32],
 }
 
-/// The description of a backup.
+/// The description of a backup: its cluster, log position, summary of the state and list of files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// Format of the backup.
+    /// The version of the backup's format.
     pub format: u32,
     /// Name of the backup.
     pub id: String,
-    /// The cluster.
+    /// The id of the cluster that was backed up.
     #[serde(with = "serde_hex::id")]
     pub cluster: u128,
-    /// The node from which the files were taken.
+    /// The id of the node whose state was backed up.
     pub node: u64,
     /// The version of Muster that wrote the backup.
     pub version: String,
-    /// Format of the data directory.
+    /// The version of the on-disk format of the backed-up files.
     pub store_format: u32,
     /// The last log entry that the backup includes.
     pub position: Position,
     /// When the backup was written, by the node's clock.
     pub created: Timestamp,
-    /// Replicated time of the state, in milliseconds since the Unix epoch.
+    /// The state machine's clock at the backed-up log position, in milliseconds since the Unix epoch.
     pub replicated_time_ms: u64,
-    /// The offset that the cluster adds to the replicated time to get the time of day, in milliseconds.
+    /// The offset that the cluster adds to the state machine's clock (`replicated_time_ms`) to get wall-clock time, in
+    /// milliseconds.
     #[serde(default)]
     pub clock_offset: i64,
-    /// Rolling hash of the state.
+    /// The state machine's rolling hash at the backed-up log position, against which a restored state is checked.
     #[serde(with = "serde_hex::word")]
     pub state_hash: u64,
-    /// The members at the time of the backup.
+    /// The cluster's member nodes at the time of the backup.
     pub members: Vec<Member>,
-    /// Live jobs.
+    /// The number of unfinished jobs in the backup, by state.
     pub jobs: Jobs,
     /// The key to which the files are encrypted, or `None` if they are not encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -168,12 +169,13 @@ impl Manifest {
         }
     }
 
-    /// Returns the time of day of the state, in milliseconds since the Unix epoch.
+    /// Returns the wall-clock time of the backed-up state, in milliseconds since the Unix epoch.
     pub fn time_of_day(&self) -> u64 {
         self.replicated_time_ms.saturating_add_signed(self.clock_offset)
     }
 
-    /// Checks that the state matches the manifest.
+    /// Checks that the state loaded from a backup has the log position, cluster id, hash, time and job counts that the
+    /// manifest records.
     pub(crate) fn fits(&self, facts: &StateFacts) -> Result<(), String> {
         let check = |what: &str, found: String, expected: String| {
             if found == expected {

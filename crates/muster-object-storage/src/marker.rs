@@ -1,5 +1,5 @@
-//! Markers of operations in progress in a repository. Pruning must not overlap a backup, which may reuse existing
-//! files.
+//! Lock objects (markers) for the operations in progress on a cluster's backups. Pruning must not overlap a backup,
+//! which may reuse existing files.
 //!
 //! Each operation writes its marker before it looks for others, so at least one of two concurrent operations sees the
 //! other. Markers of crashed processes expire, measured by the object store's clock only.
@@ -13,12 +13,13 @@ use tokio::task::JoinHandle;
 use crate::error::{Error, Result};
 use crate::repository::Repository;
 
-/// A marker that is this much older than a new one belongs to a process that has died.
+/// A lock on the backup location that has not been renewed for this long is assumed to belong to a process that has
+/// died.
 const EXPIRES_AFTER: Duration = Duration::from_mins(30);
-/// The interval at which a running operation renews its marker.
+/// The interval at which a running backup or prune operation renews its lock on the backup location.
 const RENEW_INTERVAL: Duration = Duration::from_mins(5);
 
-/// The kind of operation that a marker represents.
+/// The kind of operation that holds a lock on the backup location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
     /// Creates a backup. Several backups can run concurrently.
@@ -42,7 +43,8 @@ struct Note {
     since: Timestamp,
 }
 
-/// A marker that is renewed until it is dropped, and removed by [`Marker::end`].
+/// A lock on a cluster's backups, held as an object in the backup location. It is renewed until it is dropped, and
+/// removed by [`Marker::end`].
 #[derive(Debug)]
 pub(crate) struct Marker {
     repository: Repository,
@@ -57,7 +59,8 @@ impl Drop for Marker {
 }
 
 impl Marker {
-    /// Writes a marker, and fails if a conflicting operation is running. `who` identifies the caller in error messages.
+    /// Takes a lock on the cluster's backups by writing a marker object, and fails if a conflicting operation is
+    /// running. `who` identifies the caller in error messages.
     pub(crate) async fn begin(repository: &Repository, work: Work, who: &str) -> Result<Self> {
         let name = format!("{}-{:032x}", work.name(), rand::random::<u128>());
         let path = repository.marker(&name);
@@ -122,8 +125,8 @@ impl Marker {
         Ok(())
     }
 
-    /// Fails if another operation removed this marker as expired, in which case objects that this operation relies on
-    /// may be gone.
+    /// Fails if another operation removed this lock as expired, in which case objects that this operation relies on may
+    /// be gone.
     pub(crate) async fn ensure_held(&self) -> Result<()> {
         if self.repository.exists(&self.path).await? {
             Ok(())
@@ -132,7 +135,7 @@ impl Marker {
         }
     }
 
-    /// Removes the marker. If that fails, the marker eventually expires.
+    /// Releases the lock by deleting its object. If that fails, the lock eventually expires.
     pub(crate) async fn end(self) {
         if let Err(error) = self.repository.delete(&self.path).await {
             tracing::warn!(%error, "could not remove the lock of a finished backup; it expires in 30 minutes");

@@ -18,25 +18,25 @@ use crate::repository::{REMOVED_AT_ONCE, Repository};
 use crate::restore::{blocking, fetch_packed};
 use crate::segment::{self, Content, ENTRIES_MAX, SegmentHead};
 
-/// Segments of at least this size are not merged.
+/// Archived log segments of at least this many bytes are not merged with others.
 const SMALL: u64 = 1 << 20;
-/// Maximum uncompressed size of a merged segment, which is held in memory in its entirety.
+/// Maximum uncompressed size of a merged segment of the archived log, which is held in memory in its entirety.
 const RAW_BYTES_MAX: u64 = 8 << 20;
-/// The number of segments that are prefetched.
+/// The number of archived log segments that are prefetched while merging.
 const AHEAD: usize = 4;
 
-/// Merges the archived segments of one cluster.
+/// Merges the small segments of one cluster's archived log into larger ones.
 pub(crate) struct Merger {
     pub(crate) repository: Repository,
     pub(crate) key: Option<SigningKey>,
     pub(crate) trust: Trust,
     pub(crate) node: NodeId,
-    /// The index before which nothing is left to merge, or 0 if unknown.
+    /// The log index before which no archived segments are left to merge, or 0 if unknown.
     pub(crate) from: LogIndex,
 }
 
 impl Merger {
-    /// Merges the segments archived since the last round. Returns the number of segments replaced.
+    /// Merges the small log segments that were archived since the last call. Returns the number of segments replaced.
     pub(crate) async fn round(&mut self) -> Result<usize> {
         let mut found = segments_after(&self.repository, self.from).await?;
         found.retain(|segment| segment.first >= self.from);
@@ -88,7 +88,8 @@ impl Merger {
         .await
     }
 
-    /// Writes a merged segment, and then deletes its parts.
+    /// Writes the group's log segments as one merged segment, and then deletes the originals. Returns the number of
+    /// segments replaced.
     async fn put(&self, group: Group) -> Result<usize> {
         let (Some(first), Some(last), [_, _, ..]) = (group.first, group.last, &group.parts[..]) else {
             return Ok(0);
@@ -113,19 +114,20 @@ impl Merger {
     }
 }
 
-/// Segments that will be merged into one.
+/// Consecutive segments of the archived log that will be merged into one.
 #[derive(Default)]
 struct Group {
     first: Option<SegmentHead>,
     last: Option<SegmentHead>,
     content: BytesMut,
-    /// The total uncompressed size of the entries.
+    /// The total uncompressed size of the log entries in the segments to merge.
     raw_bytes: u64,
     parts: Vec<Segment>,
 }
 
 impl Group {
-    /// Returns whether the next segment continues the same history and still fits into the group.
+    /// Returns whether the next log segment can be merged with this group: it continues the hash chain, has the same
+    /// encryption key and clock offset, and stays within the size limits.
     fn can_add(&self, next: &SegmentHead) -> bool {
         let (Some(first), Some(last)) = (&self.first, &self.last) else {
             return true;
@@ -148,7 +150,8 @@ impl Group {
     }
 }
 
-/// Finds runs of small segments that follow each other without a gap or an overlap.
+/// Finds runs of small archived log segments that follow each other without a gap or an overlap, and can therefore be
+/// merged.
 fn runs(segments: &[Segment]) -> Vec<Vec<Segment>> {
     let mut runs: Vec<Vec<Segment>> = Vec::new();
     let mut next = 0;
@@ -181,7 +184,7 @@ mod tests {
     use crate::restore::{Plan, open_state, replay};
     use crate::segment::ArchiveEnd;
 
-    /// The number of entries in each segment.
+    /// The number of log entries in each segment that the tests archive.
     const EACH: u64 = 10;
 
     fn entry(index: LogIndex) -> LogEntry {
@@ -196,7 +199,8 @@ mod tests {
         }
     }
 
-    /// Archives the given number of segments after `end`.
+    /// Archives the given number of log segments with blank entries, continuing from `end`, and returns the archive's
+    /// new end.
     async fn archive(repository: &Repository, mut end: ArchiveEnd, segments: u64) -> ArchiveEnd {
         for _ in 0..segments {
             let entries: Vec<_> = (end.next..end.next + EACH).map(entry).collect();

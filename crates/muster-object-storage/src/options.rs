@@ -16,8 +16,8 @@ use crate::prune::Retention;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct BackupOptions {
-    /// The location: a directory that all nodes share, or an object store. If absent, no backups are made. Credentials
-    /// come from the environment.
+    /// Where backups are stored: a directory that all nodes share, or an object store. If absent, no backups are made.
+    /// Credentials come from the environment.
     pub url: Option<String>,
     /// PEM file with additional root certificates for the object store, relative to the configuration file. Default for S3:
     /// `AWS_CA_BUNDLE`.
@@ -35,7 +35,7 @@ pub struct BackupOptions {
     pub interval: Duration,
     /// The number of most recent backups to retain. Default 24; at least 1.
     pub keep: usize,
-    /// Backups younger than this are also retained. Default `"7d"`.
+    /// Backups younger than this are retained, in addition to the most recent `keep`. Default `"7d"`.
     #[serde(with = "duration")]
     pub keep_for: Duration,
     /// Whether to archive the log, so that any point in time can be restored. Default true.
@@ -121,8 +121,8 @@ impl BackupOptions {
         Ok(())
     }
 
-    /// Checks that the location and the key are usable, as far as possible without sending a request. A node calls this
-    /// before it joins a cluster, because an error afterwards would come too late.
+    /// Checks that the backup location and the signing key are usable, as far as possible without sending a request. A
+    /// node calls this before it joins a cluster, because an error afterwards would come too late.
     pub fn check(&self) -> Result<()> {
         self.validate().map_err(Error::Invalid)?;
         self.url

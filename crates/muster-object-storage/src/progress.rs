@@ -5,19 +5,20 @@ use std::sync::Arc;
 /// The current phase of a backup, restore or verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackupPhase {
-    /// Writing a checkpoint and linking its files.
+    /// Writing a checkpoint of the node's state and hard-linking its files, so that they stay available during the
+    /// backup.
     Pin,
-    /// Hashing files.
+    /// Hashing the backup's files.
     Hash,
-    /// Uploading the files that the location lacks.
+    /// Uploading the files that the backup location does not have yet.
     Upload,
-    /// Fetching files.
+    /// Downloading the backup's files.
     Download,
-    /// Fetching and applying archived log.
+    /// Downloading the archived log and applying it to the backup's state.
     Replay,
-    /// Reading all rows.
+    /// Reading back all rows and large payloads of a backup in order to verify them.
     Read,
-    /// Writing data directories.
+    /// Writing the data directories of the restored nodes.
     Write,
 }
 
@@ -47,14 +48,14 @@ impl BackupPhase {
     ];
 }
 
-/// The progress of an operation.
+/// The progress of a backup, restore or verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// The current phase.
     pub step: BackupPhase,
-    /// The number of bytes processed, or of entries during a replay.
+    /// The work done in the current phase: a number of bytes, or of items such as log entries or rows.
     pub done: u64,
-    /// The total to process, or 0 if it is unknown.
+    /// The total work of the current phase, in the same unit as `done`, or 0 if it is unknown.
     pub total: u64,
 }
 
@@ -66,7 +67,7 @@ pub fn silent() -> ProgressSink {
     Arc::new(|_| {})
 }
 
-/// Tracks and reports the progress within one phase.
+/// Tracks and reports the progress within one phase of a backup, restore or verification.
 pub(crate) struct Meter<'a> {
     sink: &'a ProgressSink,
     progress: Progress,

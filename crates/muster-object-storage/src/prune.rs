@@ -38,22 +38,23 @@ impl Retention {
     }
 }
 
-/// The objects that were removed, or that a dry run would remove.
+/// The backups, files and log segments that pruning removed, or that a dry run would remove.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pruned {
     /// The names of the removed backups.
     pub backups: Vec<String>,
     /// The names of the retained backups.
     pub kept: Vec<String>,
-    /// The number of files that no retained backup needs.
+    /// The number of files removed because no retained backup needs them.
     pub files: u64,
-    /// The number of log segments that precede the oldest retained backup.
+    /// The number of archived log segments removed because they precede the oldest retained backup.
     pub segments: u64,
     /// The total size of the removed files and segments.
     pub bytes: u64,
 }
 
-/// Removes everything that `retention` does not retain. With `dry_run`, only reports what would be removed.
+/// Removes the backups that `retention` does not retain, and the files and log segments that the remaining backups do
+/// not need. With `dry_run`, only reports what would be removed.
 ///
 /// Fails while a backup is being created. It also fails if any backup's manifest is unreadable, because that backup's
 /// files could not be distinguished from leftovers.
@@ -123,8 +124,8 @@ async fn work(repository: &Repository, retention: Retention, trust: &Trust, mark
     Ok(pruned)
 }
 
-/// Deletes objects in batches, checking before each batch that the marker is still held. Does nothing if `marker` is
-/// `None`, which means a dry run.
+/// Deletes objects in batches, checking before each batch that the lock on the backup location (`marker`) is still
+/// held. Does nothing if `marker` is `None`, which means a dry run.
 async fn delete(repository: &Repository, marker: Option<&Marker>, paths: Vec<Path>) -> Result<()> {
     let Some(marker) = marker else { return Ok(()) };
     for some in paths.chunks(REMOVED_AT_ONCE) {

@@ -1,4 +1,4 @@
-//! Access to one cluster's objects, with a deadline on every operation.
+//! Reads and writes one cluster's objects in object storage, with a deadline on every operation.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,16 +19,18 @@ use crate::error::{Error, Result};
 use crate::throttle::Throttle;
 use crate::upload::Upload;
 
-/// The timeout for one small object or one page of a listing, including the client's retries.
+/// The timeout for an object store request for one small object or one page of a listing, including the client's
+/// retries.
 pub(crate) const DEADLINE: Duration = Duration::from_mins(1);
-/// The timeout for one chunk of a large object.
+/// The timeout for downloading one chunk of a large object.
 const CHUNK_DEADLINE: Duration = Duration::from_mins(2);
-/// The number of bytes that are read, uploaded and counted at a time.
+/// The number of bytes of a file that are read, uploaded and reported as progress at a time.
 const CHUNK: usize = 4 << 20;
-/// Maximum number of objects that a provider deletes in one request.
+/// Maximum number of objects that an object store deletes in one request.
 pub(crate) const REMOVED_AT_ONCE: usize = 1_000;
 
-/// One cluster's objects in a location. Cheap to clone.
+/// A handle to one cluster's objects in a directory or bucket: its backups and archived log, or its large payloads.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct Repository {
     store: Arc<dyn ObjectStore>,
@@ -72,7 +74,7 @@ impl Repository {
         self.at("backups", &format!("{id}.json"))
     }
 
-    /// Returns the path of a file, derived from its hash and the key to which it is encrypted.
+    /// Returns the object path of a backed-up file, derived from its content hash and the key to which it is encrypted.
     pub(crate) fn file(&self, hash: &[u8; 32], to: Option<EncryptKey>) -> Path {
         let hash = hex::encode(hash);
         match to {
@@ -82,12 +84,12 @@ impl Repository {
         }
     }
 
-    /// Returns the path of a log segment.
+    /// Returns the object path of the archived log segment with the entries `first` to `last`.
     pub(crate) fn segment(&self, first: u64, last: u64) -> Path {
         self.at("log", &format!("{first:020}-{last:020}.seg"))
     }
 
-    /// Returns the path of a running operation's marker.
+    /// Returns the object path of the lock that a running backup or prune operation holds.
     pub(crate) fn marker(&self, name: &str) -> Path {
         self.at("running", name)
     }

@@ -1,17 +1,19 @@
-//! The root certificates that object store clients trust.
+//! The TLS root certificates that object store clients trust.
 
 use std::path::{Path, PathBuf};
 
 use object_store::client::{HttpClient, HttpConnector, ReqwestConnector};
 use object_store::{Certificate, ClientOptions};
 
-/// Builds HTTP clients that trust the same roots as every other outbound connection. The library's default depends on the
-/// machine's roots alone, and fails in a container without them even for `http://`.
+/// Builds HTTP clients for object stores that trust the same TLS root certificates as every other outbound connection.
+/// The library's default depends on the machine's roots alone, and fails in a container without them even for
+/// `http://`.
 #[derive(Debug)]
 pub(crate) struct Roots(Vec<Certificate>);
 
 impl Roots {
-    /// `ca` is a PEM file with additional roots. For S3 it defaults to `AWS_CA_BUNDLE`, as in Amazon's tools.
+    /// Loads the TLS root certificates to trust. `ca` is a PEM file with additional roots. For S3 it defaults to
+    /// `AWS_CA_BUNDLE`, as in Amazon's tools.
     pub(crate) fn load(scheme: &str, ca: Option<&Path>) -> Result<Self, String> {
         let bundle = std::env::var_os("AWS_CA_BUNDLE").filter(|file| scheme.starts_with("s3") && !file.is_empty());
         let (setting, file) = ca.map_or(("AWS_CA_BUNDLE", bundle.map(PathBuf::from)), |ca| {

@@ -1,5 +1,5 @@
-//! The format of signed documents in a repository: a line of JSON, a line with its signature, and a body whose length
-//! and hash are in the JSON. Use `head -1 FILE | jq` to inspect one.
+//! The format of signed backup manifests and archived log segments: a line of JSON, a line with its signature, and a
+//! body whose length and hash are in the JSON. Use `head -1 FILE | jq` to inspect one.
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -9,12 +9,12 @@ use crate::age::EncryptKey;
 use crate::error::{Error, Result};
 use crate::keys::{SigningKey, Trust, VerifyKey};
 
-/// The format version of unencrypted documents written by this version.
+/// The format version of the unencrypted backup manifests and log segments that this version writes.
 pub(crate) const FORMAT: u32 = 1;
-/// The format version of documents with encrypted content, which early versions cannot read.
+/// The format version of backup manifests and log segments with encrypted content, which early versions cannot read.
 pub(crate) const ENCRYPTED: u32 = 2;
 
-/// Returns the format version for a document, depending on whether its content is encrypted.
+/// Returns the format version for a backup manifest or log segment, depending on whether its content is encrypted.
 pub(crate) fn format(encrypted_to: Option<EncryptKey>) -> u32 {
     if encrypted_to.is_some() { ENCRYPTED } else { FORMAT }
 }
@@ -28,7 +28,8 @@ struct Seal {
     signature: Option<String>,
 }
 
-/// The only field that all formats share. It is read first.
+/// The version field that all formats of backup manifests and log segments share. It is read first, to reject newer
+/// formats.
 #[derive(Deserialize)]
 struct Format {
     format: u32,
@@ -38,7 +39,7 @@ fn message(line: &[u8]) -> Vec<u8> {
     [DOMAIN, line].concat()
 }
 
-/// Serialises a document, signs it if there is a key, and appends the body `rest`.
+/// Serialises a backup manifest or segment header as JSON, signs it if there is a key, and appends the body `rest`.
 pub(crate) fn seal(document: &impl Serialize, key: Option<&SigningKey>, rest: &[u8]) -> Result<Bytes> {
     let invalid = |error: serde_json::Error| Error::Invalid(format!("could not serialize a document: {error}"));
     let mut out = serde_json::to_vec(document).map_err(invalid)?;
@@ -53,16 +54,17 @@ pub(crate) fn seal(document: &impl Serialize, key: Option<&SigningKey>, rest: &[
     Ok(out.into())
 }
 
-/// A document that was read and passed the signature check.
+/// A backup manifest or log segment header that was read and passed the signature check.
 #[derive(Debug)]
 pub(crate) struct Opened<T> {
     pub(crate) document: T,
-    /// The signer, or `None` if the document is unsigned.
+    /// The key that signed the document, or `None` if it is unsigned.
     pub(crate) signed_by: Option<VerifyKey>,
     pub(crate) rest: Bytes,
 }
 
-/// Opens a sealed document. The document is not parsed until its signature has been checked.
+/// Checks the signature of a stored backup manifest or log segment, and parses its JSON document. The document is not
+/// parsed until the check has passed.
 pub(crate) fn open<T: DeserializeOwned>(object: &str, bytes: &Bytes, trust: &Trust) -> Result<Opened<T>> {
     let truncated = || Error::tampered(object, "it is truncated");
     let end = |from: usize| bytes[from..].iter().position(|byte| *byte == b'\n').map(|at| from + at);

@@ -1,4 +1,4 @@
-//! A segment of the log archive, stored as one object.
+//! The format of a segment: a range of consecutive Raft log entries that is archived as one object.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use jiff::Timestamp;
@@ -14,63 +14,68 @@ use crate::manifest::Position;
 use crate::sealed::{self, format};
 use crate::serde_hex;
 
-/// Maximum uncompressed size of a segment, which bounds the memory that a hostile segment can make a reader allocate. A
-/// single entry can be 32 MiB.
+/// Maximum uncompressed size of an archived log segment, which bounds the memory that a hostile segment can make a
+/// reader allocate. A single entry can be 32 MiB.
 const RAW_BYTES_MAX: usize = 96 << 20;
-/// Maximum number of entries in a segment. Further entries go into the next segment, which keeps the listing of one
-/// object readable.
+/// Maximum number of log entries in one archived segment; further entries go into the next segment. A search for the
+/// segment with a given index therefore has to list only this far back.
 pub(crate) const ENTRIES_MAX: u64 = 100_000;
-/// An upper bound on the size of a segment's header, including its signature.
+/// An upper bound on the size of an archived log segment's header, including its signature.
 pub(crate) const HEAD_BYTES_MAX: u64 = 4 << 10;
 const LEVEL: i32 = 1;
-/// The size of an entry's header: length, term, node and kind.
+/// The size of the header of each log entry in an archived segment: length, term, node and kind.
 const ENTRY_HEAD: usize = 4 + 8 + 8 + 1;
 
-/// The header of a segment.
+/// The header of a segment, which is a range of consecutive Raft log entries archived as one object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SegmentHead {
     pub format: u32,
     #[serde(with = "serde_hex::id")]
     pub cluster: u128,
-    /// The positions of the first and last entries.
+    /// The log positions of the segment's first entry (`first`) and last entry (`last`).
     pub first: Position,
     pub last: Position,
-    /// The replicated time before the first entry and after the last.
+    /// The state machine's clock before the segment's first entry (`from_ms`) and after its last (`to_ms`), in
+    /// milliseconds.
     pub from_ms: u64,
     pub to_ms: u64,
-    /// The offset that is added to `to_ms` to get the time of day, in milliseconds.
+    /// The offset that is added to the state machine's clock (`from_ms` and `to_ms`) to get wall-clock time, in
+    /// milliseconds.
     #[serde(default)]
     pub clock_offset: i64,
-    /// The values of the hash chain before the first entry and after the last.
+    /// The running hash of the archived log before the segment's first entry (`chain_before`) and after its last
+    /// (`chain_after`).
     #[serde(with = "serde_hex::digest")]
     pub chain_before: [u8; 32],
     #[serde(with = "serde_hex::digest")]
     pub chain_after: [u8; 32],
-    /// True if the archive starts here, or restarts here after a gap.
+    /// True if the log archive starts with this segment, or restarts with it after missing entries.
     pub begins: bool,
-    /// The node that archived the segment, and the time by that node's clock.
+    /// The node that archived the segment. `created` is the time at which it did so, by its own clock.
     pub node: u64,
     pub created: Timestamp,
     /// The key to which the body is encrypted, or `None` if it is not encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encrypted_to: Option<EncryptKey>,
-    /// The size of the uncompressed entries, and the size of the stored body.
+    /// The uncompressed size of the segment's entries. `packed_bytes` is their stored size, after compression and any
+    /// encryption.
     pub raw_bytes: u64,
     pub packed_bytes: u64,
-    /// The hash of the stored body.
+    /// The BLAKE3 hash of the segment's entries as stored, after compression and any encryption.
     #[serde(with = "serde_hex::digest")]
     pub blake3: [u8; 32],
 }
 
 impl SegmentHead {
-    /// Returns the time of day before the first entry and after the last, in milliseconds since the Unix epoch.
+    /// Returns the wall-clock time before the segment's first log entry and after its last, in milliseconds since the
+    /// Unix epoch.
     pub(crate) fn times_of_day(&self) -> (u64, u64) {
         let of_day = |ms: u64| ms.saturating_add_signed(self.clock_offset);
         (of_day(self.from_ms), of_day(self.to_ms))
     }
 }
 
-/// The end of an archive, from which the next segment continues.
+/// The position, running hash and time at the end of the archived log, from which the next segment continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ArchiveEnd {
     /// The index of the next entry to archive.
@@ -78,9 +83,9 @@ pub(crate) struct ArchiveEnd {
     /// The position of the last archived entry.
     pub last: Option<Position>,
     pub chain: Chain,
-    /// The replicated time after that entry.
+    /// The state machine's clock after the last archived entry, in milliseconds.
     pub time_ms: u64,
-    /// The offset that is added to `time_ms` to get the time of day.
+    /// The offset that is added to the state machine's clock (`time_ms`) to get wall-clock time.
     pub clock_offset: i64,
 }
 
@@ -107,8 +112,8 @@ impl ArchiveEnd {
     }
 }
 
-/// Encodes the entries that follow `end` as a segment, and returns its header and object. The segment stops before an
-/// entry that changes the clock offset.
+/// Encodes the log entries that follow `end` as an archive segment, and returns its header and the bytes to upload. The
+/// segment stops before an entry that changes the offset between the state machine's clock and wall-clock time.
 ///
 /// `clock_offset` is the offset of a state in which all of `entries` have been applied.
 pub(crate) fn encode(
@@ -156,16 +161,17 @@ pub(crate) fn encode(
     pack(head, &raw, key)
 }
 
-/// The concatenated contents of the segments to merge.
+/// The concatenated contents of the archived log segments that are being merged into one.
 pub(crate) enum Content {
-    /// The raw entries.
+    /// The uncompressed log entries of unencrypted segments.
     Entries(BytesMut),
-    /// The encrypted bodies, which the merging node cannot read, and the uncompressed size of their entries.
+    /// The bodies of encrypted segments, which the merging node cannot read, and the uncompressed size of their
+    /// entries.
     Sealed(BytesMut, u64),
 }
 
-/// Builds one segment from the consecutive segments `first` to `last`. If `to` is set, unencrypted entries are
-/// encrypted to that key.
+/// Builds one archived log segment from the consecutive segments `first` to `last`. If `to` is set, unencrypted entries
+/// are encrypted to that key.
 pub(crate) fn merge(
     node: u64,
     first: SegmentHead,
@@ -207,7 +213,7 @@ fn pack(head: SegmentHead, raw: &[u8], key: Option<&SigningKey>) -> Result<(Segm
     finish(head, raw.len() as u64, &packed, key)
 }
 
-/// Fills in the header's sizes and hash, and seals the segment.
+/// Fills in the sizes and hash in a log segment's header, signs it if there is a key, and appends the body.
 fn finish(head: SegmentHead, raw_bytes: u64, packed: &[u8], key: Option<&SigningKey>) -> Result<(SegmentHead, Bytes)> {
     let head = SegmentHead {
         raw_bytes,
@@ -227,7 +233,8 @@ pub(crate) fn put_entry(raw: &mut BytesMut, entry: &LogEntry) {
     raw.put_slice(&entry.data);
 }
 
-/// Parses the entries of a segment that starts at index `first`. The error describes the defect.
+/// Parses the uncompressed log entries of an archived segment that starts at index `first`. The error describes the
+/// defect.
 pub(crate) fn take_entries(mut raw: Bytes, first: LogIndex) -> std::result::Result<Vec<LogEntry>, &'static str> {
     const CUT: &str = "its last entry is truncated";
     let mut entries = Vec::new();
@@ -255,7 +262,7 @@ pub(crate) fn take_entries(mut raw: Bytes, first: LogIndex) -> std::result::Resu
     Ok(entries)
 }
 
-/// Returns an entry's timestamp, or 0 if it has none.
+/// Returns the timestamp that the leader gave to a log entry, or 0 for a blank or membership entry.
 pub(crate) fn stamp(entry: &LogEntry) -> Result<u64> {
     match entry.kind {
         EntryKind::Commands => muster_store::codec::batch_stamp(&entry.data)
@@ -264,8 +271,9 @@ pub(crate) fn stamp(entry: &LogEntry) -> Result<u64> {
     }
 }
 
-/// Returns the longest prefix of `entries` that has a single clock offset, and that offset. This decodes the entries,
-/// so it is used only in the rare case that the offset has changed.
+/// Returns the longest prefix of `entries` in which the offset between the state machine's clock and wall-clock time
+/// does not change, and that offset. This decodes the entries, so it is used only in the rare case that the offset has
+/// changed.
 fn prefix_with_one_offset<'a>(end: &ArchiveEnd, entries: &'a [LogEntry]) -> Result<(&'a [LogEntry], i64)> {
     let mut offset = end.clock_offset;
     for (at, entry) in entries.iter().enumerate() {
@@ -294,7 +302,8 @@ fn clock_set(command: &Command) -> Option<i64> {
     }
 }
 
-/// Reads and checks a segment's header. Returns it with the unverified body.
+/// Reads an archived log segment's header, and checks its signature and cluster id. Returns it with the unverified
+/// body.
 pub(crate) fn head(object: &str, bytes: &Bytes, cluster: u128, trust: &Trust) -> Result<(SegmentHead, Bytes)> {
     let opened = sealed::open::<SegmentHead>(object, bytes, trust)?;
     if opened.document.cluster != cluster {
@@ -310,7 +319,7 @@ pub(crate) fn head(object: &str, bytes: &Bytes, cluster: u128, trust: &Trust) ->
     Ok((opened.document, opened.rest))
 }
 
-/// Reads a segment and verifies its body against the size and hash in the header.
+/// Reads an archived log segment, and verifies its compressed body against the size and hash in the header.
 pub(crate) fn packed(object: &str, bytes: &Bytes, cluster: u128, trust: &Trust) -> Result<(SegmentHead, Bytes)> {
     let (head, packed) = head(object, bytes, cluster, trust)?;
     if packed.len() as u64 != head.packed_bytes || blake3::hash(&packed).as_bytes() != &head.blake3 {
@@ -319,13 +328,14 @@ pub(crate) fn packed(object: &str, bytes: &Bytes, cluster: u128, trust: &Trust) 
     Ok((head, packed))
 }
 
-/// Splits off the next length-prefixed encrypted part.
+/// Splits the next length-prefixed encrypted part off the body of a log segment. A merged segment has several parts.
 fn take_part(rest: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = rest.split_first_chunk()?;
     rest.split_at_checked(u32::from_le_bytes(*length) as usize)
 }
 
-/// Decrypts and decompresses a segment's body, and verifies the entries against the hash chain.
+/// Decrypts and decompresses the body of an archived log segment, and verifies its entries against the running hash in
+/// the header.
 pub(crate) fn entries(
     object: &str,
     head: &SegmentHead,

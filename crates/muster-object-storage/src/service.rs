@@ -25,27 +25,27 @@ use crate::prune::prune;
 use crate::repository::Repository;
 use crate::throttle::Throttle;
 
-/// The interval at which a follower checks how far the archive reaches.
+/// The interval at which a follower looks up the last archived log index, so that it can purge its own log.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(10);
 /// The interval at which the leader checks whether a backup is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The delay after a failed backup.
+/// How long the leader waits after a failed backup before it tries again.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
-/// The interval between two rounds of merging segments.
+/// The interval at which the leader merges small segments of the archived log.
 const MERGE_INTERVAL: Duration = Duration::from_mins(10);
-/// How long a status request waits for the location.
+/// How long a request for the backup status waits for the object store.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A backup in the location, created by any node.
+/// The cluster's newest backup, whichever node created it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LastBackup {
     /// The backup's name.
     pub id: String,
     /// When the backup was completed.
     pub finished: Timestamp,
-    /// The backup's log index, or `None` if its manifest cannot be read.
+    /// The index of the last log entry that the backup includes, or `None` if its manifest cannot be read.
     pub index: Option<u64>,
-    /// The total size of its files, or `None` if its manifest cannot be read.
+    /// The total size of the backup's files, or `None` if its manifest cannot be read.
     pub bytes: Option<u64>,
     /// The number of bytes that had to be uploaded. Known only if this node created the backup.
     pub new_bytes: Option<u64>,
@@ -56,7 +56,7 @@ pub struct LastBackup {
 /// The status of backups, as seen by this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupStatus {
-    /// The URL of the location.
+    /// The URL of the directory or bucket in which backups are stored.
     pub location: String,
     /// The key that signs backups, or `None` if they are unsigned.
     pub signed_by: Option<String>,
@@ -96,8 +96,9 @@ struct Shared {
 }
 
 impl Backups {
-    /// Starts archiving and scheduled backups on the current runtime. Returns `None` if the options have no location.
-    /// No request is sent before this returns, so an unreachable object store does not prevent the node from starting.
+    /// Starts log archiving and scheduled backups on the current runtime. Returns `None` if no backup URL is
+    /// configured. No request is sent before this returns, so an unreachable object store does not prevent the node
+    /// from starting.
     ///
     /// The `sign_key` option must already be resolved to a path that this process can open.
     pub fn start(options: BackupOptions, raft: Raft) -> Result<Option<Self>> {
@@ -108,7 +109,7 @@ impl Backups {
         Ok(Some(Self::start_at(options, location, key, raft)))
     }
 
-    /// Like `start`, but with a location that is already open.
+    /// Starts log archiving and scheduled backups like `start`, but in a backup location that is already open.
     pub fn start_at(options: BackupOptions, location: Location, key: Option<SigningKey>, raft: Raft) -> Self {
         let repository = location.repository(raft.status().cluster);
         let trust = match &key {
@@ -177,8 +178,8 @@ impl Backups {
         self.0.shared.status.lock().clone()
     }
 
-    /// Returns the status after looking up the newest backup in the location. If the location does not respond quickly,
-    /// `error` reports the timeout.
+    /// Returns the backup status after looking up the newest backup in the object store. If the store does not respond
+    /// quickly, the status's `error` reports the timeout.
     pub async fn latest_status(&self) -> BackupStatus {
         let shared = &self.0.shared;
         let timed_out = || Error::TimedOut {
@@ -246,7 +247,8 @@ impl Shared {
         made
     }
 
-    /// Looks up the newest backup in the location. Returns when it was written, by the location's clock.
+    /// Looks up the newest backup in the object store and records it in the status. Returns when it was written, by the
+    /// object store's clock.
     async fn newest(&self) -> Result<Option<Timestamp>> {
         let before = self.status.lock().last.clone();
         let found = self.repository().list("backups", None).await?;
@@ -267,7 +269,7 @@ impl Shared {
         Ok(finished)
     }
 
-    /// Describes the backup whose manifest object is `meta`.
+    /// Returns the name, time, log index and size of the backup whose manifest object is `meta`.
     async fn describe(&self, meta: &ObjectMeta, known: Option<&LastBackup>) -> LastBackup {
         let id = meta.location.filename().unwrap_or_default().trim_end_matches(".json");
         if let Some(known) = known.filter(|known| known.id == id && known.index.is_some()) {
@@ -327,7 +329,7 @@ async fn archive(shared: Arc<Shared>, mut archiver: Archiver, stop: Cancellation
     }
 }
 
-/// Periodically merges archived segments while this node is the leader.
+/// Periodically merges small segments of the archived log while this node is the leader.
 async fn merge(shared: Arc<Shared>, mut merger: Merger, stop: CancellationToken) {
     let mut tick = tokio::time::interval_at(Instant::now() + MERGE_INTERVAL, MERGE_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);

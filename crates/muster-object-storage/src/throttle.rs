@@ -5,10 +5,10 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// A limit on bytes per second, shared by all of its users.
+/// A limit on the bytes per second that backups upload, shared by all concurrent uploads.
 #[derive(Debug)]
 pub(crate) struct Throttle {
-    /// The rate, or 0 for unlimited.
+    /// The maximum upload rate, or 0 for unlimited.
     bytes_per_second: u64,
     free_at: Mutex<Instant>,
 }
@@ -32,7 +32,7 @@ impl Throttle {
     }
 }
 
-/// Reserves a slot of length `takes` after all earlier reservations, and returns its start.
+/// Reserves a period of length `takes` for sending data, after all earlier reservations, and returns its start.
 fn turn(free_at: &mut Instant, now: Instant, takes: Duration) -> Instant {
     let turn = (*free_at).max(now);
     *free_at = turn + takes;

@@ -15,14 +15,16 @@ use tokio::task::JoinSet;
 use crate::error::Result;
 use crate::repository::within;
 
-/// The size of a part. Providers require all parts except the last to have the same size of at least 5 MiB.
+/// The size of each part of a multipart upload. Object stores require all parts except the last to have the same size
+/// of at least 5 MiB.
 const PART: usize = 8 << 20;
-/// Maximum number of parts in flight.
+/// Maximum number of parts of a multipart upload that are sent concurrently.
 const AT_ONCE: usize = 4;
-/// The timeout for uploading one part, and for completing the upload.
+/// The timeout for uploading one part of a multipart upload, and for completing the upload.
 const DEADLINE: Duration = Duration::from_mins(2);
 
-/// An upload in progress. An object that fits into one part is sent in a single request.
+/// A multipart upload to object storage that is in progress. An object that fits into one part is sent in a single
+/// request.
 pub(crate) struct Upload {
     store: Arc<dyn ObjectStore>,
     path: Path,

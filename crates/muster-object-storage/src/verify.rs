@@ -16,36 +16,38 @@ use crate::progress::{BackupPhase, Meter, ProgressSink};
 use crate::repository::Repository;
 use crate::restore::{Plan, blocking, fetch_state, replay};
 
-/// The number of jobs read per page when collecting large payloads.
+/// The number of jobs read per page when backup verification searches for payloads that are in object storage.
 const PAGE: usize = 10_000;
-/// Maximum number of large payloads downloaded concurrently.
+/// Maximum number of large payloads that backup verification downloads concurrently.
 const AT_ONCE: usize = 4;
 
-/// Large payloads by job and time of storage.
+/// References to job payloads in object storage, keyed by job id and the time at which the payload was stored.
 type Blobs = BTreeMap<(JobId, Timestamp), Blob>;
 
-/// The result of a successful verification.
+/// The result of successfully verifying a backup and the archived log after it.
 #[derive(Clone, Debug)]
 pub struct Verified {
-    /// The backup.
+    /// The manifest of the backup that was verified.
     pub manifest: Manifest,
     /// The key that signed the backup.
     pub signed_by: Option<VerifyKey>,
-    /// The number of state rows that were read.
+    /// The number of rows of state that were read from the backup.
     pub rows: u64,
-    /// The number of finished jobs that were read.
+    /// The number of finished jobs that were read from the backup's history.
     pub ended: u64,
     /// The number of archived log segments after the backup. They all belong to one hash chain.
     pub segments: u64,
-    /// The number of entries in those segments, all of which were applied.
+    /// The number of archived log entries that were replayed on top of the backup.
     pub entries: u64,
-    /// The index of the last entry that can be restored from this backup.
+    /// The last log index that can be restored from this backup and the archived log after it.
     pub reaches: u64,
-    /// The number of newer backups whose state hash the replay reproduced.
+    /// The number of newer backups whose state hash was reproduced by replaying the archived log on this backup.
     pub met: u64,
-    /// The number of large payloads of the live and dead jobs in the backup and at the end of the archived log.
+    /// The number of payloads in object storage that live and dead jobs refer to, either in the backup or after
+    /// replaying the archived log.
     pub payloads: u64,
-    /// Whether those payloads were read back. False if there are some and no payload store was given.
+    /// Whether the jobs' payloads in object storage were downloaded and checked. False if there are some and no payload
+    /// store was given.
     pub payloads_checked: bool,
 }
 
@@ -133,7 +135,8 @@ async fn in_dir(
     })
 }
 
-/// Adds the large payloads of the jobs that can still run: live jobs, and dead jobs, which can be redriven.
+/// Adds to `blobs` the references to payloads in object storage of all jobs that can still run: live jobs, and dead
+/// jobs, which can be redriven.
 fn collect_blobs(state: &OfflineState, blobs: &mut Blobs) -> Result<()> {
     let mut add = |rows: Vec<std::sync::Arc<JobRow>>| {
         let found = rows.iter().filter_map(|row| row.spec.blob());

@@ -11,10 +11,11 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::{Applied, Malformed};
 
-/// The limit on the number of incarnations of one node that a directory can record.
+/// The limit on the number of process runs of one node whose applied entries a directory can record.
 const INCARNATIONS_MAX: u32 = 1_000_000;
 
-/// Appends applied entries to the file of one incarnation (`life`) of a node, that is, one run of its process.
+/// Records the log entries that a node applies, for test checkers. It writes one file per incarnation (`life`) of the
+/// node, that is, per run of its process.
 pub struct AppliedLog {
     node: u64,
     life: u32,
@@ -23,7 +24,8 @@ pub struct AppliedLog {
 }
 
 impl AppliedLog {
-    /// Creates the file for the node's next incarnation in `dir`, and creates the directory if necessary.
+    /// Creates the file of applied entries for the next run of the node's process in `dir`, and creates the directory
+    /// if necessary.
     pub fn create(dir: &Path, node: u64) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         for life in 1..INCARNATIONS_MAX {
@@ -50,7 +52,7 @@ impl AppliedLog {
         self.node
     }
 
-    /// Returns the number of this incarnation, starting at 1.
+    /// Returns the number of this run of the node's process, starting at 1.
     pub fn life(&self) -> u32 {
         self.life
     }
@@ -74,7 +76,8 @@ fn path(dir: &Path, node: u64, life: u32) -> PathBuf {
     dir.join(format!("applied-{node}-{life}.jsonl"))
 }
 
-/// Reads the entries of all incarnations of one node, in order. A truncated line at the end of a file is skipped.
+/// Reads the recorded log entries that one node applied, in order and across all runs of its process. A truncated line
+/// at the end of a file is skipped.
 pub struct AppliedReader {
     dir: PathBuf,
     node: u64,

@@ -1,22 +1,22 @@
-//! History records for batches and events.
+//! Test history records for batches and events.
 
 use muster_core::{BatchChange, BatchChanged, BatchCommand, EventCommand, Name, Occasion, Reply};
 use serde::{Deserialize, Serialize};
 
 use crate::{Effect, Id};
 
-/// A change to a batch.
+/// A change to a batch of jobs, as recorded in a test history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BatchEffect {
-    /// The batch was created. A duplicate open is not recorded.
+    /// The batch was created. A duplicate request to open it is not recorded.
     Opened {
         /// The enclosing batch, if any.
         parent: Option<Id>,
-        /// The occasions for which the batch has a callback.
+        /// The conditions, such as completion, on which the batch enqueues a callback job.
         occasions: Vec<Occasion>,
     },
-    /// The batch was sealed, or was already sealed.
+    /// The batch was sealed (marked as fully submitted), or was already sealed.
     Sealed,
     /// The batch or an enclosing batch was cancelled.
     Cancelled,
@@ -24,14 +24,14 @@ pub enum BatchEffect {
     Ended {
         /// The number of jobs in the batch, as counted by the node.
         jobs: u64,
-        /// The number of those jobs that succeeded.
+        /// The number of the batch's jobs that succeeded.
         succeeded: u64,
     },
-    /// The batch enqueued this callback job.
+    /// The batch enqueued the callback job with this id, on this occasion.
     CalledBack(Occasion, Id),
 }
 
-/// The events for which a rule creates a job.
+/// The condition of an event rule: the published events for which the rule creates a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRule {
     /// The event name.
@@ -64,8 +64,8 @@ pub struct Published {
     pub jobs: Option<Vec<(Name, Id)>>,
 }
 
-/// Returns the effect of a successful batch command. An open is recorded from its event instead, because the reply does
-/// not identify a duplicate.
+/// Returns the test history record for a successful command that seals a batch, or `None` for other batch commands.
+/// Opening a batch is recorded from the state machine's event instead, because the reply does not identify a duplicate.
 pub(crate) fn batch_command_effect(command: &BatchCommand) -> Option<Effect> {
     match command {
         BatchCommand::Seal { id, .. } => Some(Effect::Batch((*id).into(), Box::new(BatchEffect::Sealed))),

@@ -5,12 +5,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Id, Micros};
 
-/// The start of a client call. A retry with the same ids after an unknown outcome is a separate call.
+/// The start of a client call, as recorded in a test history. A retry with the same ids after an unknown outcome is a
+/// separate call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Invoke {
     /// The start time, taken before the request is sent.
     pub at: Micros,
-    /// The client's number. A client makes one call at a time.
+    /// The id of the test client that made the call. A client makes one call at a time.
     pub process: u32,
     /// The call's sequence number within the client.
     pub call: u32,
@@ -35,7 +36,7 @@ pub enum Operation {
     Get {
         /// The tenant that owns the job.
         tenant: Name,
-        /// The job.
+        /// The id of the job to read.
         job: Id,
     },
     /// Lists jobs.
@@ -56,7 +57,7 @@ pub enum Operation {
     Cancel {
         /// The tenant that owns the job.
         tenant: Name,
-        /// The job.
+        /// The id of the job to cancel.
         job: Id,
     },
     /// Redrives a dead job as a new job.
@@ -72,16 +73,16 @@ pub enum Operation {
     SetPaused {
         /// The tenant that owns the queue.
         tenant: Name,
-        /// The queue.
+        /// The name of the queue to pause or resume.
         queue: Name,
         /// True to pause, false to resume.
         paused: bool,
     },
-    /// Pauses or resumes a kind.
+    /// Pauses or resumes the jobs of one kind.
     SetKindPaused {
         /// The tenant that owns the kind.
         tenant: Name,
-        /// The kind.
+        /// The job kind to pause or resume.
         kind: Name,
         /// True to pause, false to resume.
         paused: bool,
@@ -90,7 +91,7 @@ pub enum Operation {
     SetPriority {
         /// The tenant that owns the jobs.
         tenant: Name,
-        /// The jobs.
+        /// The ids of the jobs whose priority changes.
         jobs: Vec<Id>,
         /// The new priority.
         priority: Priority,
@@ -110,9 +111,9 @@ pub enum Operation {
     ReleaseOrder {
         /// The tenant that owns the queue.
         tenant: Name,
-        /// The queue.
+        /// The name of the queue that contains the blocked jobs.
         queue: Name,
-        /// The ordering key.
+        /// The ordering key whose blocked jobs are released.
         key: Name,
     },
     /// Watches one job, or all jobs of a tenant. The call delivers [`Watched`] records until it completes.
@@ -132,21 +133,21 @@ pub enum Operation {
     Wait {
         /// The tenant that owns the job.
         tenant: Name,
-        /// The job.
+        /// The id of the job to wait for.
         job: Id,
     },
     /// Sets or removes a queue's weight, which determines its share of the tenant's worker time.
     SetQueueWeight {
         /// The tenant that owns the queue.
         tenant: Name,
-        /// The queue.
+        /// The name of the queue whose weight is set.
         queue: Name,
         /// The queue's weight, or 0 for none.
         weight: u32,
     },
     /// Enqueues the jobs of a workflow atomically. The response is [`Answer::Done`].
     RunWorkflow(Vec<JobArgs>),
-    /// Any other call. The checkers take its arguments from the applied log.
+    /// Any operation without its own variant. The test checkers take its arguments from the recorded log entries.
     Other {
         /// The kind of operation.
         kind: OperationKind,
@@ -175,7 +176,7 @@ pub enum OperationKind {
     Redrive,
     /// Pauses or resumes a queue.
     SetPaused,
-    /// Pauses or resumes a kind.
+    /// Pauses or resumes the jobs of one kind.
     SetKindPaused,
     /// Changes the priority of jobs.
     SetPriority,
@@ -185,7 +186,7 @@ pub enum OperationKind {
     SetLimit,
     /// Deletes a limit rule.
     DeleteLimit,
-    /// Releases an ordering key.
+    /// Releases the jobs of an ordering key that are blocked by a dead job.
     ReleaseOrder,
     /// Watches jobs for changes.
     Watch,
@@ -201,11 +202,11 @@ pub enum OperationKind {
     Purge,
     /// Opens a batch.
     OpenBatch,
-    /// Seals a batch. The call's target is the batch id.
+    /// Seals a batch, marking it as fully submitted. The call's target is the batch id.
     SealBatch,
     /// Cancels a batch.
     CancelBatch,
-    /// Sets or deletes an event rule.
+    /// Sets or deletes a rule that creates jobs from published events.
     SetEventRule,
     /// Publishes an event. The call's target is the event id.
     Publish,
@@ -217,15 +218,15 @@ pub enum OperationKind {
     RetryWorkflow,
     /// Retries a batch.
     RetryBatch,
-    /// Changes the defaults of a queue or kind.
+    /// Changes the default job options of a queue or job kind.
     SetDefaults,
     /// Drains a worker.
     DrainWorker,
-    /// Changes a rollout.
+    /// Changes the rollout of a new worker build.
     Rollout,
     /// Replays jobs, by id or in bulk.
     Replay,
-    /// Changes the debug mode of a kind.
+    /// Changes the debug mode of a job kind.
     Debug,
 }
 
@@ -286,12 +287,13 @@ pub struct JobArgs {
     /// The job expires if it has not started this many milliseconds after becoming available. 0 means never.
     #[serde(default)]
     pub expires_in: u64,
-    /// The job's limit costs, ordering key and unique key.
+    /// The job's rate limit costs, limit keys, ordering key and unique key.
     #[serde(default, skip_serializing_if = "Claims::is_plain")]
     pub claims: Claims,
 }
 
-/// A job's limit costs, ordering key and unique key.
+/// The options that constrain when a job may be accepted or started: its rate limit costs, limit keys, ordering key and
+/// unique key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claims {
     /// The tokens that each start takes from the rate limits of the cluster, tenant, queue and kind.
@@ -299,7 +301,7 @@ pub struct Claims {
     /// The job's limit keys, with the tokens that each start takes from each key.
     #[serde(default)]
     pub limit_keys: Vec<(Name, u32)>,
-    /// Ordering key.
+    /// The job's ordering key. Jobs in a queue with the same key run one at a time, in order.
     #[serde(default)]
     pub ordering_key: Option<Name>,
     /// True if the job blocks the later jobs of its ordering key when it is dead.
@@ -327,7 +329,7 @@ impl Claims {
         *self == Self::default()
     }
 
-    /// Returns the claims of a job.
+    /// Extracts the rate limit costs, limit keys, ordering key and unique key from a job's specification.
     pub fn of(spec: &muster_core::JobSpec) -> Self {
         let limits = &spec.options.limits;
         let ordering = spec.ordering.as_ref();
@@ -346,7 +348,7 @@ impl Claims {
 pub struct Complete {
     /// The completion time.
     pub at: Micros,
-    /// The client's number.
+    /// The id of the test client that made the call.
     pub process: u32,
     /// The call's sequence number within the client.
     pub call: u32,
@@ -357,7 +359,7 @@ pub struct Complete {
     pub index: Option<u64>,
 }
 
-/// The outcome of a call.
+/// The outcome of a client call in a test history: success, definite failure or unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
@@ -401,10 +403,10 @@ pub struct Enqueued {
     pub state: Option<JobState>,
 }
 
-/// A job as a reader saw it.
+/// A job's state as returned to a test client by a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSeen {
-    /// The job.
+    /// The job's id.
     pub job: Id,
     /// The job's state.
     pub state: JobState,
@@ -440,11 +442,11 @@ pub struct Counts {
 pub struct Watched {
     /// The time at which the change arrived.
     pub at: Micros,
-    /// The client's number.
+    /// The id of the test client that is watching.
     pub process: u32,
-    /// The `Watch` call.
+    /// The sequence number, within the client, of the `Watch` call that delivered the change.
     pub call: u32,
-    /// The job.
+    /// The id of the job that changed.
     pub job: Id,
     /// The state that the job entered.
     pub state: JobState,
@@ -457,10 +459,10 @@ pub struct Watched {
 pub struct Progress {
     /// The time at which the confirmation arrived.
     pub at: Micros,
-    /// The client's number.
+    /// The id of the test client that is watching.
     pub process: u32,
-    /// The `Watch` call.
+    /// The sequence number, within the client, of the `Watch` call that delivered the confirmation.
     pub call: u32,
-    /// The log index.
+    /// The log index up to which the watch has delivered all changes.
     pub index: u64,
 }

@@ -1,15 +1,15 @@
-//! Builds the record of an applied entry.
+//! Builds the test history record of an applied log entry.
 
 use muster_core::{Command, Core};
 
 use crate::{Applied, digest, effects};
 
-/// The interval, in entries, at which a record includes the core's live job counts.
+/// The record of an applied log entry includes the state machine's live job counts once per this many entries.
 const COUNTED_EVERY: u64 = 64;
 
 impl Applied {
-    /// Builds the record of the entry that `core` has just applied. `data` is the entry's encoded data in the log. The
-    /// caller must fill in `at`, `node` and `life`.
+    /// Builds the test history record of the log entry that `core` has just applied. `data` is the entry's encoded data
+    /// in the log. The caller must fill in `at`, `node` and `life`.
     pub fn of(core: &Core, term: u64, data: &[u8], commands: &[Command], applied: &muster_core::Applied) -> Self {
         let meta = core.meta();
         let counted = meta.applied.is_multiple_of(COUNTED_EVERY);

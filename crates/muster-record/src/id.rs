@@ -1,4 +1,4 @@
-//! Job and session ids as they appear in a history.
+//! Job and session ids as they appear in a test history.
 
 use std::fmt;
 use std::str::FromStr;

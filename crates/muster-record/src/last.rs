@@ -1,14 +1,14 @@
-//! Records of the final scan, taken after all faults have healed.
+//! Records of the final scan, which reads the cluster's state at the end of a test run, after all faults have healed.
 
 use muster_core::{JobState, Name};
 use serde::{Deserialize, Serialize};
 
 use crate::{Counts, Id, Micros};
 
-/// A live or finished job in the final scan.
+/// A live or finished job as read at the end of a test run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinalJob {
-    /// The job.
+    /// The job's id.
     pub job: Id,
     /// The tenant that owns the job.
     pub tenant: Name,
@@ -37,18 +37,18 @@ pub struct FinalJob {
     pub redriven_from: Option<Id>,
 }
 
-/// A tenant in the final scan.
+/// A tenant's job counts as read at the end of a test run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinalTenant {
     /// The tenant's name.
     pub tenant: Name,
-    /// Live jobs.
+    /// The number of the tenant's unfinished jobs in each state.
     pub live: Counts,
     /// The job totals since the tenant was created, or `None` if they are unknown.
     pub totals: Option<Totals>,
 }
 
-/// Counts since a tenant's creation.
+/// The numbers of jobs that a tenant has enqueued and finished since its creation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
     /// Jobs accepted.
@@ -63,55 +63,56 @@ pub struct Totals {
     pub expired: u64,
 }
 
-/// A queue in the final scan.
+/// A queue's job counts as read at the end of a test run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinalQueue {
     /// The tenant that owns the queue.
     pub tenant: Name,
     /// The queue's name.
     pub queue: Name,
-    /// Live jobs.
+    /// The number of the queue's unfinished jobs in each state.
     pub live: Counts,
 }
 
-/// The usage of one tenant and kind, as one node has metered it.
+/// The usage of one tenant and job kind, as one node has metered it by the end of a test run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinalUsage {
-    /// The node.
+    /// The id of the node that reported the usage.
     pub node: u64,
-    /// The tenant.
+    /// The tenant whose usage was metered.
     pub tenant: Name,
-    /// The kind.
+    /// The job kind whose usage was metered.
     pub kind: Name,
-    /// The totals since the start of the run.
+    /// The metered jobs, attempts, slot time and payload bytes since the start of the test run.
     pub usage: Usage,
 }
 
-/// Metered totals.
+/// The metered usage of one tenant and job kind: jobs, attempts, worker time and payload bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
     /// Jobs that were accepted.
     pub jobs: u64,
     /// Attempts that started.
     pub attempts: u64,
-    /// The duration of the attempts that ended, multiplied by their slots.
+    /// The worker time of the finished attempts: each attempt's duration in milliseconds, multiplied by the worker
+    /// slots that it occupied.
     pub slot_ms: u64,
     /// The payload bytes of the jobs that were accepted.
     pub payload_bytes: u64,
 }
 
-/// A node in the final scan.
+/// A node's log position and state hash at the end of a test run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinalNode {
-    /// The node.
+    /// The node's id.
     pub node: u64,
     /// The index of the last entry that the node applied.
     pub index: u64,
-    /// The state hash after that entry.
+    /// The hash of the node's state after the last entry that it applied.
     pub hash: u64,
 }
 
-/// Marks the end of the final scan.
+/// Marks the end of the scan that records the cluster's final state in a test history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scanned {
     /// The time at which the scan ended.

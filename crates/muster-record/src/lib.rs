@@ -49,7 +49,7 @@ pub use muster_core::{
 /// Microseconds since the start of the recording, on the recording program's monotonic clock.
 pub type Micros = u64;
 
-/// One line of a history.
+/// One line of a test history: something that a client, a worker, a node or the fault injector did or observed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Record {
@@ -59,15 +59,15 @@ pub enum Record {
     Complete(Complete),
     /// A watch delivers a change to a job.
     Watched(Watched),
-    /// A watch reports its progress.
+    /// A watch confirms that it has delivered all job changes up to a log index.
     Progress(Progress),
-    /// A handler starts.
+    /// A worker's handler starts an attempt of a job.
     Started(Started),
-    /// A handler finishes, and its report is sent or resent.
+    /// A worker's handler finishes an attempt, and its report is sent or resent.
     Ended(Ended),
-    /// A report receives a response.
+    /// A worker receives the response to its report of an attempt's outcome.
     Answered(Answered),
-    /// A handler used the fenced resource.
+    /// A job's handler wrote to the test resource that checks fencing tokens.
     Wrote(Wrote),
     /// A node became the leader.
     Leader(Leader),
@@ -80,16 +80,16 @@ pub enum Record {
         /// The time at which fault injection ended.
         at: Micros,
     },
-    /// A job in the final scan.
+    /// A job as read at the end of the test run.
     Job(FinalJob),
-    /// A tenant in the final scan.
+    /// A tenant's job counts as read at the end of the test run.
     Tenant(FinalTenant),
-    /// A queue in the final scan.
+    /// A queue's job counts as read at the end of the test run.
     Queue(FinalQueue),
-    /// A node in the final scan.
+    /// A node's log position and state hash at the end of the test run.
     Node(FinalNode),
-    /// The metered usage of a tenant and kind in the final scan.
+    /// The metered usage of a tenant and job kind at the end of the test run.
     Usage(FinalUsage),
-    /// The final scan has ended.
+    /// The scan of the cluster's state at the end of the test run is complete.
     Scanned(Scanned),
 }

@@ -1,10 +1,10 @@
-//! Reads a history line by line.
+//! Reads a test history line by line.
 
 use std::io::BufRead;
 
 use crate::{Header, Record, VERSION};
 
-/// The error for a line that cannot be read or parsed.
+/// The error for a line of a test history that cannot be read or parsed.
 #[derive(Debug, thiserror::Error)]
 #[error("line {line}: {reason}")]
 pub struct Malformed {
@@ -14,7 +14,8 @@ pub struct Malformed {
     pub reason: String,
 }
 
-/// Iterates over the records after the header, with their line numbers. It holds only one line in memory.
+/// Iterates over the records of a test history after its header, with their line numbers. It holds only one line in
+/// memory.
 pub struct Reader<R> {
     /// The header from the first line.
     pub header: Header,

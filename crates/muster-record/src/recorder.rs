@@ -1,4 +1,4 @@
-//! Writes a history from many tasks concurrently.
+//! Writes a test history from many tasks concurrently.
 //!
 //! Each task serialises its own record and appends it under a short lock. A channel and writer thread would be no
 //! faster, and could lose records in flight when the process exits.
@@ -14,7 +14,7 @@ use muster_core::Name;
 
 use crate::*;
 
-/// Appends records to a file. Clones share the file.
+/// Appends the records of a test run to a history file. Clones share the file.
 #[derive(Clone)]
 pub struct Recorder {
     shared: Arc<Shared>,
@@ -54,7 +54,7 @@ impl Recorder {
         })
     }
 
-    /// Returns the current time on the recording clock.
+    /// Returns the microseconds since the recording started.
     pub fn now(&self) -> Micros {
         u64::try_from(self.shared.started_at.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
@@ -78,7 +78,7 @@ impl Recorder {
         }
     }
 
-    /// Returns the log of a new client.
+    /// Returns a handle that records the calls of a new test client.
     pub fn process(&self) -> Process {
         Process {
             recorder: self.clone(),
@@ -87,7 +87,7 @@ impl Recorder {
         }
     }
 
-    /// Returns the log of the worker with this name.
+    /// Returns a handle that records the activity of the worker with this name.
     pub fn worker(&self, name: impl Into<Name>) -> WorkerLog {
         WorkerLog {
             recorder: self.clone(),
@@ -116,7 +116,7 @@ impl Recorder {
     }
 }
 
-/// A client, which makes one call at a time.
+/// Records the calls of one test client, which makes one call at a time.
 pub struct Process {
     recorder: Recorder,
     number: u32,
@@ -142,7 +142,8 @@ impl Process {
     }
 }
 
-/// A call in flight. If it is dropped without being completed, its outcome counts as unknown.
+/// Records the outcome of a test client's call in flight. If it is dropped without being completed, the outcome counts
+/// as unknown.
 pub struct CallLog {
     recorder: Recorder,
     process: u32,
@@ -165,7 +166,7 @@ impl CallLog {
         self.complete(Outcome::Info(why.into()), None);
     }
 
-    /// Records a change that this watch delivered.
+    /// Records a job change that this call, which is a watch, delivered.
     pub fn watched(&self, job: Id, state: JobState, index: u64) {
         self.recorder.record(&Record::Watched(Watched {
             at: self.recorder.now(),
@@ -188,7 +189,8 @@ impl CallLog {
     }
 }
 
-/// An active fault. If it is dropped without being ended, it does not appear in the history.
+/// Records an injected fault when it ends. If it is dropped without being ended, the fault does not appear in the test
+/// history.
 pub struct FaultLog {
     recorder: Recorder,
     kind: FaultKind,
@@ -239,7 +241,7 @@ impl WorkerLog {
         }));
     }
 
-    /// Records the response to a report.
+    /// Records whether the cluster accepted the worker's report of an attempt's outcome.
     pub fn answered(&self, job: Id, fence: u64, accepted: bool) {
         self.recorder.record(&Record::Answered(Answered {
             at: self.recorder.now(),
@@ -250,7 +252,8 @@ impl WorkerLog {
         }));
     }
 
-    /// Records that the handler used the fenced resource.
+    /// Records that the handler wrote to the test resource that checks fencing tokens, and whether the write was
+    /// accepted.
     pub fn wrote(&self, job: Id, fence: u64, accepted: bool) {
         self.recorder.record(&Record::Wrote(Wrote {
             at: self.recorder.now(),

@@ -1,10 +1,10 @@
-//! Converts changes of rollouts, and the notifications of alerts, to history effects.
+//! Converts changes of build rollouts, and the notifications of alerts, to test history records.
 
 use muster_core::{ALL_TENANTS, Core, Feature, JobSpec, Origin, RolloutAction, RolloutCommand, UnservedJob};
 
 use crate::{Effect, RolloutChange};
 
-/// Returns the effect of a successful rollout command.
+/// Returns the test history record for a successful command that changes a build rollout.
 pub(crate) fn rollout(command: &RolloutCommand) -> Effect {
     let change = match &command.action {
         RolloutAction::Set(settings) => (settings.build.clone()).map_or(RolloutChange::Changed, RolloutChange::Started),
@@ -16,8 +16,8 @@ pub(crate) fn rollout(command: &RolloutCommand) -> Effect {
     Effect::Rollout(Box::new(target), change)
 }
 
-/// Returns the automatic rollbacks of the entry that `core` has just applied. No event announces them, so they are read
-/// from the state.
+/// Returns records of the rollouts that were rolled back automatically by the entry that `core` has just applied. No
+/// event announces them, so they are read from the state.
 pub(crate) fn automatic_rollbacks(core: &Core) -> Vec<Effect> {
     let tenants = core.tenants().into_iter().map(|tenant| (tenant.id, Some(tenant.name)));
     let mut effects = Vec::new();
@@ -32,8 +32,8 @@ pub(crate) fn automatic_rollbacks(core: &Core) -> Vec<Effect> {
     effects
 }
 
-/// Returns the jobs that rollouts leave without a worker. Release 0.3 lets jobs wait for draining workers, so nothing
-/// is recorded at its feature level.
+/// Returns records of the available jobs that no worker can run because a rollout routes them to another build. Release
+/// 0.3 lets jobs wait for draining workers, so nothing is recorded at its feature level.
 pub(crate) fn unserved_jobs(core: &Core) -> Vec<Effect> {
     if !core.has(Feature::SafeRollouts) {
         return Vec::new();
@@ -46,7 +46,8 @@ pub(crate) fn unserved_jobs(core: &Core) -> Vec<Effect> {
     core.unserved_jobs_in_rollouts().into_iter().map(effect).collect()
 }
 
-/// Describes a notification by its payload, which is all that its recipient sees.
+/// Returns the test history record for a job that notifies of an alert, or `None` for any other job. The record is
+/// derived from the payload, because the recipient sees nothing else.
 pub(crate) fn notification(spec: &JobSpec) -> Option<Effect> {
     if spec.origin != Origin::Alert {
         return None;

@@ -13,7 +13,7 @@ use crate::{BatchEffect, Claims, Counts, EventRule, EventWait, How, Id, Micros, 
 pub struct Leader {
     /// The time of the record.
     pub at: Micros,
-    /// The node.
+    /// The id of the node that became the leader.
     pub node: u64,
     /// The term in which it became the leader.
     pub term: u64,
@@ -24,7 +24,7 @@ pub struct Leader {
 pub struct Applied {
     /// The time at which the entry was applied.
     pub at: Micros,
-    /// The node.
+    /// The id of the node that applied the entry.
     pub node: u64,
     /// The incarnation of the node's process, which increases with every restart. Within one incarnation, log indexes
     /// only increase.
@@ -35,7 +35,7 @@ pub struct Applied {
     pub term: u64,
     /// The digest of the entry's bytes in the log.
     pub digest: u64,
-    /// The replicated time after the entry, in milliseconds.
+    /// The state machine's time after the entry, in milliseconds.
     pub now: u64,
     /// The state hash after the entry.
     pub hash: u64,
@@ -45,28 +45,29 @@ pub struct Applied {
     pub effects: Vec<Effect>,
 }
 
-/// One effect of a log entry. The effects of commands precede lease grants, which happen at the end of an entry.
+/// One change that a log entry made to the state, as recorded for the test checkers. The effects of commands precede
+/// lease grants, which happen at the end of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Effect {
     /// A new job was accepted.
     Accepted(Box<AcceptedJob>),
-    /// A live job entered another live state.
+    /// A job changed from one non-terminal state to another.
     Entered {
-        /// The job.
+        /// The id of the job whose state changed.
         job: Id,
         /// The new state.
         state: JobState,
     },
     /// A waiting job's payload was replaced by that of a later enqueue.
     Replaced {
-        /// The job.
+        /// The id of the job whose payload was replaced.
         job: Id,
         /// The job's attempt count after the replacement.
         attempts: u32,
-        /// The earliest start time, in milliseconds.
+        /// The job's earliest start time after the replacement, in milliseconds.
         due: u64,
-        /// The expiry time; 0 means never.
+        /// The time at which the job expires if it has not started; 0 means never.
         expires_at: u64,
         /// Whether an attempt was started with an earlier payload.
         started: bool,
@@ -74,20 +75,20 @@ pub enum Effect {
         #[serde(default)]
         bytes: u64,
     },
-    /// A job waits until a given replicated time, for example because of its backoff.
+    /// A job cannot start until a given time, for example because of its backoff.
     Waits {
-        /// The job.
+        /// The id of the waiting job.
         job: Id,
-        /// The end of the wait, in milliseconds.
+        /// The time at which the job's wait ends, in milliseconds on the state machine's clock.
         until: u64,
     },
-    /// A lease was granted.
+    /// A job was leased to a worker, which starts an attempt.
     Granted {
-        /// The job.
+        /// The id of the leased job.
         job: Id,
-        /// Fencing token.
+        /// The fencing token of the new lease.
         fence: u64,
-        /// Attempt number.
+        /// The number of the attempt that the lease starts.
         attempt: u32,
         /// The session that holds the lease; 0 if it was not recorded.
         #[serde(default)]
@@ -95,7 +96,7 @@ pub enum Effect {
     },
     /// A worker's report was processed.
     Reported {
-        /// The job.
+        /// The id of the job whose attempt was reported.
         job: Id,
         /// The report's fencing token.
         fence: u64,
@@ -104,9 +105,9 @@ pub enum Effect {
         /// The response to the report.
         verdict: ReportVerdict,
     },
-    /// A lease was revoked without a report.
+    /// A worker's lease on a job was revoked without a report of the attempt's outcome.
     Revoked {
-        /// The job.
+        /// The id of the job whose lease was revoked.
         job: Id,
         /// The lease's fencing token.
         fence: u64,
@@ -115,7 +116,7 @@ pub enum Effect {
     },
     /// A job finished.
     Ended {
-        /// The job.
+        /// The id of the finished job.
         job: Id,
         /// The terminal state.
         state: JobState,
@@ -130,11 +131,12 @@ pub enum Effect {
     Limit(LimitRule),
     /// A limit rule was deleted.
     LimitGone(LimitSelector),
-    /// A worker's report throttled a limit key until a given replicated time.
+    /// A worker reported that an external service is throttling it, which stops jobs with this limit key from starting
+    /// until a given time.
     Throttled {
-        /// The tenant.
+        /// The tenant that owns the limit key.
         tenant: Name,
-        /// The limit key.
+        /// The limit key whose jobs are throttled.
         key: Name,
         /// The end of the throttling, in milliseconds.
         until: u64,
@@ -146,129 +148,132 @@ pub enum Effect {
     },
     /// A queue was paused or resumed.
     Paused {
-        /// The tenant.
+        /// The tenant that owns the queue.
         tenant: Name,
-        /// The queue.
+        /// The name of the queue that was paused or resumed.
         queue: Name,
         /// Whether the queue is now paused.
         paused: bool,
     },
-    /// A kind was paused or resumed.
+    /// The jobs of one kind were paused or resumed.
     KindPaused {
-        /// The tenant.
+        /// The tenant whose jobs were paused or resumed.
         tenant: Name,
-        /// The kind.
+        /// The job kind that was paused or resumed.
         kind: Name,
         /// Whether the kind is now paused.
         paused: bool,
     },
     /// A live job's priority was changed.
     Prioritised {
-        /// The job.
+        /// The id of the job whose priority was changed.
         job: Id,
         /// The new priority.
         priority: Priority,
     },
-    /// A tenant's priority aging was set.
+    /// A tenant's priority aging, the rate at which its waiting jobs gain priority, was set.
     Aging {
-        /// The tenant.
+        /// The tenant whose priority aging was set.
         tenant: Name,
         /// The waiting time that equals one priority level, in milliseconds.
         aging: u64,
     },
     /// A worker session was opened.
     SessionOpened {
-        /// The session.
+        /// The id of the new worker session.
         session: Id,
         /// The jobs that the session's worker accepts.
         accepts: Box<WorkerClass>,
     },
-    /// A session announced credits.
+    /// A worker session announced free slots (credits) for further jobs.
     Credits {
-        /// The session.
+        /// The id of the worker session that announced the slots.
         session: Id,
-        /// The total number of credits since the session opened. A total below the previous one has no effect.
+        /// The total number of free slots that the session has announced since it opened. A total below the previous
+        /// one has no effect.
         total: u64,
     },
-    /// A session stopped accepting new leases.
+    /// A worker session stopped accepting new jobs.
     SessionQuiet {
-        /// The session.
+        /// The id of the worker session that stopped accepting jobs.
         session: Id,
     },
-    /// A session was closed.
+    /// A worker session was closed.
     SessionClosed {
-        /// The session.
+        /// The id of the closed worker session.
         session: Id,
     },
     /// A tenant's quota was set.
     Quota {
-        /// The tenant.
+        /// The tenant whose quota was set.
         tenant: Name,
         /// The new quota.
         quota: Quota,
     },
-    /// The outcome of a schedule's tick was decided, or that of several ticks with the same outcome.
+    /// A schedule decided whether to enqueue a job for one scheduled time (tick), or for several with the same outcome.
     Ticked {
-        /// The schedule.
+        /// The id of the schedule.
         schedule: u64,
-        /// The scheduled wall-clock time of the first tick.
+        /// The earliest scheduled wall-clock time that this decision covers.
         first: u64,
-        /// The scheduled wall-clock time of the last tick.
+        /// The latest scheduled wall-clock time that this decision covers.
         last: u64,
-        /// Whether the run was requested by a trigger or backfill rather than being a regular tick.
+        /// Whether the run was requested by a manual trigger or a backfill, rather than being one of the schedule's
+        /// regular times.
         asked: bool,
         /// The job that was enqueued; 0 if there was none.
         job: Id,
     },
     /// A tenant's retention rules were set. They apply to jobs that finish from now on.
     Retention {
-        /// The tenant.
+        /// The tenant whose retention rules were set.
         tenant: Name,
-        /// The tenant's own rules.
+        /// The tenant's own rules for how long finished jobs are retained.
         rules: Vec<Keep>,
     },
     /// A purge of finished jobs from the history was requested.
     Purged(Box<Purge>),
-    /// An attempt sent a note, which may be only a heartbeat.
+    /// A running attempt sent a heartbeat, which may include progress or a job checkpoint.
     Noted(Box<Noted>),
     /// The job's progress as the node reports it after this entry.
     Shows {
-        /// The job.
+        /// The id of the job whose progress is reported.
         job: Id,
         /// The number of completed units; 0 if the job has no progress.
         done: u64,
     },
-    /// A step of an attempt was acknowledged as stored.
+    /// The result of a named step within an attempt was acknowledged as stored, so that later attempts receive it.
     StepKept {
-        /// The job.
+        /// The id of the job that completed the step.
         job: Id,
         /// The fencing token of the attempt that completed the step.
         fence: u64,
         /// The digests of the step's name and result.
         step: (u64, u64),
     },
-    /// The data that is delivered with the next grant. Recorded only if there is any.
+    /// The job checkpoint, step results and parent outcomes that are delivered with the lease in the next `Granted`
+    /// effect. Recorded only if there are any.
     Given(Box<Given>),
     /// A lease was revoked because its heartbeat timed out. Precedes its `Revoked`.
     Silent {
-        /// The job.
+        /// The id of the job whose heartbeat timed out.
         job: Id,
     },
     /// After an outage, heartbeat timeouts restart and attempts that are about to time out get more time.
     LeasesExtended,
-    /// A session was detached, so its leases outlive its connection.
+    /// A worker session was detached, so its leases outlive its connection.
     Detached {
-        /// The session.
+        /// The id of the detached worker session.
         session: Id,
         /// The leases expire after this many milliseconds without a heartbeat; 0 means only when their attempts time
         /// out.
         lease_for: u64,
     },
-    /// A batch changed.
+    /// The batch of jobs with this id changed.
     Batch(Id, Box<BatchEffect>),
-    /// An event rule was set or deleted.
+    /// A rule that creates jobs from published events was set or deleted.
     EventRule {
-        /// The tenant.
+        /// The tenant that owns the rule.
         tenant: Name,
         /// The rule's name.
         name: Name,
@@ -284,115 +289,119 @@ pub enum Effect {
         /// The requested child jobs.
         children: Vec<Id>,
     },
-    /// The children of a successful report were rejected, so the attempt did not succeed. Precedes its `Reported`.
+    /// The child jobs in a worker's report of success were rejected, so the attempt did not succeed. Precedes its
+    /// `Reported`.
     ChildrenRejected {
-        /// The parent.
+        /// The id of the parent job.
         job: Id,
         /// The fencing token of the report.
         fence: u64,
         /// How the attempt ended instead.
         how: How,
-        /// Whether a child names a batch.
+        /// Whether any of the child jobs asked to join a batch.
         names_batch: bool,
     },
     /// A job that was just accepted or replaced has a deadline.
     Deadline {
-        /// The job.
+        /// The id of the job that has the deadline.
         job: Id,
         /// The deadline, in milliseconds after this entry.
         after: u64,
     },
     /// An operator ended a job's delay or backoff.
     RanNow {
-        /// The job.
+        /// The id of the job that was made available immediately.
         job: Id,
         /// The time at which the job's `expires_in` elapses; 0 means never.
         expires_at: u64,
     },
-    /// The defaults of a queue or kind were set.
+    /// The default job options of a queue or job kind were set.
     Defaults(Box<Defaults>),
     /// An operator drained a worker.
     WorkerDrained {
         /// The worker's session.
         session: Id,
     },
-    /// A fetch did not deliver this job, so its attempt used no slot time. Precedes its `Revoked`.
+    /// A worker's fetch request leased this job but did not deliver it, so its attempt used no worker time. Precedes
+    /// its `Revoked`.
     Undelivered {
-        /// The job.
+        /// The id of the undelivered job.
         job: Id,
     },
-    /// A rollout changed.
+    /// The rollout of a new worker build changed.
     Rollout(Box<RolloutTarget>, RolloutChange),
-    /// After an entry that fired the due timers, no undrained worker serves this available job, which a rollout covers. One job stands
-    /// for all equivalent jobs.
+    /// An available job that a build rollout covers has no worker that is not draining, after an entry that fired the
+    /// due timers. One job stands for all equivalent jobs.
     Unserved {
-        /// The job.
+        /// The id of the job that has no worker.
         job: Id,
-        /// The rollout's wait before a fallback, in milliseconds.
+        /// How long jobs wait after the last worker of their build has left, before they may run on the other build, in
+        /// milliseconds.
         fallback_after: u64,
-        /// The new build, if the rollout does not let stable jobs fall back to it.
+        /// The new build, if the rollout does not let jobs routed to the stable build fall back to it.
         canary_only: Option<Name>,
     },
     /// A job that is about to finish is in debug mode. Precedes its `Ended`.
     Debugged {
-        /// The job.
+        /// The id of the job in debug mode.
         job: Id,
     },
-    /// An enqueue, a tick or an event created no job, because it was merged into or rejected for a job with the same unique key.
+    /// An enqueue, a schedule or an event created no job, because the request was merged into or rejected for a job
+    /// with the same unique key.
     Absorbed {
-        /// The job that holds or awaits the key.
+        /// The id of the existing job that holds or awaits the unique key.
         by: Id,
     },
     /// A job that was just accepted is the notification of an alert.
     Notified {
-        /// The job.
+        /// The id of the job that delivers the notification.
         job: Id,
         /// Identifies the alert and the destination.
         alert: Name,
         /// Whether the alert fires; otherwise it resolves.
         firing: bool,
     },
-    /// The worker of a session that was just opened confirms the starts of suspects.
+    /// The worker of a session that was just opened confirms each start of a job that is suspected of crashing workers.
     ConfirmsStarts {
-        /// The session.
+        /// The id of the worker session that confirms starts.
         session: Id,
     },
-    /// The lease that was just granted marks its job as a suspect.
+    /// The lease that was just granted marks its job as suspected of crashing workers.
     Suspect {
-        /// The job.
+        /// The id of the suspected job.
         job: Id,
     },
     /// A worker confirmed the start of a job's current attempt.
     StartConfirmed {
-        /// The job.
+        /// The id of the job whose start was confirmed.
         job: Id,
     },
-    /// A lost worker or a timeout was not charged to this job. Precedes its `Revoked`.
+    /// A lost worker or a timeout was not counted as a crash or failure of this job. Precedes its `Revoked`.
     NotCharged {
-        /// The job.
+        /// The id of the job whose attempt was not counted.
         job: Id,
     },
     /// The node's own count of a tenant's live jobs after this entry.
     Counted {
-        /// The tenant.
+        /// The tenant whose jobs were counted.
         tenant: Name,
         /// The counts of live jobs.
         live: Counts,
     },
 }
 
-/// The tenant of a rollout (`None` for all tenants), and its queue or kind.
+/// Identifies a build rollout by its tenant (`None` for all tenants), and the queue or job kind that it covers.
 pub type RolloutTarget = (Option<Name>, LimitLevel, Name);
 
-/// A change to a rollout.
+/// A change to the rollout of a new worker build.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RolloutChange {
     /// The rollout of this build was started or changed.
     Started(Name),
-    /// Settings other than the build were changed.
+    /// Settings of the rollout other than its build were changed.
     Changed,
-    /// The build was promoted.
+    /// The new build was promoted to be the stable build.
     Promoted,
     /// An operator rolled the build back.
     RolledBack,
@@ -405,7 +414,7 @@ pub enum RolloutChange {
 /// The finished jobs that a purge selects. Other filter fields are not recorded, because checked runs do not use them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Purge {
-    /// The tenant.
+    /// The tenant whose finished jobs are purged.
     pub tenant: Name,
     /// Restricts the purge to this queue.
     pub queue: Option<Name>,
@@ -415,20 +424,20 @@ pub struct Purge {
     pub jobs: Option<Vec<Id>>,
 }
 
-/// A note from a running attempt.
+/// A heartbeat from a running attempt, with any progress or job checkpoint that it carried.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Noted {
-    /// The job.
+    /// The id of the running job.
     pub job: Id,
     /// The attempt's fencing token.
     pub fence: u64,
-    /// The time of the note, by the clock of the node that received it.
+    /// The time of the heartbeat, by the clock of the node that received it.
     pub said_at: u64,
     /// The reported number of completed units.
     pub done: Option<u64>,
     /// The digest of the job checkpoint; 0 for an empty checkpoint.
     pub checkpoint: Option<u64>,
-    /// Whether the note was accepted, rather than rejected because the lease was lost.
+    /// Whether the heartbeat was accepted, rather than rejected because the lease was lost.
     pub taken: bool,
 }
 
@@ -446,30 +455,31 @@ pub struct Given {
 /// The position of a job in a workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// The workflow.
+    /// The id of the workflow that the job belongs to.
     pub workflow: Id,
-    /// The job's zero-based position.
+    /// The job's zero-based position in the workflow's list of jobs.
     pub position: u32,
     /// The jobs that this job depends on.
     pub parents: Vec<Parent>,
 }
 
-/// A job as it was accepted.
+/// The settings of a job at the time that the cluster accepted it, as recorded for the test checkers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcceptedJob {
-    /// The job.
+    /// The job's id.
     pub job: Id,
-    /// The tenant.
+    /// The tenant that owns the job.
     pub tenant: Name,
-    /// The queue.
+    /// The job's queue.
     pub queue: Name,
-    /// The kind.
+    /// The job's kind.
     pub kind: Name,
     /// The job's limit keys, cost and ordering requirements.
     pub claims: Claims,
     /// The dead job that this job redrives.
     pub redrives: Option<Id>,
-    /// Whether this job may take the redriven job's original position in their ordering key.
+    /// Whether this job, which redrives a dead job, may take that job's original position among the jobs with the same
+    /// ordering key.
     #[serde(default)]
     pub returns: bool,
     /// The initial state.
@@ -485,7 +495,7 @@ pub struct AcceptedJob {
     /// The job's size for quota purposes.
     #[serde(default)]
     pub bytes: u64,
-    /// The size of its payload.
+    /// The size of the job's payload in bytes.
     #[serde(default)]
     pub payload_bytes: u64,
     /// The job's priority when it was accepted.
@@ -524,12 +534,12 @@ pub struct AcceptedJob {
     /// The event that the job waits for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait: Option<EventWait>,
-    /// Properties that few jobs have.
+    /// Uncommon properties of the job, such as a cancellation callback, a large payload or a replay.
     #[serde(default, skip_serializing_if = "Extras::is_empty")]
     pub extras: Extras,
 }
 
-/// Properties that few jobs have.
+/// Uncommon properties of an accepted job, such as a cancellation callback, a large payload or a replay.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extras {
     /// The job that is enqueued if this job is cancelled.
@@ -553,18 +563,18 @@ impl Extras {
     }
 }
 
-/// The defaults of a queue or kind. Test runs set no other defaults.
+/// The default retry options of a queue or job kind. Test runs set no other defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Defaults {
-    /// The tenant.
+    /// The tenant that owns the queue or job kind.
     pub tenant: Name,
     /// Whether `name` is a queue or a kind.
     pub level: LimitLevel,
-    /// The queue or kind.
+    /// The name of the queue or job kind that the defaults apply to.
     pub name: Name,
-    /// The default for `max_attempts`.
+    /// The maximum number of failed attempts for jobs that do not specify `max_attempts`.
     pub max_attempts: Option<u32>,
-    /// The default for `backoff`.
+    /// The delay between attempts for jobs that do not specify `backoff`.
     pub backoff: Option<Backoff>,
 }
 

@@ -5,14 +5,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Id, Micros};
 
-/// A handler started.
+/// A worker's handler started an attempt of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Started {
     /// The time, recorded before the handler does any work.
     pub at: Micros,
     /// The worker, identified for example by host and process.
     pub worker: Name,
-    /// The job.
+    /// The id of the job whose handler started.
     pub job: Id,
     /// Fencing token: log index · 2^24 + position.
     pub fence: u64,
@@ -25,11 +25,11 @@ pub struct Started {
 pub struct Ended {
     /// The time, recorded before the report is sent.
     pub at: Micros,
-    /// The worker.
+    /// The name of the worker that ran the attempt.
     pub worker: Name,
-    /// The job.
+    /// The id of the job whose attempt finished.
     pub job: Id,
-    /// Fencing token.
+    /// The fencing token of the attempt's lease.
     pub fence: u64,
     /// The reported outcome.
     pub how: How,
@@ -43,7 +43,7 @@ pub enum How {
     Succeeded,
     /// The attempt failed. The job may be retried after its backoff, or after `retry_after_ms` if that is not 0.
     Failed {
-        /// Overrides the backoff.
+        /// The milliseconds until the retry, which override the job's backoff unless they are 0.
         #[serde(default)]
         retry_after_ms: u64,
     },
@@ -68,11 +68,11 @@ pub enum How {
 pub struct Answered {
     /// The time of the response.
     pub at: Micros,
-    /// The worker.
+    /// The name of the worker that sent the report.
     pub worker: Name,
-    /// The job.
+    /// The id of the job whose attempt was reported.
     pub job: Id,
-    /// Fencing token.
+    /// The fencing token of the reported attempt.
     pub fence: u64,
     /// Whether the report was accepted, now or earlier. Otherwise the lease was lost.
     pub accepted: bool,
@@ -83,9 +83,9 @@ pub struct Answered {
 pub struct Wrote {
     /// The time of the write.
     pub at: Micros,
-    /// The job.
+    /// The id of the job whose handler wrote.
     pub job: Id,
-    /// Fencing token.
+    /// The fencing token that the handler presented with the write.
     pub fence: u64,
     /// Whether the resource accepted the write.
     pub accepted: bool,

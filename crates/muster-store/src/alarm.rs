@@ -1,7 +1,7 @@
 //! Reports corruption and write failures that occur at run time.
 //!
 //! The first failure is retained and passed to a listener, so that the process exits immediately. Corruption is also
-//! recorded in a file, so that the next start refills the node.
+//! recorded in a file, so that the next start refills the node with data from its peers.
 
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -11,12 +11,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Error, Result, files};
 
-/// The marker file in the data directory that requests a refill.
+/// The name of the marker file in the data directory that makes the next start discard the node's data and fetch it
+/// from the other nodes.
 const REFILL_MARKER: &str = "damage.json";
-/// The marker file in the data directory that records that the state differs from the majority's.
+/// The name of the marker file in the data directory that records that this node's state differs from that of a
+/// majority of the nodes.
 const DIVERGENCE_MARKER: &str = "diverged.json";
 
-/// The contents of a marker file, which both operators and the next start read.
+/// The contents of a file that marks a data directory as corrupt or diverged. Both operators and the next start read
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Note {
     reason: String,
@@ -29,8 +32,8 @@ struct Note {
 pub struct Failure {
     /// The first error that occurred.
     pub error: Error,
-    /// Whether stored data is corrupt, in which case the next start refills it. Otherwise the next start recovers from
-    /// the data on disk.
+    /// Whether stored data is corrupt, in which case the next start replaces it with data from the other nodes.
+    /// Otherwise the next start recovers from the data on disk.
     pub damage: bool,
 }
 
@@ -42,7 +45,8 @@ struct Raised {
     listeners: Vec<Listener>,
 }
 
-/// The failure state that the log and the state of one data directory share.
+/// Records the first fatal storage failure in the log or state database of a data directory, and notifies listeners so
+/// that the node exits.
 pub(crate) struct Alarm {
     dir: PathBuf,
     raised: Mutex<Raised>,
@@ -70,8 +74,8 @@ impl Alarm {
         }
     }
 
-    /// Returns the result of a read unchanged, and raises the alarm if it is a fatal error. Corruption is recorded for
-    /// the next start.
+    /// Returns the result of a storage read unchanged, and notifies the listeners if it is the first fatal error.
+    /// Corruption is recorded for the next start.
     pub fn read<T>(&self, result: Result<T>) -> Result<T> {
         if let Err(error) = &result
             && error.is_fatal()
@@ -81,8 +85,8 @@ impl Alarm {
         result
     }
 
-    /// Returns the result of a write unchanged, and raises the alarm if it is a fatal error. A failed write does not
-    /// imply corruption, because the next start checks what is on disk.
+    /// Returns the result of a storage write unchanged, and notifies the listeners if it is the first fatal error. A
+    /// failed write does not imply corruption, because the next start checks what is on disk.
     pub fn write<T>(&self, result: Result<T>) -> Result<T> {
         if let Err(error) = &result
             && error.is_fatal()
@@ -123,7 +127,7 @@ impl Alarm {
     }
 }
 
-/// Marks a directory so that the next start refills it.
+/// Marks a data directory so that the next start discards its data and fetches it from the other nodes.
 pub(crate) fn mark_for_refill(dir: &Path, reason: &str) -> Result<()> {
     write(dir, REFILL_MARKER, reason)
 }
@@ -138,17 +142,20 @@ fn write(dir: &Path, name: &str, reason: &str) -> Result<()> {
     files::replace(dir, name, &bytes)
 }
 
-/// Returns the reason why a directory is marked for a refill, if it is. A malformed marker also counts.
+/// Returns the recorded reason if the data directory is marked to be refilled from the other nodes. A malformed marker
+/// file also counts as a mark.
 pub(crate) fn refill_reason(dir: &Path) -> Result<Option<String>> {
     read(dir, REFILL_MARKER)
 }
 
-/// Records that the state differs from the majority's, so that the next start does not use it.
+/// Records in the data directory that this node's state differs from that of a majority of the nodes, so that the next
+/// start does not use it.
 pub(crate) fn mark_diverged(dir: &Path, reason: &str) -> Result<()> {
     write(dir, DIVERGENCE_MARKER, reason)
 }
 
-/// Returns how the state differs from the majority's, if a divergence was recorded.
+/// Returns the recorded description if the data directory is marked as having a state that differs from that of a
+/// majority of the nodes.
 pub(crate) fn diverged(dir: &Path) -> Result<Option<String>> {
     read(dir, DIVERGENCE_MARKER)
 }
@@ -158,7 +165,8 @@ fn read(dir: &Path, name: &str) -> Result<Option<String>> {
     Ok(bytes.map(|bytes| reason(name, &bytes)))
 }
 
-/// Returns the reason in a marker file, or a generic reason if the file cannot be parsed.
+/// Returns the reason stored in a corruption or divergence marker file, or a generic reason if the file cannot be
+/// parsed.
 pub(crate) fn reason(name: &str, bytes: &[u8]) -> String {
     match serde_json::from_slice::<Note>(bytes) {
         Ok(note) => note.reason,
@@ -166,7 +174,8 @@ pub(crate) fn reason(name: &str, bytes: &[u8]) -> String {
     }
 }
 
-/// Moves the marker files into `aside`, next to the corrupt data.
+/// Moves the corruption and divergence marker files from the data directory into `aside`, where the corrupt data is set
+/// aside.
 pub(crate) fn move_markers_aside(dir: &Path, aside: &Path) -> Result<()> {
     for name in [REFILL_MARKER, DIVERGENCE_MARKER] {
         let note = dir.join(name);

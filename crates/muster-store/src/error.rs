@@ -22,7 +22,7 @@ pub enum Error {
     /// Another process, or another handle in this process, has the data directory open.
     #[error("data directory {dir} is in use by another process")]
     Locked {
-        /// The directory.
+        /// The data directory that is in use.
         dir: PathBuf,
     },
     /// An operating system call failed.
@@ -65,7 +65,7 @@ pub enum Error {
     /// A stored value has a version byte that this binary does not recognise.
     #[error("{what} has version {found}, but this binary supports versions up to {newest}")]
     UnknownVersion {
-        /// The kind of value.
+        /// The type of stored value that was being decoded, for the error message.
         what: &'static str,
         /// The version byte that was found.
         found: u8,
@@ -75,7 +75,7 @@ pub enum Error {
     /// A stored value has an unknown field or variant, so a newer version of Muster must have written it.
     #[error("{what} was written by a newer version of Muster: {detail}; use that version")]
     NewerValue {
-        /// The kind of value.
+        /// The type of stored value that was being decoded, for the error message.
         what: &'static str,
         /// A description of the unknown field or variant.
         detail: String,
@@ -83,7 +83,7 @@ pub enum Error {
     /// A stored value or file is corrupt.
     #[error("{what} is corrupt: {detail}")]
     Damaged {
-        /// The kind of value or file.
+        /// The type of stored value or file that is corrupt, for the error message.
         what: &'static str,
         /// A description of the corruption.
         detail: String,
@@ -91,18 +91,18 @@ pub enum Error {
     /// A log entry is missing, or its hash does not match its bytes or its predecessor.
     #[error("log entry {index} is corrupt: {detail}")]
     LogDamaged {
-        /// The index of the entry.
+        /// The log index of the corrupt or missing entry.
         index: u64,
         /// A description of the corruption.
         detail: String,
     },
     /// The log is missing entries that had been synced. The node may have acknowledged them, so it must not vote or
-    /// lead until its peers have refilled it.
+    /// lead until it has fetched its data again from its peers.
     #[error("log ends at {} but had been synced up to {expected}", shown(*found))]
     LogBelowMark {
-        /// The last position of the log, or the entry found at the index of the high-water mark.
+        /// The last position of the log, or the position of the entry found at the index that had been synced.
         found: Option<LogPosition>,
-        /// The position that the high-water mark requires.
+        /// The position up to which the log had been synced, according to the separately stored high-water mark.
         expected: LogPosition,
     },
     /// The stored vote is older than a vote that had been synced, so the node could vote twice in a term.
@@ -110,26 +110,27 @@ pub enum Error {
     VoteBelowMark {
         /// The sequence number of the stored vote, or 0 if there is none.
         found: u64,
-        /// The sequence number that the high-water mark requires.
+        /// The sequence number of the last synced vote, according to the separately stored high-water mark.
         expected: u64,
     },
-    /// The directory contains data, but both copies of the high-water mark are unreadable or missing. The node's past
-    /// votes are unknown, so a refill cannot make it safe. It must be replaced by a node with a new id.
+    /// The directory contains data, but both copies of the high-water mark, which records the last synced vote and log
+    /// position, are unreadable or missing. The node's past votes are unknown, so data from its peers cannot make it
+    /// safe. It must be replaced by a node with a new id.
     #[error("both copies of the high-water mark are lost: {detail}; this node's votes are unknown")]
     MarkLost {
-        /// A description of the problem with the copies.
+        /// Why each of the two copies of the high-water mark cannot be used.
         detail: String,
     },
     /// The directory is marked for a refill: its data must be discarded and fetched from the other nodes.
     #[error("the data must be refilled from the other nodes: {reason}")]
     ToRefill {
-        /// The reason recorded in the marker file.
+        /// Why the data must be fetched again, as recorded in the data directory's marker file.
         reason: String,
     },
-    /// The state differs from that of a majority of the nodes. An operator must request a rebuild.
+    /// This node's state differs from that of a majority of the nodes. An operator must request a rebuild.
     #[error("{reason}")]
     Diverged {
-        /// The reason recorded in the marker file.
+        /// How the state differs, as recorded in the data directory's marker file.
         reason: String,
     },
     /// The saved state ends before the log starts, so the entries in between are lost.
@@ -159,7 +160,7 @@ pub enum Error {
     /// A value exceeds its size limit.
     #[error("{what} is {size} bytes long; the limit is {max} bytes")]
     TooLarge {
-        /// The kind of value.
+        /// The type of value that is too large, for the error message.
         what: &'static str,
         /// The size of the value in bytes.
         size: usize,
@@ -184,14 +185,14 @@ pub enum Error {
     /// A data directory cannot be created, because the directory is not empty.
     #[error("{dir} is not empty; move its contents elsewhere, or choose another data directory")]
     NotEmpty {
-        /// The directory.
+        /// The directory that is not empty.
         dir: PathBuf,
     },
     /// An earlier write or sync failed. The contents of the disk are unknown, so all further operations fail and the
     /// node must exit.
     #[error("storage is unavailable after an earlier failure: {reason}")]
     Failed {
-        /// The first failure.
+        /// The message of the first write or sync that failed.
         reason: Arc<str>,
     },
     /// The store was closed.
@@ -210,8 +211,9 @@ fn shown(position: Option<LogPosition>) -> String {
 const EIO: i32 = 5;
 
 impl Error {
-    /// Returns `true` if stored data is corrupt, lost or rolled back, so that the node's peers must refill it. Errors
-    /// that may be transient, such as a full disk, missing permissions or too many open files, do not count.
+    /// Returns `true` if stored data is corrupt, lost or rolled back, so that the node must fetch it again from its
+    /// peers. Errors that may be transient, such as a full disk, missing permissions or too many open files, do not
+    /// count.
     pub fn is_damage(&self) -> bool {
         match self {
             // The directory's format is supported, so an unknown version byte cannot come from a newer binary.

@@ -14,7 +14,7 @@ pub const FORMAT: u32 = 2;
 const FILE: &str = "identity.json";
 const WHAT: &str = "identity file";
 
-/// The owner of a data directory.
+/// The cluster and node that own a data directory, with the directory's format and creation time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster id.
@@ -55,7 +55,7 @@ impl Identity {
     }
 }
 
-/// The only field that all formats share, which is parsed first.
+/// The `format` field of an identity file. It is the only field that all formats share, so it is parsed first.
 #[derive(Deserialize)]
 struct Format {
     format: u32,
@@ -138,15 +138,16 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Identity> {
     if format > FORMAT { Err(newer) } else { Ok(identity) }
 }
 
-/// The owner of a data directory, as determined from the identity file and the high-water mark.
+/// The cluster and node that own a data directory, as determined from the identity file and from the copy of their ids
+/// in the high-water mark files.
 pub(crate) struct Ownership {
     pub identity: Option<Identity>,
     /// Whether the identity file was corrupt, missing or from another node, and must be rewritten.
     pub repaired: bool,
 }
 
-/// Determines the owner by comparing the identity file with the high-water mark, which stores the same ids in two
-/// copies. Does not modify the directory.
+/// Determines which cluster and node own a data directory, by comparing the identity file with the ids in the two
+/// high-water mark files. Does not modify the directory.
 pub(crate) fn owner(dir: &Path, mark: Option<&HighWaterMark>) -> Result<Ownership> {
     let file = match load(dir) {
         Err(error @ (Error::NewerFormat { .. } | Error::Io { .. })) => return Err(error),

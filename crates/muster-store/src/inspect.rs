@@ -10,24 +10,25 @@ use crate::log::inspect::LogSummary;
 use crate::state::{StateCounts, StateStore, generation};
 use crate::{Error, Identity, LogEntry, LogPosition, Result, alarm, files, log, refill};
 
-/// The maximum number of findings that are listed. Further faults are only counted.
+/// The maximum number of findings that an inspection of a data directory lists. Further faults are only counted.
 const FAULTS_MAX: usize = 100;
 
-/// A part of a data directory.
+/// The part of a data directory that a finding of an inspection concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
-    /// The high-water mark, the identity file, the state pointer and the marker files.
+    /// The small files at the top of the data directory: the high-water mark, the identity file, the state pointer and
+    /// the marker files.
     Directory,
     /// The Raft log and the vote.
     Log,
-    /// The rows of the state, the history and its indexes.
+    /// The state database: the checkpointed state, the history of finished jobs and its indexes.
     State,
 }
 
-/// A fault or remark from an inspection.
+/// A fault or remark from the inspection of a stopped node's data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// The affected part.
+    /// The part of the data directory that the finding concerns.
     pub part: Part,
     /// Whether data is corrupt or lost. Otherwise the finding is informational.
     pub damage: bool,
@@ -35,21 +36,21 @@ pub struct Finding {
     pub text: String,
 }
 
-/// The progress of an inspection.
+/// How far the inspection of a data directory has got, for a progress display.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
     /// The log is being read.
     Log {
         /// The number of bytes read so far.
         bytes: u64,
-        /// The estimated total.
+        /// The estimated size of the log, in bytes.
         of: u64,
     },
-    /// The state is being read.
+    /// The state database is being read.
     State {
         /// The number of records read so far.
         records: u64,
-        /// The estimated total.
+        /// The estimated number of records in the state database.
         of: u64,
     },
 }
@@ -57,15 +58,15 @@ pub enum Progress {
 /// A summary of a data directory's contents and faults.
 #[derive(Clone, Debug, Default)]
 pub struct Inspection {
-    /// The owner of the directory.
+    /// The cluster and node that own the data directory, if they could be determined.
     pub identity: Option<Identity>,
-    /// A summary of the log.
+    /// A summary of the Raft log in the data directory.
     pub log: LogSummary,
     /// The position of the last entry applied to the state.
     pub applied: Option<LogPosition>,
-    /// The numbers of records in the state.
+    /// The number of records of each type in the state database.
     pub state: StateCounts,
-    /// The findings. Faults are listed only among the first hundred.
+    /// The faults and remarks that the inspection found. Faults are listed only among the first hundred findings.
     pub findings: Vec<Finding>,
     /// The number of additional faults that are not listed.
     pub more: u64,
@@ -145,7 +146,8 @@ fn collect(faults: &mut Vec<Error>) -> impl FnMut(Error) -> ControlFlow<()> {
     }
 }
 
-/// Inspects the high-water mark, the identity file and the marker files.
+/// Inspects the small files of a data directory: the high-water mark (the last synced vote and log position), the
+/// identity file and the marker files. Returns the high-water mark.
 fn directory(dir: &Path, found: &mut Inspection) -> Result<HighWaterMark> {
     let mark = match HighWaterMarkFiles::peek(dir) {
         Ok(mark) => mark,
@@ -240,7 +242,7 @@ fn state(dir: &Path, scratch: &Path, found: &mut Inspection, progress: &mut dyn 
     }
 }
 
-/// Checks that there is no gap between the state and the log.
+/// Records a finding if the saved state ends before the log starts, or after the log ends.
 fn check_log_meets_state(found: &mut Inspection) {
     if let Some(purged) = found.log.purged
         && found.applied.is_none_or(|applied| applied.index < purged.index)

@@ -28,7 +28,7 @@ fn checksum(members: &BTreeMap<u64, String>) -> String {
     format!("{:08x}", hasher.finalize())
 }
 
-/// Returns the saved addresses, or an empty map if the file is missing or corrupt.
+/// Returns the last known addresses of the cluster's members, or an empty map if `members.json` is missing or corrupt.
 pub(crate) fn load(dir: &Path) -> BTreeMap<u64, String> {
     let bytes = files::read_small(&dir.join(FILE)).ok().flatten();
     bytes.and_then(|bytes| decode(&bytes).ok()).unwrap_or_default()
@@ -56,7 +56,8 @@ fn damaged(why: impl ToString) -> Error {
     Error::damaged("members file", why.to_string())
 }
 
-/// Saves the addresses and syncs the file. Writes nothing if they are unchanged.
+/// Saves the addresses of the cluster's members to `members.json` and syncs the file. Writes nothing if they are
+/// unchanged.
 pub(crate) fn save(dir: &Path, members: &BTreeMap<u64, String>) -> Result<()> {
     if load(dir) == *members {
         return Ok(());

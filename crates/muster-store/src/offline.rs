@@ -12,7 +12,8 @@ pub fn state_dir(data: &Path) -> PathBuf {
     data.join(generation::name(FIRST))
 }
 
-/// Makes the assembled state the active state. The change is durable on return.
+/// Makes the state database that was assembled offline in a data directory its active state, which the node opens at
+/// startup. The change is durable on return.
 pub fn adopt_state(data: &Path) -> Result<()> {
     generation::set_current(data, FIRST)
 }

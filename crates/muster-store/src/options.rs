@@ -18,24 +18,27 @@ pub struct StoreOptions {
     /// The bytes of recent log entries that are verified on open. Older entries are verified when they are read.
     /// Default 64 MiB.
     pub verify_bytes: usize,
-    /// The minimum interval between syncs of the high-water mark. A vote or a truncation always syncs it. After a power
-    /// failure, the loss of entries can go undetected only if they were written within this interval. Default 200 ms.
+    /// The minimum interval between syncs of the high-water mark, the separate record of the log's end that reveals
+    /// lost entries. A vote or a truncation always syncs it. After a power failure, the loss of entries can go
+    /// undetected only if they were written within this interval. Default 200 ms.
     pub mark_interval: Duration,
-    /// The checkpoint bytes written since the last flush of the state that trigger the next flush. Default 32 MiB.
+    /// The number of bytes that checkpoints may write to the state database before it is flushed to disk. Default 32
+    /// MiB.
     pub flush_bytes: usize,
-    /// The time since the last flush of the state after which a checkpoint triggers another flush. This bounds the log
-    /// replay after a restart. Default 10 s.
+    /// The time since the last flush of the state database to disk after which a checkpoint triggers another flush.
+    /// This bounds the log replay after a restart. Default 10 s.
     pub flush_interval: Duration,
     /// The bytes that should stay free on the file system. Below this, the cluster rejects new jobs, and below a
     /// quarter of it, this node accepts no log entries. `None` means the smaller of 512 MiB and 5% of the file system,
     /// and 0 disables the check. Default `None`.
     pub disk_reserve: Option<u64>,
-    /// The highest feature level of data that may be opened. Default [`muster_core::LEVEL_MAX`].
+    /// The highest feature level that a data directory may have for the store to open it. Default
+    /// [`muster_core::LEVEL_MAX`].
     pub level_max: u32,
     /// The memory in bytes that live jobs may use before the payloads of waiting jobs are paged out to files. With 0,
     /// all payloads stay in memory. Default 512 MiB.
     pub payloads_max: u64,
-    /// The size of the block cache for rows and history. Default 64 MiB.
+    /// The size of RocksDB's block cache for the checkpointed state and the job history. Default 64 MiB.
     pub cache_bytes: usize,
     /// The maximum number of files that the databases may have open at once. Default 512.
     pub files_max: usize,

@@ -20,7 +20,8 @@ pub struct DatabaseProperties {
 }
 
 impl DatabaseProperties {
-    /// `values` returns the value of a property in each column family.
+    /// Collects the metrics of one RocksDB database. `values` returns the value of a named property in each column
+    /// family.
     pub(crate) fn read(values: impl Fn(&str) -> Vec<u64>) -> Self {
         let sum = |name: &str| values(name).into_iter().sum::<u64>();
         // Every column family reports the value of the whole database for these properties.

@@ -33,7 +33,8 @@ pub struct DamagedStore {
 }
 
 impl DamagedStore {
-    /// Locks a directory and opens its high-water mark. A refill needs nothing else.
+    /// Locks a corrupt data directory and opens its high-water mark, the separate record of the node's identity and
+    /// last vote. Nothing else is needed to fetch the data again from the other nodes.
     ///
     /// Returns [`Error::MarkLost`] if the mark is also lost, or if the directory was never assigned to a node.
     pub fn open(options: StoreOptions) -> Result<Self> {
@@ -61,7 +62,7 @@ impl DamagedStore {
         })
     }
 
-    /// Returns the owner of the data.
+    /// Returns the cluster and node that own the data directory.
     pub fn identity(&self) -> Identity {
         self.identity
     }
@@ -88,14 +89,16 @@ impl DamagedStore {
     }
 }
 
-/// Marks the data directory of a stopped node so that the next start refills it.
+/// Marks the data directory of a stopped node so that the next start discards its data and fetches it from the other
+/// nodes.
 pub(crate) fn request(options: StoreOptions, reason: &str) -> Result<Identity> {
     let held = DamagedStore::open(options)?;
     alarm::mark_for_refill(&held.options.dir, reason)?;
     Ok(held.identity)
 }
 
-/// Performs the [`Refill::Emptying`] step, resuming from wherever an earlier attempt stopped.
+/// Moves a corrupt log and state aside and creates empty ones, which is the [`Refill::Emptying`] step of repairing a
+/// node from its peers. Resumes from wherever an earlier attempt stopped.
 pub(crate) fn empty(dir: &Path, files: &HighWaterMarkFiles, mark: &mut HighWaterMark) -> Result<()> {
     let place = aside(dir)?;
     let mut names = vec![log::DIR.into(), generation::POINTER.into(), SNAPSHOTS.into()];
@@ -136,7 +139,7 @@ pub(crate) fn empty(dir: &Path, files: &HighWaterMarkFiles, mark: &mut HighWater
     Ok(())
 }
 
-/// Returns whether corrupt data has been moved aside.
+/// Returns whether the data directory has a `damaged/` subdirectory, to which corrupt data is moved during a repair.
 pub(crate) fn aside_exists(dir: &Path) -> bool {
     dir.join(DAMAGED_DIR).exists()
 }
@@ -161,7 +164,8 @@ fn remove(path: &Path) -> Result<()> {
     }
 }
 
-/// Deletes the data that was moved aside. A failure is harmless, because the next open tries again.
+/// Deletes the corrupt data that was moved to `damaged/` during a repair. A failure is harmless, because the next open
+/// tries again.
 pub(crate) fn remove_aside(dir: &Path) {
     let place = dir.join(DAMAGED_DIR);
     if let Err(error) = remove(&place) {

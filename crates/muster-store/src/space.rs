@@ -12,23 +12,25 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use crate::{Error, Result, files};
 
-/// The maximum default reserve.
+/// The upper bound, in bytes, of the default amount of disk space that should stay free.
 const RESERVE_MAX: u64 = 512 << 20;
-/// The default reserve is at most the size of the file system divided by this.
+/// The default amount of disk space that should stay free is at most the size of the file system divided by this.
 const RESERVE_SHARE: u64 = 20;
-/// The node postpones all non-urgent writes when the free space falls below the reserve divided by this.
+/// The node postpones all non-urgent writes when the free disk space falls below its reserve (the space that should
+/// stay free) divided by this.
 const FLOOR: u64 = 4;
-/// The ballast's size is the reserve divided by this, clamped to the following bounds.
+/// The size of the ballast file, which is deleted to free space when the disk is full, is the disk reserve divided by
+/// this, clamped between `BALLAST_MIN` and `BALLAST_MAX`.
 const BALLAST: u64 = 16;
 const BALLAST_MIN: u64 = 1 << 20;
 const BALLAST_MAX: u64 = 64 << 20;
 
 const FILE: &str = "ballast";
 
-/// The free disk space relative to the reserve.
+/// How much disk space is free, relative to the reserve that should stay free.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SpaceLevel {
-    /// At least the reserve is free.
+    /// At least the reserved amount of disk space is free, so all writes proceed.
     #[default]
     Enough = 0,
     /// Less than the reserve is free, so new jobs are rejected.
@@ -44,19 +46,21 @@ pub struct Space {
     pub free: u64,
     /// The bytes that should stay free.
     pub reserve: u64,
-    /// The level that results from `free` and `reserve`.
+    /// Whether the free space is sufficient, low or exhausted, compared with `reserve`.
     pub room: SpaceLevel,
     /// The size of the file system in bytes.
     pub size: u64,
 }
 
-/// Monitors the file system of one data directory.
+/// Monitors the free space on a data directory's file system, and maintains a ballast file that is deleted when the
+/// disk is full.
 pub(crate) struct SpaceGuard {
     dir: PathBuf,
-    /// The configured reserve, or `None` to derive it from the size of the file system.
+    /// The configured number of bytes that should stay free, or `None` to derive it from the size of the file system.
     reserve: Option<u64>,
     last: Mutex<Space>,
-    /// Locked while the ballast is being created or deleted.
+    /// Whether the ballast file, which is deleted to free space when the disk is full, can be created. Locked while the
+    /// file is being created or deleted.
     ballast: Mutex<Ballast>,
 }
 
@@ -64,8 +68,8 @@ pub(crate) struct SpaceGuard {
 enum Ballast {
     #[default]
     Possible,
-    /// Creating the ballast failed, because some file systems cannot preallocate space. The node does not try again
-    /// until it restarts.
+    /// Creating the ballast file, which holds disk space in reserve, failed, because some file systems cannot
+    /// preallocate space. The node does not try again until it restarts.
     Impossible,
 }
 
@@ -79,12 +83,12 @@ impl SpaceGuard {
         }
     }
 
-    /// Returns the latest measurement.
+    /// Returns the latest measurement of the free disk space.
     pub fn last(&self) -> Space {
         *self.last.lock()
     }
 
-    /// Returns the level that would result from writing `bytes` more.
+    /// Returns whether disk space would be sufficient, low or exhausted after writing `bytes` more.
     pub fn room_for(&self, bytes: u64) -> SpaceLevel {
         match self.measure() {
             Ok((free, reserve, _)) => self
@@ -95,7 +99,8 @@ impl SpaceGuard {
         }
     }
 
-    /// Measures the free space, and creates or deletes the ballast accordingly.
+    /// Measures the free disk space. Creates the ballast file if there is space for it, and deletes it if the disk is
+    /// full, so that writes in flight can complete.
     pub fn refresh(&self) -> Result<Space> {
         let mut possible = self.ballast.lock();
         let (free, reserve, whole) = self.measure()?;
@@ -130,7 +135,7 @@ impl SpaceGuard {
         Ok(space)
     }
 
-    /// Returns the free bytes, the reserve and the size of the file system.
+    /// Returns the free bytes, the bytes that should stay free, and the size of the file system.
     fn measure(&self) -> Result<(u64, u64, u64)> {
         let found = statvfs(&self.dir)
             .map_err(|error| Error::io(format!("checking the free space in {}", self.dir.display()))(error.into()))?;
@@ -139,7 +144,8 @@ impl SpaceGuard {
         Ok((found.f_bavail.saturating_mul(found.f_frsize), reserve, size))
     }
 
-    /// Classifies the free space. A level improves only once there is an extra margin, so that it does not flap.
+    /// Classifies the free disk space as sufficient, low or exhausted. The level improves only once there is an extra
+    /// margin, so that it does not flap.
     fn classify(&self, free: u64, reserve: u64) -> Space {
         let spare = reserve / 16;
         let now = self.last().room;

@@ -119,12 +119,13 @@ impl Store {
         })
     }
 
-    /// Marks the data of a stopped node so that the next start refills it, and returns the node's identity.
+    /// Marks the data of a stopped node so that the next start discards it and fetches it from the other nodes. Returns
+    /// the node's identity.
     pub fn request_refill(options: StoreOptions, reason: &str) -> Result<Identity> {
         refill::request(options, reason)
     }
 
-    /// Returns the owner of the data, or `None` for a new directory.
+    /// Returns the cluster and node that own the data directory, or `None` for a new directory.
     pub fn identity(&self) -> Option<Identity> {
         *self.dir.identity.lock()
     }
@@ -215,8 +216,9 @@ impl Store {
         self.dir.refilling.load(Ordering::Acquire)
     }
 
-    /// Records that the log again contains everything that this node may have acknowledged, once all appends are
-    /// synced. Then deletes the corrupt data that was moved aside. The node may vote afterwards.
+    /// Completes the repair of a corrupt node from its peers. Once all appends are synced, records that the log again
+    /// contains everything that this node may have acknowledged. Then deletes the corrupt data that was moved aside.
+    /// The node may vote afterwards.
     pub fn end_refill(&self) -> Result<()> {
         failpoint!("refill.end.before_mark", Error::injected);
         self.log.end_refill()?;
@@ -249,8 +251,8 @@ impl Store {
         error
     }
 
-    /// Measures the free disk space, and creates or deletes the ballast. Call this several times a second, because the
-    /// result determines whether the state is flushed.
+    /// Measures the free disk space, and creates or deletes the ballast file that holds space in reserve for a full
+    /// disk. Call this several times a second, because the result determines whether the state is flushed.
     pub fn refresh_space(&self) -> Result<Space> {
         self.dir.space.refresh()
     }
@@ -260,18 +262,18 @@ impl Store {
         self.dir.space.last()
     }
 
-    /// Returns the latest level of free disk space.
+    /// Returns whether free disk space was sufficient, low or exhausted at the latest measurement.
     pub fn room(&self) -> SpaceLevel {
         self.space().room
     }
 
-    /// Returns the level of free disk space that would result from writing `bytes` more.
+    /// Returns whether disk space would be sufficient, low or exhausted after writing `bytes` more.
     pub fn room_for(&self, bytes: u64) -> SpaceLevel {
         self.dir.space.room_for(bytes)
     }
 
-    /// Records that this node's state differs from the majority's. [`Store::open`] then fails until a refill is
-    /// requested.
+    /// Records that this node's state differs from that of a majority of the nodes. [`Store::open`] then fails until an
+    /// operator requests that the data be fetched again from the other nodes.
     pub fn mark_diverged(&self, reason: &str) -> Result<()> {
         alarm::mark_diverged(&self.dir.path, reason)
     }
@@ -281,7 +283,7 @@ impl Store {
         &self.log
     }
 
-    /// Returns the state and the history.
+    /// Returns the database with the checkpointed state and the history of finished jobs.
     pub fn state(&self) -> &StateStore {
         &self.state
     }

@@ -1,8 +1,9 @@
-//! Bech32 (BIP 173), the text encoding of keys. It has a type prefix and a checksum that detects typing errors.
+//! Bech32 (BIP 173), the text encoding of `age` encryption keys. It has a type prefix and a checksum that detects
+//! typing errors.
 
 const CHARSET: &[u8; 32] = b"qpzry9x8gf2tvdw0s3jn54khce6mua7l";
 const GENERATOR: [u32; 5] = [0x3b6a_57b2, 0x2650_8e6d, 0x1ea1_19fa, 0x3d42_33dd, 0x2a14_62b3];
-/// The length of the checksum, in characters.
+/// The length of a Bech32 checksum, in characters.
 const CHECKSUM_LEN: usize = 6;
 
 pub(super) fn encode(prefix: &str, bytes: &[u8; 32]) -> String {
@@ -13,7 +14,7 @@ pub(super) fn encode(prefix: &str, bytes: &[u8; 32]) -> String {
     format!("{prefix}1{}", letters.collect::<String>())
 }
 
-/// Decodes a key. Returns `None` if the text is mistyped or is not a key with this prefix.
+/// Decodes a 32-byte key from Bech32 text. Returns `None` if the text is mistyped or is not a key with this prefix.
 pub(super) fn decode(prefix: &str, text: &str) -> Option<[u8; 32]> {
     let digits = text.strip_prefix(prefix)?.strip_prefix('1')?;
     let five = |letter| CHARSET.iter().position(|known| *known == letter).map(|at| at as u8);

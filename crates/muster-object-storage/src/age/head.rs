@@ -1,4 +1,4 @@
-//! The header of an encrypted file, which contains the file key encrypted to the recipient.
+//! The header of a file in the `age` encryption format, which contains the file key encrypted to the recipient.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -11,13 +11,14 @@ use x25519_dalek::PublicKey;
 use super::keys::{DecryptKey, EncryptKey};
 
 const VERSION: &str = "age-encryption.org/v1\n";
-/// The start of a recipient's stanza. The line after it holds the wrapped file key.
+/// The start of the line that describes a recipient in an `age` file's header. The line after it holds the file key,
+/// encrypted to that recipient.
 const RECIPIENT: &str = "-> X25519 ";
 const END: &str = "---";
 const FILE_KEY: usize = 16;
-/// The size of the salt that follows the header and is used to derive the payload key.
+/// The size of the salt that follows an `age` file's header and is used to derive the key that encrypts the content.
 pub(super) const SALT: usize = 16;
-/// Maximum size of a header. Headers written by Muster have 184 bytes.
+/// Maximum size of an encrypted file's header. Headers written by Muster have 184 bytes.
 pub(super) const BYTES_MAX: usize = 16 << 10;
 
 /// Derives a 32-byte key with HKDF-SHA256.
@@ -33,7 +34,8 @@ pub(super) fn cipher(key: &[u8; 32]) -> Option<LessSafeKey> {
     Some(LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, key).ok()?))
 }
 
-/// Derives the key that wraps the file key from the shared secret. It is used only once, so its nonce can be zero.
+/// Derives the key that encrypts an `age` file's file key from the X25519 shared secret. It is used only once, so its
+/// nonce can be zero.
 fn wrapping_key(shared: &[u8; 32], share: &[u8; 32], recipient: &EncryptKey) -> Option<LessSafeKey> {
     let salt = [&share[..], &recipient.0].concat();
     cipher(&derive(shared, &salt, "age-encryption.org/v1/X25519")?)
@@ -48,7 +50,8 @@ fn header_mac(file_key: &[u8], head: &str) -> Option<hmac::Tag> {
     Some(hmac::sign(&key, head.as_bytes()))
 }
 
-/// Generates a header followed by its salt, and returns it with the cipher for the payload.
+/// Generates the header and salt of an `age` file that is encrypted to `to`, and returns them with the cipher for the
+/// file's content.
 pub(super) fn write(to: &EncryptKey) -> Option<(Vec<u8>, LessSafeKey)> {
     let (mut file_key, mut salt) = ([0; FILE_KEY], [0; SALT]);
     SystemRandom::new().fill(&mut file_key).ok()?;
@@ -68,7 +71,8 @@ pub(super) fn write(to: &EncryptKey) -> Option<(Vec<u8>, LessSafeKey)> {
     Some((head, cipher(&derive(&file_key, &salt, "payload")?)?))
 }
 
-/// Returns the offset just past the header and its salt, or `None` if they are incomplete.
+/// Returns the offset just past an encrypted file's header and salt, or `None` if `bytes` does not yet contain all of
+/// them.
 pub(super) fn end(bytes: &[u8]) -> Option<usize> {
     let mac_line_start = bytes.windows(5).position(|window| window == b"\n--- ")? + 1;
     let line = bytes[mac_line_start..].iter().position(|byte| *byte == b'\n')? + 1;
@@ -76,7 +80,8 @@ pub(super) fn end(bytes: &[u8]) -> Option<usize> {
     (end <= bytes.len()).then_some(end)
 }
 
-/// Returns the cipher for the payload, if one of `keys` is a recipient and the header is unmodified.
+/// Parses an `age` file's header and returns the cipher for its content, if one of `keys` is a recipient and the header
+/// is unmodified.
 pub(super) fn read(whole: &[u8], keys: &[DecryptKey]) -> Option<LessSafeKey> {
     let (text, salt) = whole.split_at_checked(whole.len().checked_sub(SALT)?)?;
     let text = std::str::from_utf8(text).ok()?;

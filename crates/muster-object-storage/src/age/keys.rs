@@ -13,14 +13,14 @@ use super::bech32;
 use crate::error::{Error, Result};
 
 const PUBLIC: &str = "age";
-/// The prefix of private keys, which are written in upper case.
+/// The Bech32 prefix of `age` private keys, which are written in upper case.
 const SECRET: &str = "age-secret-key-";
 
-/// A public key, which can encrypt but not decrypt.
+/// An `age` public key to which backups are encrypted. It cannot decrypt them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct EncryptKey(pub(super) [u8; 32]);
 
-/// A private key, which can decrypt.
+/// An `age` private key, which decrypts backups.
 #[derive(Clone)]
 pub struct DecryptKey(pub(super) StaticSecret);
 

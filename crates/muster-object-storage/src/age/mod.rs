@@ -24,7 +24,8 @@ pub(crate) struct Encryption {
 }
 
 impl Encryption {
-    /// Checks that a private key for `to` is available. `None` means that the object is not encrypted.
+    /// Checks that a private key is available for an object that is encrypted to the public key `to`. `None` means that
+    /// the object is not encrypted.
     pub(crate) fn check(&self, object: impl ToString, to: Option<EncryptKey>) -> Result<()> {
         let Some(to) = to else { return Ok(()) };
         let known: Vec<_> = self.keys.iter().map(DecryptKey::encrypt_key).collect();

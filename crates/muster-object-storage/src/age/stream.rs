@@ -9,15 +9,16 @@ use crate::error::{Error, Result};
 
 const CHUNK: usize = 64 << 10;
 const TAG_LEN: usize = 16;
-/// The size of a header with one recipient, including its salt.
+/// The size of an `age` file's header with one recipient, including its salt.
 const HEAD: u64 = 184;
 
-/// Returns the size of `bytes` bytes after encryption.
+/// Returns the size of an encrypted file whose plaintext has `bytes` bytes.
 pub(crate) fn sealed_length(bytes: u64) -> u64 {
     HEAD + bytes + bytes.div_ceil(CHUNK as u64).max(1) * TAG_LEN as u64
 }
 
-/// Generates the nonces: the chunk number, followed by a byte that flags the last chunk.
+/// Generates the nonce for each chunk of an encrypted file: the chunk number, followed by a byte that flags the last
+/// chunk.
 struct Counter(u64);
 
 impl Counter {
@@ -30,7 +31,7 @@ impl Counter {
     }
 }
 
-/// A streaming encryptor.
+/// Encrypts a stream of bytes in the `age` format.
 pub(crate) struct Sealer {
     cipher: LessSafeKey,
     counter: Counter,
@@ -38,7 +39,7 @@ pub(crate) struct Sealer {
 }
 
 impl Sealer {
-    /// Starts a file and writes its header to `out`.
+    /// Starts an encrypted file for the recipient `to`, and writes its header to `out`.
     pub(crate) fn new(to: &EncryptKey, out: &mut Vec<u8>) -> Result<Self> {
         let (head, cipher) = head::write(to).ok_or_else(failed)?;
         out.extend(head);
@@ -86,11 +87,11 @@ fn failed() -> Error {
 /// The error message for content that cannot be decrypted.
 const CHANGED: &str = "it was modified, or is encrypted to a different key";
 
-/// A streaming decryptor.
+/// Decrypts a stream of bytes in the `age` format.
 pub(crate) struct Opener<'a> {
     object: String,
     keys: &'a [DecryptKey],
-    /// The payload cipher, or `None` until the whole header has arrived.
+    /// The cipher for the file's content, or `None` until the whole header has arrived.
     cipher: Option<LessSafeKey>,
     counter: Counter,
     rest: Vec<u8>,

@@ -1,9 +1,11 @@
-//! Distinguishes a lost payload from a store that is temporarily not the right one.
+//! Distinguishes a job payload that is permanently lost from one that is unreadable because the URL temporarily leads
+//! to the wrong object store.
 //!
-//! A gateway without a route responds with 404, a maintenance page has the wrong content, and an unmounted volume is empty. A
-//! payload therefore counts as lost only if the store lists an object that is at least as old, both before and after a second
-//! attempt to read it. Normally that object is a marker, `payloads-CLUSTER/markers/TIME`, which is written before the first
-//! payload. The time prevents a marker written to a wrongly configured store from confirming the loss of older payloads.
+//! A gateway without a route responds with 404, a maintenance page has the wrong content, and an unmounted volume is
+//! empty. A payload therefore counts as lost only if the store lists an object that is at least as old, both before and
+//! after a second attempt to read it. Normally that object is a marker, `payloads-CLUSTER/markers/TIME`, which is
+//! written before the first payload. The time prevents a marker written to a wrongly configured store from confirming
+//! the loss of older payloads.
 
 use bytes::Bytes;
 use muster_core::{Blob, Timestamp};
@@ -12,11 +14,13 @@ use super::Payloads;
 use crate::error::{Error, Result};
 
 const MARKERS: &str = "markers";
-/// The number of payloads examined in a store that was filled by release 0.2, which wrote no markers.
+/// The number of stored payloads examined to confirm that an object store is the right one if it has no marker object,
+/// as when release 0.2 filled it.
 const SAMPLE: usize = 1_000;
 
 impl Payloads {
-    /// Ensures that the store has a marker that is no newer than this payload.
+    /// Ensures that the object store has a marker object that is no newer than this payload. The marker later proves
+    /// that a missing payload was looked for in the right store.
     pub(super) async fn mark(&self, blob: &Blob) -> Result<()> {
         let known = *self.marked.lock();
         if known.is_some_and(|(cluster, since)| cluster == blob.cluster && since <= blob.stored_at) {
@@ -33,7 +37,8 @@ impl Payloads {
         Ok(())
     }
 
-    /// Runs `attempt`, and reports the payload as missing or corrupt only if the store is confirmed to be the right one.
+    /// Runs `attempt`, which reads or copies a payload. Reports the payload as missing or corrupt only if a second try
+    /// also fails and the object store is confirmed to be the one that the payload was written to.
     pub(super) async fn confirming_loss<T, F>(&self, blob: &Blob, attempt: impl Fn() -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,

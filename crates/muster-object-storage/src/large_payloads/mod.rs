@@ -32,7 +32,7 @@ pub struct PayloadOptions {
 }
 
 impl PayloadOptions {
-    /// Validates the location as far as possible without sending a request.
+    /// Validates the payload store's URL as far as possible without sending a request.
     pub fn validate(&self) -> std::result::Result<(), String> {
         if let (None, Some(ca)) = (&self.url, &self.ca) {
             return Err(format!("ca is {}, but url is not set", ca.display()));
@@ -46,20 +46,21 @@ impl PayloadOptions {
     }
 }
 
-/// The store for large payloads. Cheap to clone.
+/// The object store for job payloads that are too large for the Raft log. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Payloads {
     location: Location,
-    /// The cluster and time of the earliest marker that this process has seen or written.
+    /// The cluster id and time of the earliest marker object that this process has seen or written. A marker proves
+    /// that the store is the one in which later payloads were stored.
     marked: Arc<Mutex<Option<(u128, Timestamp)>>>,
 }
 
-/// A payload in the store.
+/// A job's payload, as listed in object storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredPayload {
-    /// The payload's job, which may never have been accepted.
+    /// The id of the job for which the payload was uploaded. The job may never have been accepted.
     pub job: JobId,
-    /// When the payload was stored, in replicated time.
+    /// When the payload was stored, by the state machine's clock.
     pub stored_at: Timestamp,
     path: Path,
 }
@@ -107,7 +108,8 @@ impl Payloads {
         }
     }
 
-    /// Records in `spec` where its payload will be stored. The payload stays in `spec` until the caller uploads it.
+    /// Records in the job's `spec` where in object storage its payload will be stored. The payload stays in `spec`
+    /// until the caller uploads it.
     pub fn plan(spec: &mut JobSpec, cluster: u128, tenant: TenantId, now: Timestamp) {
         let data = &spec.payload.data;
         let blob = Blob {

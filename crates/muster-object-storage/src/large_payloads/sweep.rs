@@ -1,8 +1,8 @@
-//! Removes payloads that no job and no backup refers to.
+//! Removes large job payloads from object storage when no job and no backup refers to them.
 //!
-//! If the cluster has backups, a payload is removed in two steps. The first sweep that finds it unused records the current log
-//! index in a tombstone, `payloads-CLUSTER/unused/JOB.TIME.INDEX`. A later sweep removes both once every backup is at or beyond
-//! that index, so that every restorable point in time still has its payloads.
+//! If the cluster has backups, a payload is removed in two steps. The first sweep that finds it unused records the
+//! current log index in a tombstone, `payloads-CLUSTER/unused/JOB.TIME.INDEX`. A later sweep removes both once every
+//! backup is at or beyond that index, so that every restorable point in time still has its payloads.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -19,16 +19,16 @@ use crate::catalog::oldest_backup_index;
 use crate::error::{Error, Result};
 use crate::repository::Repository;
 
-/// The number of payloads checked at a time.
+/// The number of stored payloads that the search for unused payloads checks at a time.
 const PAGE: usize = 1_000;
-/// The folder of the tombstones.
+/// The object storage folder for tombstones, which record the log index at which a payload was first found unused.
 const UNUSED: &str = "unused";
-/// The timeout for the leader's response.
+/// How long the search for unused payloads waits for the leader to confirm that this node's state is up to date.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Payloads {
-    /// Younger payloads are not swept, because their jobs may still be in flight. An older payload can no longer get a
-    /// job, because the core would reject it.
+    /// The minimum age at which an unused payload is deleted. The enqueue of a younger payload's job may still be in
+    /// flight. An older payload can no longer get a job, because the state machine would reject the job.
     pub const AGE_MIN: Millis = 2 * BLOB_WAIT_MAX;
 
     /// Removes payloads that were stored more than `age_min` ago and that neither a known job nor a backup in `backups` can refer to.
@@ -46,8 +46,8 @@ impl Payloads {
             if page.is_empty() {
                 return Ok(removed);
             }
-            // After this, the node knows every accepted job. By the replicated time that it then sees, no further job
-            // can be accepted for a payload that is old enough.
+            // After this, the node knows every accepted job. By the state machine's time that it then sees, no further
+            // job can be accepted for a payload that is old enough.
             let linearized = raft.linearize(Instant::now() + TIMEOUT).await;
             linearized
                 .map_err(|error| Error::Invalid(format!("could not confirm that this node is up to date: {error}")))?;
@@ -85,10 +85,12 @@ impl Payloads {
     }
 }
 
-/// The log indexes at which payloads were first found unused.
+/// Records the log index at which each stored payload was first found unused, so that it is deleted only when no older
+/// backup remains.
 struct Tombstones {
     repository: Repository,
-    /// The log index of each tombstone, keyed by `JOB.TIME`.
+    /// The log index at which each payload was first found unused, keyed by `JOB.TIME`: its job id and the time at
+    /// which it was stored.
     unused_at: HashMap<String, LogIndex>,
     oldest_backup: Option<LogIndex>,
 }
@@ -106,7 +108,8 @@ impl Tombstones {
         })
     }
 
-    /// Returns the payloads that no backup refers to, and their tombstones. Writes a tombstone for each payload that has none.
+    /// Returns the payloads in `unused` that no remaining backup can refer to, and the paths of their tombstones. For a
+    /// payload that is found unused for the first time, writes a tombstone with the log index `now`.
     async fn expired(&mut self, unused: Vec<StoredPayload>, now: LogIndex) -> Result<(Vec<StoredPayload>, Vec<Path>)> {
         let (mut payloads, mut tombstones) = (Vec::new(), Vec::new());
         for payload in unused {

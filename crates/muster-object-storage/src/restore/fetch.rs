@@ -45,7 +45,7 @@ pub(crate) async fn fetch_state(
     .await
 }
 
-/// Downloads one file and verifies its size and hash. `opener` decrypts the file if it is encrypted.
+/// Downloads one file of a backup and verifies its size and hash. `opener` decrypts the file if it is encrypted.
 async fn fetch(
     repository: &Repository,
     (file, object): (&ManifestFile, &object_store::path::Path),

@@ -27,9 +27,9 @@ pub(crate) use self::replay::{fetch_packed, replay};
 /// The point to restore to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum At {
-    /// The state at this time, by the cluster's time of day.
+    /// Restore the state as it was at this wall-clock time, by the cluster's clock.
     Instant(Timestamp),
-    /// The state after this log entry.
+    /// Restore the state as it was after the log entry with this index.
     Index(LogIndex),
 }
 
@@ -56,53 +56,57 @@ pub struct RestoreNode {
 pub struct RestoreRequest {
     /// The location of the backups.
     pub location: Location,
-    /// The cluster that was backed up, or `None` for the only cluster in the location.
+    /// The id of the cluster that was backed up, or `None` for the only cluster in the location.
     pub from_cluster: Option<u128>,
     /// The backup to start from, or `None` for the newest backup from which `at` can be reached.
     pub backup: Option<String>,
     /// The point to restore to. If `None`, it is the position of `backup` if one is named, or else the latest available
     /// point.
     pub at: Option<At>,
-    /// Which signatures are accepted.
+    /// Which signatures are accepted on the backup and the archived log.
     pub trust: Trust,
-    /// The nodes whose directories are created on this machine.
+    /// The nodes of the new cluster whose data directories are created on this machine.
     pub nodes: Vec<RestoreNode>,
     /// All nodes of the new cluster.
     pub members: Vec<MemberConfig>,
-    /// The id of the new cluster, as chosen by the restore on another machine. If `None`, a new id is generated.
+    /// The id of the new cluster, if a restore of its other nodes on another machine has already chosen it. If `None`,
+    /// a new id is generated.
     pub cluster: Option<u128>,
-    /// The log index at which the new cluster starts, as chosen by the restore on another machine.
+    /// The log index at which the new cluster starts, if a restore of its other nodes on another machine has already
+    /// chosen it.
     pub begin_index: Option<LogIndex>,
 }
 
 /// The result of a restore.
 #[derive(Clone, Debug)]
 pub struct Restored {
-    /// The cluster that was backed up.
+    /// The id of the cluster that was backed up.
     pub from_cluster: u128,
-    /// The backup used.
+    /// The manifest of the backup from which the restore started.
     pub backup: Manifest,
-    /// The number of log entries applied after the backup.
+    /// The number of archived log entries that were replayed on top of the backup.
     pub replayed: u64,
-    /// The last entry that the restored state includes.
+    /// The last log entry that the restored state includes.
     pub position: Position,
-    /// The cluster's time of day at that entry, in milliseconds since the Unix epoch.
+    /// The cluster's wall-clock time at the last restored log entry, in milliseconds since the Unix epoch.
     pub time_of_day: u64,
-    /// The state hash at that entry, which equals the old cluster's hash at the same index.
+    /// The state hash at the last restored log entry, which equals the old cluster's hash at the same index.
     pub state_hash: u64,
-    /// The live jobs. Jobs that were running become available again in the new cluster.
+    /// The number of unfinished jobs in the restored state, by job state. Jobs that were running become available again
+    /// in the new cluster.
     pub jobs: Jobs,
-    /// The last entry in the archive, if any. Entries after `position` were excluded by the request.
+    /// The index of the last archived log entry, if any. Entries after `position` were excluded by the request.
     pub archive_end: Option<LogIndex>,
     /// The id of the new cluster.
     pub cluster: u128,
     /// The log index at which the new cluster starts.
     pub begin_index: LogIndex,
-    /// The nodes whose directories were created.
+    /// The nodes whose data directories were created.
     pub nodes: Vec<RestoreNode>,
 }
 
-/// Creates the data directories. They are built under temporary names, which are removed if building fails.
+/// Restores a backup and the archived log into the data directories of a new cluster. The directories are built under
+/// temporary names, which are removed if building fails.
 pub async fn restore(request: &RestoreRequest, progress: &ProgressSink) -> Result<Restored> {
     check(request)?;
     let repository = request.location.find(request.from_cluster).await?;
@@ -268,7 +272,7 @@ pub(crate) async fn blocking<R: Send + 'static>(work: impl FnOnce() -> Result<R>
 }
 
 impl Restored {
-    /// Describes the changes that the new cluster may lack, for display.
+    /// Describes, for display, which of the old cluster's acknowledged changes the restored cluster may lack.
     pub fn missing(&self) -> String {
         let at = time(self.time_of_day);
         match self.archive_end {

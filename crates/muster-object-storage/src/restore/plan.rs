@@ -1,4 +1,4 @@
-//! Selects the backup and the log segments needed to reach the requested point.
+//! Selects the backup and the archived log segments needed to restore to the requested point.
 
 use muster_core::LogIndex;
 
@@ -9,26 +9,27 @@ use crate::manifest::{Manifest, time};
 use crate::repository::Repository;
 use crate::segment::{self, SegmentHead};
 
-/// The point at which a replay stops.
+/// The point at which a restore stops replaying the archived log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stop {
-    /// Stop after this entry.
+    /// Stop replaying after the log entry with this index.
     Index(LogIndex),
-    /// Stop before the first entry that is later than this replicated time.
+    /// Stop replaying before the first log entry that is later than this time on the state machine's clock, in
+    /// milliseconds.
     Time(u64),
 }
 
-/// A backup and the segments that lead from it to the requested point.
+/// The plan of a restore: a backup, and the archived log segments that lead from it to the requested point.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) backup: Manifest,
     pub(crate) segments: Vec<Segment>,
-    /// Where to stop, or `None` to stop at the end of the segments.
+    /// Where to stop replaying the archived log, or `None` to replay all of `segments`.
     pub(crate) stop: Option<Stop>,
 }
 
-/// Selects the backup to start from: the named backup, or else the newest from which the requested point can be
-/// reached. Returns `None` if no such backup precedes that point.
+/// Selects the backup from which a restore starts: the named backup, or else the newest from which the requested point
+/// can be reached. Returns `None` if no such backup precedes that point.
 pub(super) fn base_backup<'a>(catalog: &'a Catalog, request: &RestoreRequest) -> Result<Option<&'a Manifest>> {
     let named = request.backup.as_deref();
     let before = |backup: &&Manifest| match request.at {
@@ -89,8 +90,9 @@ fn ms(instant: jiff::Timestamp) -> Option<u64> {
     u64::try_from(instant.as_millisecond()).ok()
 }
 
-/// Returns the segments up to the last one that starts at or before the time of day `wanted`, and the corresponding
-/// replicated time. Returns `None` if the archive does not reach `wanted`.
+/// Returns the archived log segments from `backup` up to the last one that starts at or before the wall-clock time
+/// `wanted`, and that time converted to the state machine's clock. Returns `None` if the archive does not reach
+/// `wanted`.
 ///
 /// If the time occurred twice because the clock was set back, the later occurrence is used.
 async fn segments_through(

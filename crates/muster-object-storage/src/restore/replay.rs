@@ -18,23 +18,25 @@ use crate::progress::{BackupPhase, Meter, ProgressSink};
 use crate::repository::Repository;
 use crate::segment::{self, SegmentHead};
 
-/// Limits on prefetching: the target size in stored bytes, and the minimum and maximum number of segments.
+/// Limits on prefetching archived log segments during a replay: the target size in stored bytes, and the minimum and
+/// maximum number of segments.
 const AHEAD_BYTES: u64 = 4 << 20;
 const AHEAD_MIN: u64 = 4;
 const AHEAD_MAX: u64 = 32;
 
-/// The statistics of a replay.
+/// The statistics of replaying the archived log on top of a backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Replayed {
-    /// The number of entries applied.
+    /// The number of archived log entries applied.
     pub(crate) entries: u64,
-    /// The number of segments read.
+    /// The number of archived log segments read.
     pub(crate) segments: u64,
     /// The number of other backups whose state hash the replay reproduced.
     pub(crate) met: u64,
 }
 
-/// Applies the segments of a plan. At the position of any other backup, the state must have that backup's hash.
+/// Applies the archived log segments in `plan` to the state from its backup. At the log index of any other backup, the
+/// state must have that backup's hash.
 pub(crate) async fn replay(
     repository: &Repository,
     catalog: &Catalog,
@@ -75,14 +77,16 @@ pub(crate) async fn replay(
     }
 }
 
-/// A replay in progress.
+/// A replay of the archived log on top of a backup that is in progress.
 struct Replay<'a> {
     stop: Option<Stop>,
-    /// The name and state hash of the other backups, by log index.
+    /// The name and state hash of each backup, by log index. The replayed state is checked against a backup's hash when
+    /// it reaches that index.
     waypoints: BTreeMap<LogIndex, (String, u64)>,
     state: &'a mut OfflineState,
     meter: Meter<'a>,
-    /// The current value of the hash chain, and the index of the last entry that it covers.
+    /// The running hash of the archived log after the last segment that was read, and the index of that segment's last
+    /// entry.
     chain: Option<(Chain, LogIndex)>,
     replayed: Replayed,
 }
@@ -114,7 +118,8 @@ impl Replay<'_> {
         Ok(())
     }
 
-    /// Applies one entry. Returns false if the entry is past the requested point.
+    /// Applies one archived log entry, unless the state already includes it. Returns false if the entry is past the
+    /// point to restore to.
     fn apply_entry(&mut self, entry: LogEntry) -> Result<bool> {
         let applied = self.state.applied();
         if let Some(applied) = applied.filter(|applied| entry.position.index <= applied.index) {
@@ -146,14 +151,14 @@ impl Replay<'_> {
     }
 }
 
-/// Returns how many segments to prefetch: many if they are small, to hide latency, and few if they are large, to save
-/// memory.
+/// Returns how many archived log segments to prefetch: many if they are small, to hide latency, and few if they are
+/// large, to save memory.
 fn ahead(segments: &[Segment]) -> usize {
     let largest = segments.iter().map(|segment| segment.bytes).max().unwrap_or(0);
     (AHEAD_BYTES / largest.max(1)).clamp(AHEAD_MIN, AHEAD_MAX) as usize
 }
 
-/// Returns whether an entry is past the requested point.
+/// Returns whether an archived log entry is past the point to restore to.
 fn beyond(state: &OfflineState, entry: &LogEntry, stop: Option<Stop>) -> Result<bool> {
     Ok(match stop {
         None => false,
@@ -162,7 +167,8 @@ fn beyond(state: &OfflineState, entry: &LogEntry, stop: Option<Stop>) -> Result<
     })
 }
 
-/// Checks that an entry that overlaps the applied state belongs to the same history.
+/// Checks that an archived log entry at the last applied index has the same term and leader as the applied entry, so
+/// that both belong to the same history.
 fn check_same(applied: LogPosition, entry: &LogEntry) -> Result<()> {
     if applied.index == entry.position.index && applied != entry.position {
         return Err(Error::tampered(
@@ -173,7 +179,8 @@ fn check_same(applied: LogPosition, entry: &LogEntry) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the hash chain continues from the previous segment, even if the two overlap.
+/// Checks that an archived log segment continues the running hash of the previous segment, even if the two overlap.
+/// Returns the hash and log index at its end.
 fn check_chain(
     head: &SegmentHead,
     entries: &[LogEntry],
@@ -195,7 +202,7 @@ fn check_chain(
     Ok(after)
 }
 
-/// Downloads and verifies a segment, and decodes its entries.
+/// Downloads and verifies a segment of the archived log, and decodes its entries.
 pub(crate) async fn fetch_segment(
     repository: &Repository,
     segment: Segment,
@@ -213,7 +220,7 @@ pub(crate) async fn fetch_segment(
     .await
 }
 
-/// Downloads a segment and verifies its body without decoding it.
+/// Downloads a segment of the archived log and verifies its body, without decrypting or decompressing it.
 pub(crate) async fn fetch_packed(
     repository: &Repository,
     segment: Segment,

@@ -58,7 +58,8 @@ async fn unarchived_log_is_retained_up_to_hold_limit() {
     assert_eq!((late.position.index, late.state_hash), (end, harness.node.point().hash));
 }
 
-/// Simulates an unmounted disk: later segments are written to an empty folder.
+/// Checks that a gap in the log archive is reported after a simulated unmounted disk, where later segments are written
+/// to an empty folder.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn gap_is_reported_when_archive_returns_empty() {
     let harness = Harness::start(options(), |raft| {

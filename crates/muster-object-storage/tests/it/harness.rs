@@ -29,7 +29,7 @@ impl ApplySink for NullSink {
     fn vouched(&self, _: u64, _: &[SessionId]) {}
 }
 
-/// The index, hash and time of a state that the node had.
+/// The applied log index, state hash and time of the test node at one moment, for comparison with a restored state.
 #[derive(Clone, Copy, Debug)]
 pub struct Point {
     pub index: u64,
@@ -82,7 +82,7 @@ impl Node {
         }
     }
 
-    /// Opens a session with the given number of credits.
+    /// Opens a worker session that announces `credits` free slots.
     pub async fn work(&self, session: u128, credits: u64) {
         let spec = SessionSpec {
             session: SessionId(session),
@@ -117,7 +117,7 @@ impl Node {
         assert!(matches!(self.propose(command).await, Reply::Reported(_)));
     }
 
-    /// Reports success for those of `jobs` that are running.
+    /// Reports success for each running job whose id is in `jobs`.
     pub async fn finish(&self, session: u128, jobs: std::ops::Range<u128>) {
         let lease = |id| self.raft.read(|core| core.job(JobId(id)).and_then(|row| row.lease));
         let report = |id| {
@@ -204,7 +204,7 @@ pub fn job(id: u128, bytes: usize) -> JobSpec {
     }
 }
 
-/// A node, a directory for its backups, and a key.
+/// A single-node test cluster with its backup service, a directory for its backups, and a signing key.
 pub struct Harness {
     pub backups: Backups,
     pub node: Node,
@@ -246,7 +246,7 @@ impl Harness {
         self.location.repository(self.node.raft.status().cluster)
     }
 
-    /// Returns the path of a folder in the cluster's repository.
+    /// Returns the path of a folder, such as `log` or `backups`, in the test cluster's backup directory.
     pub fn objects(&self, folder: &str) -> PathBuf {
         let cluster = format!("cluster-{:032x}", self.node.raft.status().cluster);
         self.dir.path().join("backups").join(cluster).join(folder)

@@ -1,4 +1,4 @@
-//! Tests that invalid operations fail with a reason and leave nothing behind.
+//! Tests that restores from corrupt backups or with invalid requests fail with a reason and leave nothing behind.
 
 use std::path::Path;
 
@@ -24,7 +24,7 @@ async fn assert_rejected(
     assert!(!harness.data(&format!("{name}.restoring")).exists(), "{name}");
 }
 
-/// Modifies or removes a file, asserts that restore and verification fail, and puts the file back.
+/// Modifies or removes a file of the backup, asserts that restore and verification fail, and puts the file back.
 async fn with_changed(harness: &Harness, file: &Path, change: impl FnOnce(Vec<u8>) -> Option<Vec<u8>>, part: &str) {
     let good = std::fs::read(file).unwrap();
     match change(good.clone()) {

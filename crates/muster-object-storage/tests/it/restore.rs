@@ -94,7 +94,7 @@ async fn every_point_after_backup_is_restored_exactly() {
 async fn restore_time_is_interpreted_as_time_of_day() {
     const HOUR: u64 = 3_600_000;
     let harness = Harness::start(options(), |_| ()).await;
-    // The replicated time is first two hours ahead of the time of day, and then one hour.
+    // The state machine's clock is first two hours ahead of wall-clock time, and then one hour.
     let set_clock = |hours: i64| {
         let offset = -hours * HOUR as i64;
         harness

@@ -1,4 +1,4 @@
-//! The effects of commands and their replies.
+//! Derives test history records from the commands of a log entry and their replies.
 
 use muster_core::{
     AttemptEnd, AttemptOutcome, AttemptReport, Command, HistoryCommand, JobSpec, JobState, LeaseCommand, Name,
@@ -35,7 +35,8 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
         (Command::Enqueue(_), Reply::Refused(refusal)) => effects.extend(conflict(refusal)),
         (Command::Redrive { spec, from, by }, Reply::Enqueued(reply)) => {
             let mut spec = JobSpec::clone(spec);
-            // The job may have left its unique key to a job behind it.
+            // The redriven job may have been created without its unique key, if a later job with the same ordering key
+            // holds that key.
             if let Some(extras) = &mut spec.extras
                 && core.job(reply.job).is_some_and(|row| row.spec.unique().is_none())
             {
@@ -201,7 +202,8 @@ fn purge(command: &HistoryCommand) -> Option<Purge> {
     }
 }
 
-/// Records a job that a client enqueued. The command does not contain the defaults that the job received.
+/// Records a job that a client enqueued. The default options that the job received are read from the state, because the
+/// command does not contain them.
 fn requested(effects: &mut Vec<Effect>, rows: &Rows<'_>, spec: &JobSpec, reply: &muster_core::Enqueued) {
     let Some(job) = accepted(effects, rows.core.meta().now, spec, reply) else {
         return;
@@ -230,7 +232,8 @@ pub(super) fn deadline(spec: &JobSpec) -> Option<Effect> {
     (after != 0).then_some(Effect::Deadline { job, after })
 }
 
-/// Records a new job, and returns the record for the caller to complete.
+/// Appends the `Accepted` effect for a new job and returns it for the caller to complete, or returns `None` for a
+/// duplicate.
 pub(super) fn accepted<'e>(
     effects: &'e mut Vec<Effect>,
     now: Timestamp,

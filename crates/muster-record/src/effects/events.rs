@@ -1,4 +1,4 @@
-//! The effects of the events that an entry emits.
+//! Derives test history records from the state machine's events for a log entry.
 
 use std::sync::Arc;
 
@@ -144,7 +144,8 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
     }
 }
 
-/// Records a schedule's tick. Its job is created by the entry itself rather than by a caller.
+/// Records the outcome of one scheduled time of a schedule, and any job that it enqueued. Such a job is created by the
+/// state machine rather than by a caller.
 fn ticked_effects(effects: &mut Vec<Effect>, core: &Core, ticked: &Ticked) {
     if let Some((spec, state)) = &ticked.job {
         let reply = muster_core::Enqueued {

@@ -1,5 +1,5 @@
-//! Converts the replies and events of a log entry to history effects, which the checkers compare with what clients and
-//! workers observed.
+//! Converts the replies and events of a log entry to test history records, which the checkers compare with the
+//! observations of clients and workers.
 
 mod commands;
 mod events;
@@ -17,7 +17,7 @@ use self::commands::command_effects;
 use self::events::event_effects;
 use crate::{Counts, Effect, Enqueued, Given, How, Id, rollouts_and_alerts};
 
-/// Converts a reported attempt outcome to its history form.
+/// Converts a reported attempt outcome to its form in a test history.
 pub fn how(outcome: &AttemptOutcome) -> How {
     match outcome {
         AttemptOutcome::Succeeded { .. } | AttemptOutcome::SucceededWith { .. } => How::Succeeded,
@@ -33,7 +33,7 @@ pub fn how(outcome: &AttemptOutcome) -> How {
     }
 }
 
-/// Converts the core's live job counts to their history form.
+/// Converts the state machine's live job counts to their form in a test history.
 pub fn counts(live: &muster_core::LiveCounts) -> Counts {
     Counts {
         scheduled: live.scheduled,
@@ -44,7 +44,7 @@ pub fn counts(live: &muster_core::LiveCounts) -> Counts {
     }
 }
 
-/// Converts the core's reply to an enqueue to its history form.
+/// Converts the state machine's reply to an enqueue to its form in a test history.
 pub fn enqueued(enqueued: &muster_core::Enqueued) -> Enqueued {
     Enqueued {
         job: enqueued.job.into(),
@@ -153,7 +153,7 @@ fn mark_retried_steps(effects: &mut [Effect], command: &Command) {
     }
 }
 
-/// Returns the session and lease duration of a fetch command.
+/// If the command is a worker's request to fetch jobs, returns its session and lease duration.
 fn fetch_of(command: &Command) -> Option<(&SessionSpec, u64)> {
     match command {
         Command::Lease(command) => match &**command {
@@ -197,9 +197,9 @@ impl<'a> Rows<'a> {
 struct Cause {
     /// The reason for any lease that this command revokes.
     why: How,
-    /// Leases from later log entries were never delivered.
+    /// The last log index whose leases reached the lost worker. Leases from later entries were never delivered.
     received: LogIndex,
-    /// True if the command revokes leases that a fetch did not deliver.
+    /// True if the command revokes leases that a worker's fetch request did not deliver.
     undelivered: bool,
     /// The priority that the command sets, if any.
     priority: Option<Priority>,

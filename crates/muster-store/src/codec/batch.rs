@@ -11,18 +11,20 @@ use muster_core::{CommandBatch, Timestamp};
 use super::value::{VERSION, check_size, decode_body, decode_error, encode_body, strip_version};
 use crate::{Error, Result};
 
-/// The maximum size of a batch, before and after compression: 32 MiB. Real batches are far smaller.
+/// The maximum size of the batch of commands in one log entry, before and after compression: 32 MiB. Real batches are
+/// far smaller.
 pub const BATCH_BYTES_MAX: usize = 32 << 20;
 
 const WHAT: &str = "command batch";
 const PLAIN: u8 = 0;
 const LZ4: u8 = 1;
-/// Below this size, compression costs more than it saves.
+/// The encoded size, in bytes, above which a batch of commands is compressed. Below it, compression costs more than it
+/// saves.
 const PACK_ABOVE: usize = 1024;
 const HEADER: usize = 2;
 const PACKED_HEADER: usize = HEADER + 4;
 
-/// Encodes a batch. The same bytes are used for the log, replication and the disk.
+/// Encodes the batch of commands of one log entry. The same bytes are used for the log, replication and the disk.
 pub fn encode_batch(batch: &CommandBatch) -> Result<Bytes> {
     let mut out = Vec::with_capacity(1024);
     out.extend([VERSION, PLAIN]);
@@ -50,7 +52,8 @@ fn shrink(mut bytes: Vec<u8>) -> Bytes {
     bytes.into()
 }
 
-/// Decodes a batch. Malformed input returns an error and allocates at most a few times [`BATCH_BYTES_MAX`].
+/// Decodes the batch of commands of one log entry. Malformed input returns an error and allocates at most a few times
+/// [`BATCH_BYTES_MAX`].
 pub fn decode_batch(bytes: &[u8]) -> Result<CommandBatch> {
     check_size(WHAT, bytes.len(), BATCH_BYTES_MAX)?;
     let (counts, rest) = strip_version(WHAT, bytes)?;
@@ -65,7 +68,8 @@ pub fn batch_stamp(bytes: &[u8]) -> Result<Timestamp> {
     muster_encoding::decode_first_field(&body(rest)?, counts).map_err(|err| decode_error(WHAT, err))
 }
 
-/// Returns the encoded batch, decompressed if necessary.
+/// Strips the compression header from a stored batch of commands, and returns the encoded batch, decompressed if
+/// necessary.
 fn body(packed: &[u8]) -> Result<Cow<'_, [u8]>> {
     match packed.split_first() {
         Some((&PLAIN, body)) => Ok(Cow::Borrowed(body)),

@@ -3,7 +3,8 @@
 //! Format 1 is `muster-encoding` without the field count before each struct. This table supplies those counts and must
 //! never change. Fields added later decode as zero.
 
-/// A sorted table of type name, variant name (empty for a struct) and number of fields.
+/// The number of fields that each stored struct and enum variant had in release 0.1, as a sorted table of type name,
+/// variant name (empty for a struct) and count.
 const FIELDS: &[(&str, &str, u8)] = &[
     ("AttemptOutcome", "Failed", 3),
     ("AttemptOutcome", "Snoozed", 1),
@@ -120,7 +121,7 @@ const FIELDS: &[(&str, &str, u8)] = &[
     ("WorkerClass", "", 5),
 ];
 
-/// Returns the number of fields that a struct or variant had in format 1.
+/// Returns the number of fields that a stored struct or enum variant had in format 1 (release 0.1).
 pub(super) fn fields(name: &str, variant: Option<&str>) -> Option<u8> {
     let wanted = (name, variant.unwrap_or_default());
     let at = FIELDS.binary_search_by(|(name, variant, _)| (*name, *variant).cmp(&wanted));

@@ -1,4 +1,5 @@
-//! Encodes the values of the job history: rows, id records, removals, postings and group counts.
+//! Encodes the values of the job history: finished jobs, entries of the id index and the search indexes, removal
+//! records, and the counts of dead job groups.
 
 use muster_core::{JobRow, Removal};
 

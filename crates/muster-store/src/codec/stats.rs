@@ -1,4 +1,4 @@
-//! Encodes closed intervals of statistics.
+//! Encodes the job statistics of completed time intervals for storage.
 
 use muster_core::StatsRow;
 

@@ -51,7 +51,8 @@ pub(super) fn decode_error(what: &'static str, error: muster_encoding::Error) ->
     }
 }
 
-/// Parses the version byte. Returns the source of the field counts for that version, and the remaining bytes.
+/// Parses the version byte of a stored value. Returns how that version's decoder finds the number of fields of each
+/// struct, and the remaining bytes.
 pub(super) fn strip_version<'a>(what: &'static str, bytes: &'a [u8]) -> Result<(FieldCounts, &'a [u8])> {
     match bytes.split_first() {
         None => Err(Error::damaged(what, "it is empty")),

@@ -72,7 +72,8 @@ pub(super) struct Recovered {
     pub tail: Vec<Record>,
 }
 
-/// Finds the end of the log, verifies its newest `verify_bytes` and returns its newest `tail_bytes`.
+/// Finds the end of the log on disk, verifies the hash chain of its newest `verify_bytes`, and returns the entries in
+/// its newest `tail_bytes` for the cache.
 pub(super) fn recover(db: &DB, verify_bytes: usize, tail_bytes: usize) -> Result<Recovered> {
     let (purged, vote) = purged_and_vote(db)?;
     let begin = purged.map_or(0, |link| link.position.index + 1);

@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 
 use super::types::LogPosition;
 
-/// A segment is closed when it reaches this size or `SEGMENT_TIME`.
+/// The size at which a segment, a run of log entries whose size is tracked as a unit, is closed. A segment is also
+/// closed after `SEGMENT_TIME`.
 const SEGMENT_BYTES: u64 = 1 << 20;
 const SEGMENT_TIME: Duration = Duration::from_secs(10);
 
-/// A run of consecutive entries.
+/// A run of consecutive log entries whose size and age are tracked as a unit.
 #[derive(Clone, Copy, Debug)]
 struct Segment {
     /// The position of the last entry.
@@ -19,7 +20,7 @@ struct Segment {
     last_at: Instant,
 }
 
-/// The size of the log, by segment.
+/// The size and age of the Raft log's entries, tracked in coarse segments to decide how far the log can be purged.
 #[derive(Debug, Default)]
 pub(super) struct Extent {
     segments: VecDeque<Segment>,
@@ -41,7 +42,8 @@ impl Extent {
         self.bytes
     }
 
-    /// Counts an appended entry.
+    /// Adds the size of an appended log entry to the newest segment, or starts a new segment if that one is full or
+    /// old.
     pub fn push(&mut self, position: LogPosition, bytes: u64, now: Instant) {
         self.bytes += bytes;
         match self.segments.back_mut() {
@@ -59,8 +61,8 @@ impl Extent {
         }
     }
 
-    /// Removes the entries after `last`. A segment that is only partly truncated is dropped entirely, because its
-    /// remainder is small.
+    /// Stops counting the log entries after the index `last`, which have been truncated. A segment that is only partly
+    /// truncated is dropped entirely, because its remainder is small.
     pub fn truncate(&mut self, last: Option<u64>) {
         while self
             .segments
@@ -73,7 +75,7 @@ impl Extent {
         }
     }
 
-    /// Removes the segments that end at or before `purged`.
+    /// Stops counting the segments of the log that end at or before the purged index `purged`.
     pub fn purge(&mut self, purged: u64) {
         while self
             .segments
@@ -86,7 +88,8 @@ impl Extent {
         }
     }
 
-    /// Returns the end of the newest segment that is followed by at least `keep_bytes`, or is at least `keep_for` old.
+    /// Returns the position up to which the log may be purged: the end of the newest segment that is followed by at
+    /// least `keep_bytes`, or is at least `keep_for` old.
     pub fn purge_point(&self, keep_bytes: u64, keep_for: Duration, now: Instant) -> Option<LogPosition> {
         let mut above = 0;
         for segment in self.segments.iter().rev() {

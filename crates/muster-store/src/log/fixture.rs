@@ -6,7 +6,8 @@ use super::*;
 
 type Decode = fn(&[u8]) -> String;
 
-/// Returns the name, value, bytes and decoder of each kind of record.
+/// Returns a sample of each kind of record that the log stores, for the format compatibility tests: its fixture name,
+/// value, encoded bytes and decoder.
 pub(crate) fn all(entry: LogEntry) -> Vec<(&'static str, String, Vec<u8>, Decode)> {
     let link = begin_at(entry.position);
     let vote = Vote {

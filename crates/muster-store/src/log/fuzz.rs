@@ -28,7 +28,7 @@ pub(crate) fn records(bytes: &[u8]) {
     }
 }
 
-/// Returns valid records, with and without their checksums.
+/// Returns seed inputs for fuzzing the log's record decoders: valid records, with and without their checksums.
 #[cfg(test)]
 pub(crate) fn seeds(entry: super::LogEntry) -> impl Iterator<Item = Vec<u8>> {
     let kind = |name: &str| {

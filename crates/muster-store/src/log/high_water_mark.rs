@@ -34,37 +34,39 @@ const SIZE: usize = 1 + 8 + (16 + 8 + 16 + 16) + 4 + 1 + 1 + (24 + 16) + (8 + 1 
 pub(crate) struct Owner {
     pub cluster: u128,
     pub node: u64,
-    /// The cluster that this cluster replaced.
+    /// The id of the cluster that this cluster replaced through a recovery or restore.
     pub predecessor: Option<u128>,
     /// A random number that identifies the directory of a node that joined with a token, or 0 for a founding node.
     pub instance: u128,
 }
 
-/// The progress of a refill from the other nodes. The node must not vote during a refill.
+/// The progress of repairing a corrupt node with data from the other nodes. The node must not vote during such a
+/// refill.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Refill {
-    /// No refill is in progress.
+    /// The node's data is not being repaired.
     #[default]
     No = 0,
-    /// The old data is being moved aside.
+    /// The corrupt data is being moved aside, and an empty log and state are being created.
     Emptying = 1,
-    /// New data is being received.
+    /// The node is receiving the log and state again from the other nodes.
     Filling = 2,
 }
 
-/// The contents of the high-water mark.
+/// The record, stored outside the log's database, of the log's synced end, the last vote and the directory's owner. It
+/// lets a node detect that it has lost acknowledged entries or a vote.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HighWaterMark {
     /// Incremented on every write. Of the two copies, the one with the higher number is current.
     pub sequence: u64,
-    /// The owner, or `None` until the directory is assigned to a node.
+    /// The cluster and node that own the data directory, or `None` until it is assigned to a node.
     pub owner: Option<Owner>,
     /// The highest feature level of the stored data. A binary that does not support this level must not open the data.
     pub level: u32,
     pub refill: Refill,
-    /// The synced end of the log.
+    /// The position and hash of the last log entry that is known to be synced.
     pub end: Option<ChainEnd>,
-    /// The last vote.
+    /// The node's last Raft vote.
     pub vote: Option<Vote>,
 }
 
@@ -154,7 +156,8 @@ impl HighWaterMark {
         parts().ok_or_else(|| Error::damaged(WHAT, format!("it has {} bytes in an unknown format", bytes.len())))
     }
 
-    /// Checks a vote read from the log's database against the mark.
+    /// Checks that the vote read from the log's database is not older than, or different from, the vote in this
+    /// high-water mark.
     pub fn check_vote(&self, found: Option<&Vote>) -> Result<()> {
         let Some(expected) = &self.vote else { return Ok(()) };
         let number = found.map_or(0, |vote| vote.number);
@@ -172,7 +175,8 @@ impl HighWaterMark {
     }
 }
 
-/// The two files that store the high-water mark.
+/// The two files, `mark-a` and `mark-b`, that each store a copy of the record of the log's synced end and the last
+/// vote.
 #[derive(Debug)]
 pub(crate) struct HighWaterMarkFiles {
     a: File,
@@ -195,7 +199,7 @@ impl HighWaterMarkFiles {
         choose([read("mark-a")?, read("mark-b")?])
     }
 
-    /// Returns the names of the copies that are missing or cannot be decoded.
+    /// Returns the names of the high-water mark's files that are missing or cannot be decoded.
     pub fn damaged_copies(dir: &Path) -> Result<Vec<&'static str>> {
         let mut damaged = Vec::new();
         for name in ["mark-a", "mark-b"] {
@@ -207,7 +211,8 @@ impl HighWaterMarkFiles {
         Ok(damaged)
     }
 
-    /// Overwrites copy A without a sync.
+    /// Writes the mark to the first of its two files without a sync. That survives a process crash, but not necessarily
+    /// a power failure.
     pub fn write_unsynced(&self, mark: &HighWaterMark) -> Result<()> {
         failpoint!("mark.note.before_write", Error::injected);
         self.a
@@ -215,7 +220,7 @@ impl HighWaterMarkFiles {
             .map_err(Error::io("writing the high-water mark"))
     }
 
-    /// Writes and syncs both copies.
+    /// Writes the mark to both of its files and syncs them one after the other, so that one copy is always intact.
     pub fn sync(&self, mark: &HighWaterMark) -> Result<()> {
         let bytes = mark.encode();
         failpoint!("mark.sync.before_write", Error::injected);
@@ -229,7 +234,8 @@ impl HighWaterMarkFiles {
     }
 }
 
-/// Returns the newer of the two copies. A corrupt copy is ignored, and the next write repairs it.
+/// Decodes the two stored copies of the high-water mark and returns the newer one. A corrupt copy is ignored, and the
+/// next write repairs it.
 fn choose(copies: [Vec<u8>; 2]) -> Result<Option<HighWaterMark>> {
     let mut newest: Option<HighWaterMark> = None;
     let mut damage = None;

@@ -8,19 +8,20 @@ use super::extent::Extent;
 use super::record::{ChainEnd, Record, Vote};
 use super::types::LogBounds;
 
-/// A record and the sequence number of the append that added it.
+/// A log entry in the in-memory cache, with the sequence number of the append that added it.
 #[derive(Clone, Debug)]
 struct CachedRecord {
     record: Record,
     append: u64,
 }
 
-/// The log as its callers see it, including queued writes that are not on disk yet.
+/// The in-memory view of the Raft log: its bounds, vote and most recent entries, including queued writes that are not
+/// on disk yet.
 #[derive(Debug)]
 pub(super) struct Index {
-    /// The last purged entry.
+    /// The position and hash of the last purged log entry.
     pub purged: Option<ChainEnd>,
-    /// The last entry, or `purged` if the log is empty.
+    /// The position and hash of the last log entry, or `purged` if the log is empty.
     pub end: Option<ChainEnd>,
     /// The most recently saved vote.
     pub vote: Option<Vote>,
@@ -85,8 +86,8 @@ impl Index {
         self.appends
     }
 
-    /// Records that the appends up to `append` are synced, and evicts the oldest synced entries until the cache fits in
-    /// `bytes_max`.
+    /// Records that the log appends up to the sequence number `append` are synced, and evicts the oldest synced entries
+    /// until the cache fits in `bytes_max`.
     pub fn mark_synced(&mut self, append: u64, bytes_max: usize) {
         self.synced = self.synced.max(append);
         while self.tail_bytes > bytes_max

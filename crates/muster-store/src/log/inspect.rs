@@ -22,15 +22,15 @@ const _: () = assert!(VOTE_BYTES_MAX < 256, "its length stands in one byte of th
 pub struct LogSummary {
     /// The position of the last purged entry.
     pub purged: Option<LogPosition>,
-    /// The first entry.
+    /// The position of the first entry in the log.
     pub first: Option<LogPosition>,
-    /// The last entry.
+    /// The position of the last entry in the log.
     pub last: Option<LogPosition>,
-    /// The number of entries that were read.
+    /// The number of log entries that the inspection read successfully.
     pub entries: u64,
-    /// The total size of those entries in bytes.
+    /// The total size in bytes of the log entries that were read.
     pub bytes: u64,
-    /// The number of commands in those entries.
+    /// The number of commands in the log entries that were read.
     pub commands: u64,
 }
 
@@ -89,7 +89,8 @@ fn entries(db: &DB, from: u64) -> impl Iterator<Item = (u64, Result<Record>)> {
         })
 }
 
-/// Reads the whole log and checks it against the high-water mark. Calls `read` with the size of each entry.
+/// Reads the whole log of a stopped node, passes each fault to `report`, and checks that the log reaches the synced
+/// position and vote recorded in `mark`. Calls `read` with the size of each entry.
 pub(crate) fn inspect(
     dir: &Path,
     scratch: &Path,

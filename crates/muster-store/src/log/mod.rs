@@ -52,13 +52,14 @@ use crate::{Error, Result, StoreOptions};
 /// The log's directory in the data directory.
 pub(crate) const DIR: &str = "log";
 
-/// The Raft log, the vote and their high-water mark. Cheap to clone.
+/// A handle to the node's durable Raft log and vote, and to the high-water mark files that reveal if synced entries are
+/// lost. Cheap to clone.
 #[derive(Clone)]
 pub struct LogStore {
     handle: Arc<Handle>,
 }
 
-/// The state that callers share with the writer thread.
+/// The state of the Raft log that callers share with its writer thread.
 struct Shared {
     options: StoreOptions,
     db: DB,
@@ -66,7 +67,7 @@ struct Shared {
     queue: Queue,
     failed: OnceLock<Arc<str>>,
     alarm: Arc<Alarm>,
-    /// The index of the last purge that has been synced, or 0 if there is none.
+    /// The log index up to which entries have been purged by a write that is synced, or 0 if there is none.
     purged_on_disk: AtomicU64,
     /// The index up to which the files of purged entries have been deleted.
     reclaimed: AtomicU64,
@@ -74,7 +75,7 @@ struct Shared {
     fail_next_sync: AtomicBool,
 }
 
-/// Owns the writer thread.
+/// Owns the Raft log's writer thread, and stops it when dropped.
 struct Handle {
     shared: Arc<Shared>,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -89,8 +90,9 @@ impl fmt::Debug for LogStore {
 }
 
 impl LogStore {
-    /// Opens the log of a data directory, verifies its newest entries and checks it against the high-water mark. If
-    /// `mark` is `None`, the directory is new, and both the log and the mark are created.
+    /// Opens the log of a data directory, verifies its newest entries and checks that it reaches the synced position
+    /// and vote recorded in `mark`. If `mark` is `None`, the directory is new, and both the log and the mark are
+    /// created.
     pub(crate) fn open(
         options: &StoreOptions,
         files: HighWaterMarkFiles,
@@ -249,8 +251,9 @@ impl LogStore {
         truncated
     }
 
-    /// Hides all entries up to a position, which may be beyond the last entry after a snapshot was installed. It takes effect
-    /// immediately and is durable with the next sync. [`Self::reclaim`] frees the space.
+    /// Makes all log entries up to `position` unreadable. The position may be beyond the last entry after a snapshot
+    /// was installed. The purge takes effect immediately and is durable with the next sync. [`Self::reclaim`] frees the
+    /// space.
     pub fn purge(&self, position: LogPosition) -> Result<()> {
         let shared = &self.handle.shared;
         shared.usable()?;
@@ -278,7 +281,7 @@ impl LogStore {
         shared.queue.push(Op::Purge { purged }).map_err(|_| shared.closed())
     }
 
-    /// Returns whether [`Self::reclaim`] has any work to do.
+    /// Returns whether entries have been purged since [`Self::reclaim`] last deleted their files.
     pub fn is_reclaimable(&self) -> bool {
         let shared = &self.handle.shared;
         shared.reclaimed.load(Ordering::Acquire) < shared.purged_on_disk.load(Ordering::Acquire)
@@ -326,12 +329,13 @@ impl LogStore {
         wait.recv().unwrap_or_else(|_| Err(shared.closed()))
     }
 
-    /// Records the directory's owner in the high-water mark.
+    /// Records the cluster and node that own the data directory in the high-water mark files.
     pub(crate) fn bind(&self, owner: Owner) -> Result<()> {
         self.change_mark(HighWaterMarkChange::Owner(owner))
     }
 
-    /// Records in the high-water mark that the refill is complete, once all appends are synced.
+    /// Records in the high-water mark files that the node has regained its data from its peers and may vote again, once
+    /// all appends are synced.
     pub(crate) fn end_refill(&self) -> Result<()> {
         self.change_mark(HighWaterMarkChange::Refilled)
     }
@@ -458,8 +462,8 @@ impl Shared {
         })
     }
 
-    /// Returns the index of the first entry at or after `from`, so that truncating the whole log does not iterate from
-    /// index 0.
+    /// Returns the index of the first log entry at or after `from`, on disk or in the cache, so that truncating the
+    /// whole log does not iterate from index 0.
     fn first_on_disk(&self, index: &Index, from: u64) -> Result<u64> {
         let tail = index.tail_first().unwrap_or(u64::MAX);
         let disk = disk::first(&self.db, from)?.unwrap_or(u64::MAX);
@@ -500,7 +504,8 @@ fn start(shared: Arc<Shared>, files: HighWaterMarkFiles, mark: HighWaterMark, pa
         .map_err(Error::io(format!("starting the writer thread of {}", path.display())))
 }
 
-/// Checks the recovered log against the high-water mark, or creates the mark if the log is new.
+/// Checks that the log found on disk has not lost entries or a vote that the high-water mark records as synced. Creates
+/// the mark if the log is new.
 fn check_mark(
     db: &DB,
     recovered: &disk::Recovered,

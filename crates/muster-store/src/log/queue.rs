@@ -11,9 +11,10 @@ use super::record::{ChainEnd, Record, Vote};
 use super::types::AppendDone;
 use crate::{Error, Result};
 
-/// An operation for the writer thread.
+/// An operation that is queued for the Raft log's writer thread.
 pub(super) enum Op {
-    /// Writes entries. `number` is the sequence number that the index assigned to the append.
+    /// Writes log entries. `number` is the append's sequence number, by which the in-memory cache learns which entries
+    /// are synced.
     Append {
         records: Vec<Record>,
         number: u64,
@@ -26,11 +27,11 @@ pub(super) enum Op {
         end: Option<ChainEnd>,
         done: SyncSender<Result<()>>,
     },
-    /// Stores the purge position.
+    /// Stores the position up to which the log has been purged.
     Purge { purged: ChainEnd },
     /// Stores a vote.
     Vote { vote: Vote, done: SyncSender<Result<()>> },
-    /// Changes a field of the high-water mark other than the log's end and the vote, once all earlier operations are
+    /// Updates the owner, repair state or feature level in the high-water mark files, once all earlier operations are
     /// synced.
     HighWaterMark {
         change: HighWaterMarkChange,
@@ -41,11 +42,12 @@ pub(super) enum Op {
 /// A change to the high-water mark that does not result from a write to the log.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum HighWaterMarkChange {
-    /// The directory is assigned to a node.
+    /// Records the cluster and node to which the data directory is assigned.
     Owner(Owner),
-    /// The refill is complete.
+    /// Records that a corrupt node has regained its data from its peers and may vote again.
     Refilled,
-    /// Data of this feature level is about to be written.
+    /// Records that data of this feature level is about to be written, so that older binaries do not open the
+    /// directory.
     Level(u32),
 }
 
@@ -76,9 +78,9 @@ struct Waiting {
     closed: bool,
 }
 
-/// The result of waiting for operations.
+/// The result of the log writer thread's wait for queued operations.
 pub(super) enum Taken {
-    /// Operations to write together.
+    /// Log operations to write in one batch with one sync.
     Group(Vec<Op>),
     /// No operation arrived before the timeout.
     Idle,
@@ -115,9 +117,9 @@ impl Queue {
         Ok(())
     }
 
-    /// Takes queued operations up to `bytes_max`, but at least one. If the queue is empty, waits for an operation, for
-    /// at most `idle` if that is given. A truncation is always taken alone, because the high-water mark must be lowered
-    /// before it is written.
+    /// Takes queued log operations up to `bytes_max`, but at least one. If the queue is empty, waits for an operation,
+    /// for at most `idle` if that is given. A truncation is always taken alone, because the recorded synced end of the
+    /// log must be lowered before the entries are deleted.
     pub fn take(&self, bytes_max: usize, idle: Option<Duration>) -> Taken {
         let mut waiting = self.waiting.lock();
         while waiting.ops.is_empty() {

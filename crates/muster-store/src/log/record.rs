@@ -16,19 +16,19 @@ const WHAT: &str = "log entry";
 
 pub(super) const KEY_SIZE: usize = 9;
 const ENTRY_TAG: u8 = b'e';
-/// The key of the position and hash up to which the log was purged.
+/// The database key that stores the position and hash up to which the log was purged.
 pub(super) const PURGED_KEY: &[u8] = b"p";
-/// The key of the vote.
+/// The database key that stores the node's Raft vote.
 pub(super) const VOTE_KEY: &[u8] = b"v";
 
-/// The position and hash of an entry, to which the next entry in the chain links.
+/// The position and hash of a log entry, to which the next entry in the hash chain links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChainEnd {
     pub position: LogPosition,
     pub hash: u128,
 }
 
-/// An entry with its hashes.
+/// A log entry as it is stored, with its own hash and the hash of its predecessor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
     pub entry: LogEntry,
@@ -38,7 +38,8 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// Chains an entry to its predecessor.
+    /// Creates the stored form of a log entry, with a hash that covers the entry and `previous`, the hash of its
+    /// predecessor.
     pub fn new(entry: LogEntry, previous: u128) -> Self {
         let hash = hash(&entry.position, entry.kind, previous, &entry.data);
         Self { entry, previous, hash }
@@ -132,7 +133,8 @@ fn hash(position: &LogPosition, kind: EntryKind, previous: u128, data: &[u8]) ->
     xxh3_128(&header)
 }
 
-/// Returns the start of a new chain, for a log that continues after a snapshot whose entries this node never had.
+/// Returns the first link of a new hash chain of log entries, for a log that continues after a snapshot whose entries
+/// this node never had.
 pub(super) fn begin_at(position: LogPosition) -> ChainEnd {
     ChainEnd {
         position,

@@ -58,8 +58,8 @@ fn copy(from: &Path) -> TempDir {
     to
 }
 
-/// Copies the directory once its high-water mark has reached `end`. The mark is written just after the append
-/// completes.
+/// Copies a log's directory once its high-water mark files record `end` as the synced end of the log. They are written
+/// just after the append completes.
 fn copy_marked(from: &Path, end: LogPosition) -> TempDir {
     for _ in 0..1_000 {
         let image = copy(from);
@@ -406,8 +406,9 @@ fn emptied_log_keeps_its_vote() {
     assert_eq!(open(dir.path()).unwrap().vote().unwrap().unwrap(), "three");
 }
 
-/// Truncates the write-ahead file at many offsets near its end, with the high-water mark from the copy `marked`. The
-/// log must either open as a prefix that reaches the mark, or fail to open.
+/// Simulates a torn write by truncating RocksDB's write-ahead file at many offsets near its end, with the high-water
+/// mark files from an earlier copy of the directory. The log must either open as a prefix that reaches the marked
+/// position, or fail to open.
 #[test]
 fn truncated_tail_yields_prefix_or_fails_open() {
     let dir = tempfile::tempdir().unwrap();

@@ -30,7 +30,7 @@ impl fmt::Display for LogPosition {
 pub enum EntryKind {
     /// An empty entry, which starts a leader's term.
     Blank = 1,
-    /// The cluster's membership.
+    /// An entry that sets the cluster's membership.
     Membership = 2,
     /// A batch of commands.
     Commands = 3,

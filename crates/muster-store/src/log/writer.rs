@@ -13,12 +13,13 @@ use super::queue::{HighWaterMarkChange, Op, Taken};
 use super::record::{ChainEnd, PURGED_KEY, VOTE_KEY, encode_link, entry_key};
 use crate::{Error, Result};
 
-/// The result of writing a group of operations.
+/// The result of writing one batch of queued operations to the Raft log.
 #[derive(Default)]
 struct Written {
     /// Whether the write was synced.
     synced: bool,
-    /// Whether the high-water mark must be synced before any operation in the group completes.
+    /// Whether the batch changed the vote or another field that must be synced to the high-water mark files before any
+    /// of its operations completes.
     mark: bool,
     /// The new end of the log.
     end: Option<ChainEnd>,
@@ -28,7 +29,7 @@ pub(super) struct Writer {
     shared: Arc<Shared>,
     files: HighWaterMarkFiles,
     mark: HighWaterMark,
-    /// Whether the mark has changed since its last sync.
+    /// Whether the high-water mark, which records the log's synced end, has changed since its files were last synced.
     mark_due: bool,
     mark_synced: Instant,
     buffer: Vec<u8>,
@@ -76,8 +77,8 @@ impl Writer {
             .saturating_sub(self.mark_synced.elapsed())
     }
 
-    /// Writes a group of operations and completes them. After an error, the contents of the disk can no longer be
-    /// trusted.
+    /// Writes a batch of queued log operations and notifies their callers. After an error, the contents of the disk can
+    /// no longer be trusted.
     fn group(&mut self, group: Vec<Op>) -> Result<()> {
         let written = self.write(&group).and_then(|written| {
             // A vote, and the entries appended with it, are acknowledged only once the high-water mark contains them.
@@ -121,7 +122,7 @@ impl Writer {
         }
     }
 
-    /// Writes a group as one batch.
+    /// Writes queued log operations to RocksDB as one batch with one sync.
     fn write(&mut self, group: &[Op]) -> Result<Written> {
         let mut batch = WriteBatch::default();
         let mut written = Written::default();
@@ -213,7 +214,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Lowers and syncs the high-water mark, which must happen before the entries that it covers are deleted.
+    /// Lowers the recorded synced end of the log to `end` and syncs that record. This must happen before a truncation
+    /// deletes entries, or they would appear to be lost.
     fn lower_mark(&mut self, end: Option<ChainEnd>) -> Result<()> {
         self.mark.end = end;
         self.sync_mark()

@@ -21,7 +21,7 @@ fn grants() -> std::sync::Arc<[Grant]> {
     [grant(3, Role::Producer), grant(4, Role::Viewer)].into()
 }
 
-/// Returns one row of each kind.
+/// Returns a sample of each kind of stored row about nodes, requests and API keys, with its fixture name.
 pub(crate) fn rows() -> Vec<(&'static str, Row)> {
     vec![
         (
@@ -90,7 +90,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
     ]
 }
 
-/// Returns every command for nodes and API keys, and one administrative request.
+/// Returns a sample of every command for nodes and API keys, and of a command that is wrapped with a request id.
 pub(crate) fn commands() -> Vec<Command> {
     let changes = [
         MembershipChange::Add { node: 4, voter: true },

@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// A batch with every outcome and every command but those of the `cluster` module.
+/// Returns a sample batch of commands for the encoding tests, with every attempt outcome and the commands that the
+/// other sample modules do not cover.
 pub(crate) fn batch() -> CommandBatch {
     let report = |outcome| AttemptReport {
         job: JobId(1),
@@ -242,7 +243,7 @@ pub(crate) fn batch() -> CommandBatch {
     }
 }
 
-/// Returns one reply of each kind.
+/// Returns sample replies of the state machine, for the encoding tests.
 pub(crate) fn replies() -> Vec<Reply> {
     let enqueued = Enqueued {
         job: JobId(7),

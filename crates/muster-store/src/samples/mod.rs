@@ -73,7 +73,7 @@ pub(crate) fn spec(number: u64) -> JobSpec {
     }
 }
 
-/// Returns a job with an `on_cancel` job and the other extras.
+/// Returns a sample job that sets the optional fields in `JobExtras`, such as an `on_cancel` job and a unique key.
 fn spec_with_extras() -> JobSpec {
     let mut spec = spec(20);
     spec.extras = Some(Box::new(JobExtras {
@@ -124,7 +124,7 @@ fn defaults() -> JobDefaults {
     }
 }
 
-/// Returns the record that remains of a job after its row has been removed.
+/// Returns a sample of the summary that the history retains for a finished job after its full record has been removed.
 pub(crate) fn known() -> KnownJob {
     KnownJob {
         tenant: TenantId(3),
@@ -143,7 +143,7 @@ pub(crate) fn known() -> KnownJob {
     }
 }
 
-/// Returns a job that finished at `index`.
+/// Returns a sample dead job that finished at the log index `index`.
 pub(crate) fn job(number: u64, index: u64) -> JobRow {
     JobRow {
         spec: Arc::new(spec(number)),

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Returns one row of each kind.
+/// Returns samples of the kinds of rows in which the state is stored, each with its fixture name.
 pub(crate) fn rows() -> Vec<(&'static str, Row)> {
     let mut rows = vec![
         ("row-meta", Row::Meta(meta())),

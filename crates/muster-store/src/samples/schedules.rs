@@ -23,7 +23,7 @@ fn schedule() -> Arc<ScheduleSpec> {
     })
 }
 
-/// Returns one row of each kind.
+/// Returns a sample of each kind of stored row about schedules, with its fixture name.
 pub(crate) fn rows() -> Vec<(&'static str, Row)> {
     let run = |job| ScheduledRun {
         instant: 1_700_000_000_100,
@@ -80,7 +80,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
     ]
 }
 
-/// Returns the command with which a leader advances a schedule.
+/// Returns a sample of the command with which the leader fires a schedule's due times and sets its next time.
 pub(crate) fn command() -> Command {
     let found = Advance {
         schedule: 60 << 20,

@@ -1,4 +1,5 @@
-//! Sample values for suspects, which release 0.4 introduced; see [`crate::samples`].
+//! Sample values for jobs that are suspected of crashing their workers, a feature of release 0.4; see
+//! [`crate::samples`].
 
 use muster_core::*;
 

@@ -61,7 +61,7 @@ pub(crate) fn member() -> WorkflowJob {
     }
 }
 
-/// Returns a job that depends on another job.
+/// Returns a sample workflow job that depends on another job.
 fn job() -> JobSpec {
     JobSpec {
         extras: Some(Box::new(JobExtras {

@@ -1,5 +1,6 @@
-//! Stores audit records under the prefix `audit` and their number, in the column family of the applied position. They
-//! are added and removed with the checkpoint that describes them, so the disk always holds one complete chain.
+//! Stores audit records in the state database, under the prefix `audit` and their number, in the column family of the
+//! applied position. They are added and removed with the checkpoint that describes them, so the disk always holds one
+//! complete hash chain of records.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,8 +22,8 @@ fn key(number: u64) -> Vec<u8> {
     [AUDIT, &number.to_be_bytes()].concat()
 }
 
-/// Writes the records added since the last checkpoint, and deletes those that the checkpoint's audit row no longer
-/// retains.
+/// Adds to a checkpoint's write batch the audit records created since the last checkpoint, and the deletion of the
+/// records that are no longer retained according to the audit row in `rows`.
 pub(super) fn put<'a>(
     state: &Generation,
     batch: &mut WriteBatch,
@@ -43,8 +44,8 @@ pub(super) fn put<'a>(
     Ok(())
 }
 
-/// Reads up to `limit` stored records with these numbers, in ascending order or, if `last_first` is set, in descending
-/// order.
+/// Reads up to `limit` stored audit records with these numbers, in ascending order or, if `last_first` is set, in
+/// descending order.
 pub(super) fn read(
     state: &Generation,
     numbers: Range<u64>,
@@ -118,7 +119,7 @@ mod tests {
     use super::*;
     use crate::samples;
 
-    /// Returns `count` records that form a valid hash chain.
+    /// Returns `count` audit records that form a valid hash chain.
     fn chain(count: u64) -> Vec<Arc<AuditRecord>> {
         let mut hash = [0; 32];
         let record = |number| {
@@ -133,7 +134,8 @@ mod tests {
         (1..=count).map(record).collect()
     }
 
-    /// Returns the core's audit row for a chain that retains the records from `first` onwards.
+    /// Returns the state row that describes an audit log which retains the records of `chain` from the number `first`
+    /// onwards.
     fn row(chain: &[Arc<AuditRecord>], first: u64) -> Row {
         let before = |number: u64| number.checked_sub(2).map_or([0; 32], |at| chain[at as usize].hash);
         Row::Audit(AuditRow {

@@ -15,28 +15,29 @@ use crate::{Error, Result};
 /// The readahead size for a full scan.
 const READAHEAD: usize = 2 << 20;
 
-/// The numbers of records that a check read.
+/// The number of records of each type that a verification of the state database read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StateCounts {
-    /// The number of state rows.
+    /// The number of rows of the checkpointed state, such as live jobs, tenants and queues.
     pub rows: u64,
     /// The number of finished jobs in the history.
     pub ended_jobs: u64,
-    /// The number of entries in the index by job id.
+    /// The number of entries in the history's index by job id.
     pub ids: u64,
-    /// The number of entries in the index by idempotency key.
+    /// The number of entries in the history's index by idempotency key.
     pub keys: u64,
     /// The feature level in the state's metadata row.
     pub level: u32,
 }
 
-/// A callback that receives each fault and decides whether the check continues.
+/// A callback that receives each fault found in the state database, and decides whether the verification continues.
 pub(crate) type Report<'a> = &'a mut dyn FnMut(Error) -> ControlFlow<()>;
 
 /// A callback that checks one key and its value.
 type RecordVisitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<()>;
 
-/// Reads and checks all records. Calls `read` with the running total after every 1,000 records.
+/// Checks that every record in the state database decodes and is stored under its own key, and counts the records.
+/// Calls `read` with the running total after every 1,000 records.
 pub(super) fn records(state: &Generation, report: Report<'_>, read: &mut dyn FnMut(u64)) -> Result<StateCounts> {
     let mut counts = StateCounts::default();
     if let Err(error) = state.meta()
@@ -125,7 +126,8 @@ fn ended_records(
     Ok(())
 }
 
-/// Checks that every index entry refers to a job, and that every job has its index entries.
+/// Checks that every entry of the history's indexes refers to a finished job, and that every finished job has its index
+/// entries.
 pub(super) fn indexes(state: &Generation, report: Report<'_>) -> Result<()> {
     let time = state.time()?;
     let mut recount = history::check::Recount::default();
@@ -159,7 +161,8 @@ pub(super) fn indexes(state: &Generation, report: Report<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Calls `look` with every key and value of a column family. A database error ends the scan of that family.
+/// Calls `visit` with every key and value of a column family, and passes its errors to `report`. A database error ends
+/// the scan of that family.
 fn scan(state: &Generation, family: &ColumnFamily, report: Report<'_>, visit: RecordVisitor<'_>) -> ControlFlow<()> {
     let mut options = ReadOptions::default();
     options.fill_cache(false);

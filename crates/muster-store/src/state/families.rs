@@ -8,18 +8,19 @@ use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, CompactionDecisi
 use super::history;
 use crate::{Error, Result};
 
-/// The applied position and membership, purges in progress, the audit log and statistics.
+/// The column family for the applied position and membership, purges in progress, the audit log and statistics.
 const META: &str = "default";
-/// All state rows except live jobs, by [`crate::codec::encode_key`].
+/// The column family for all rows of the checkpointed state except live jobs, keyed by [`crate::codec::encode_key`].
 pub(super) const ROWS: &str = "rows";
-/// Live jobs, with the same keys. New jobs have the greatest ids, so in a family of their own, the files of a growing
-/// queue do not overlap and are not rewritten.
+/// The column family for live jobs, keyed like the other state rows. New jobs have the greatest ids, so in a family of
+/// their own, the files of a growing queue do not overlap and are not rewritten.
 pub(super) const JOBS: &str = "jobs";
-/// Finished jobs and their indexes, in buckets that expire as a whole. The jobs of release 0.1 precede the buckets.
+/// The column family for finished jobs and their indexes, grouped by expiry time into buckets that are deleted as a
+/// whole. The jobs of release 0.1 precede the buckets.
 pub(super) const HISTORY: &str = "history";
-/// The index from job id to history key, for the jobs of release 0.1.
+/// The column family for the index from job id to history key, used only for the jobs of release 0.1.
 pub(super) const IDS: &str = "ids";
-/// The index from tenant and idempotency key to job.
+/// The column family for the index from tenant and idempotency key to finished job.
 pub(super) const KEYS: &str = "keys";
 
 pub(super) const FAMILIES: [&str; 6] = [META, ROWS, JOBS, HISTORY, IDS, KEYS];
@@ -27,14 +28,17 @@ pub(super) const FAMILIES: [&str; 6] = [META, ROWS, JOBS, HISTORY, IDS, KEYS];
 /// The age at which files of idempotency keys are compacted. Most of their keys have expired by then.
 const KEYS_AGE_SECONDS: u64 = 36 * 3_600;
 
-/// Job ids are roughly sequential, so the memtable searches from the previous insertion instead of from the top.
+/// Extra RocksDB options for the live jobs. Job ids are roughly sequential, so the memtable searches from the previous
+/// insertion instead of from the top.
 const JOBS_OPTIONS: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.1";
-/// The first nine bytes of a history key are its bucket and record type, and most keys are sequential within that prefix.
-/// Files that contain a single prefix therefore rarely overlap, and RocksDB moves them to the next level without a rewrite.
+/// Extra RocksDB options for the job history. The first nine bytes of a history key are its expiry bucket and record
+/// type, and most keys are sequential within that prefix. Files that contain a single prefix therefore rarely overlap,
+/// and RocksDB moves them to the next level without a rewrite.
 const HISTORY_OPTIONS: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.9;\
                                sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;length=9}";
-/// Compared with the default level and 4 KiB blocks, this level and block size need about half the CPU time for a similar
-/// compression ratio. The level also applies to LZ4, which a positive level would replace with the much slower LZ4HC.
+/// The Zstandard level for the job history. Compared with the default level and 4 KiB blocks, this level and
+/// `HISTORY_BLOCK_BYTES` need about half the CPU time for a similar compression ratio. The level also applies to LZ4,
+/// which a positive level would replace with the much slower LZ4HC.
 const HISTORY_COMPRESSION_LEVEL: i32 = -1;
 const HISTORY_BLOCK_BYTES: usize = 16 << 10;
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::{history, pack};
 use crate::fuzz::round_trip;
 
-/// Unpacks a snapshot into a scratch directory.
+/// Fuzzes the unpacking of a snapshot stream, using a scratch directory.
 ///
 /// If the first byte is odd, the rest is a list of parts, each with a tag, a length and a body, to which valid
 /// checksums are added. If it is even, the rest is the raw stream.
@@ -68,7 +68,8 @@ impl Drop for ScratchDirectory {
     }
 }
 
-/// Returns a valid snapshot in each of the two input formats.
+/// Returns seed inputs for fuzzing snapshot unpacking: a valid snapshot as a raw stream, and as a list of parts without
+/// checksums.
 #[cfg(test)]
 pub(crate) fn seeds(meta: &crate::codec::Meta) -> impl Iterator<Item = Vec<u8>> {
     let dir = tempfile::tempdir().unwrap();

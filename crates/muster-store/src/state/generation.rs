@@ -17,26 +17,30 @@ use crate::database::{self, FEW_FILES};
 use crate::{Error, Result, files};
 
 pub(super) const META_KEY: &[u8] = b"meta";
-/// The file that names the current generation.
+/// The name of the file in the data directory that records which `state-N` database is the active one.
 pub(crate) const POINTER: &str = "state.current";
-/// The prefix of the generations' directory names.
+/// The prefix of the state databases' directory names, which is followed by a number that distinguishes successive
+/// databases.
 const PREFIX: &str = "state-";
 
 pub(super) struct Generation {
     // Declared first, so that the database is closed before its directory is deleted.
     pub db: DB,
     cleanup: Cleanup,
-    /// The buckets of the history.
+    /// The buckets that exist in this database's job history. Each groups finished jobs by expiry time, so that they
+    /// can be deleted together.
     buckets: RwLock<Arc<BTreeSet<Bucket>>>,
-    /// For each bucket, the log index up to which the files of removed rows have been deleted.
+    /// For each expiry bucket of the job history, the log index of the latest removal of its jobs whose files have been
+    /// deleted.
     freed: Mutex<HashMap<Bucket, LogIndex>>,
-    /// The history time of the last flushed checkpoint. Jobs that have expired by this time may be deleted from disk.
+    /// The retention clock's time as of the last flushed checkpoint. Finished jobs that have expired by this time may
+    /// be deleted from disk.
     flushed_time: Arc<AtomicU64>,
     /// The audit records before this number have been deleted. 0 means unknown.
     pub audited_from: AtomicU64,
 }
 
-/// Removes the directory of a generation that was replaced.
+/// Deletes the directory of a state database when dropped, if a snapshot has replaced that database.
 struct Cleanup {
     path: PathBuf,
     replaced: AtomicBool,
@@ -54,7 +58,7 @@ impl Drop for Cleanup {
 }
 
 impl Generation {
-    /// Opens the database of a generation, or creates it if `new` is set.
+    /// Opens the state database at `path`, or creates it if `new` is set.
     pub fn open(path: &Path, cache_bytes: usize, files_max: usize, new: bool) -> Result<Self> {
         let mut options = database::options(files_max)?;
         options.create_if_missing(new);
@@ -100,7 +104,8 @@ impl Generation {
         Self::opened(db.map_err(Error::database("opening the state"))?, path, flushed_time)
     }
 
-    /// Returns the history time of the last written checkpoint. Jobs that have expired by this time are hidden.
+    /// Returns the time against which the retention of finished jobs is measured, as of the last written checkpoint.
+    /// Jobs that have expired by this time are hidden.
     pub fn time(&self) -> Result<Timestamp> {
         let now = match self.row(&RowKey::Meta)? {
             Some(Row::Meta(meta)) => meta.now,
@@ -119,17 +124,19 @@ impl Generation {
         bytes.map(|bytes| decode_row(&bytes)).transpose()
     }
 
-    /// Returns the history time of the last flushed checkpoint.
+    /// Returns the time against which the retention of finished jobs is measured, as of the last flushed checkpoint.
     pub fn flushed_time(&self) -> Timestamp {
         self.flushed_time.load(Ordering::Relaxed)
     }
 
-    /// Returns all buckets of the history.
+    /// Returns all buckets of the job history. Each groups finished jobs by expiry time, so that they can be deleted
+    /// together.
     pub fn buckets(&self) -> Arc<BTreeSet<Bucket>> {
         self.buckets.read().clone()
     }
 
-    /// Registers buckets. This must happen before anything is written to them.
+    /// Adds expiry buckets to the job history's set of known buckets. This must happen before anything is written to
+    /// them.
     pub fn add_buckets(&self, buckets: [Bucket; 2]) {
         let are_known = {
             let known = self.buckets.read();
@@ -140,8 +147,8 @@ impl Generation {
         }
     }
 
-    /// Records that the files of a bucket's rows removed at `index` are being deleted. Returns `false` if that has
-    /// already been done.
+    /// Records that the files of the jobs that were removed from an expiry bucket at the log index `index` are being
+    /// deleted. Returns `false` if that has already been done.
     pub fn begin_freeing(&self, bucket: Bucket, index: LogIndex) -> bool {
         self.freed.lock().insert(bucket, index) != Some(index)
     }
@@ -170,7 +177,8 @@ impl Generation {
         values.collect()
     }
 
-    /// Marks the directory for deletion when the last reference is dropped.
+    /// Marks this state database's directory for deletion when the last reference is dropped, because a snapshot has
+    /// replaced it.
     pub fn retire(&self) {
         self.cleanup.replaced.store(true, Ordering::Relaxed);
     }
@@ -222,14 +230,16 @@ impl Generation {
     }
 }
 
-/// Returns the number of the current generation, or `None` if the pointer file is missing.
+/// Returns the number `N` of the active `state-N` database in a data directory, or `None` if the file that names it is
+/// missing.
 pub(crate) fn current(dir: &Path) -> Result<Option<u64>> {
     files::read_small(&dir.join(POINTER))?
         .map(|bytes| decode_pointer(&bytes))
         .transpose()
 }
 
-/// Removes all generations except `number`. An interrupted snapshot installation can leave others behind.
+/// Removes all `state-N` databases except the one with `number`. An interrupted snapshot installation can leave others
+/// behind.
 pub(super) fn remove_others(dir: &Path, number: u64) -> Result<()> {
     let keep = name(number);
     for path in all(dir)? {
@@ -240,7 +250,7 @@ pub(super) fn remove_others(dir: &Path, number: u64) -> Result<()> {
     Ok(())
 }
 
-/// Returns the directories of all generations, including the current one.
+/// Returns the paths of all `state-N` databases in a data directory, including the active one.
 pub(crate) fn all(dir: &Path) -> Result<Vec<PathBuf>> {
     let io = || Error::io(format!("listing {}", dir.display()));
     let mut found = Vec::new();
@@ -257,13 +267,14 @@ pub(crate) fn all(dir: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Makes a generation current. This is the atomic step that commits a snapshot installation.
+/// Makes the `state-N` database with this number the active one. This is the atomic step that commits a snapshot
+/// installation.
 pub(crate) fn set_current(dir: &Path, number: u64) -> Result<()> {
     files::replace(dir, POINTER, &encode_pointer(number))
 }
 
-/// Encodes the pointer as a line of text with the number and its CRC-32, so that it is human-readable and a changed
-/// digit is detected.
+/// Encodes the contents of the file that names the active state database: a line of text with the number and its
+/// CRC-32, so that it is human-readable and a changed digit is detected.
 pub(crate) fn encode_pointer(number: u64) -> Vec<u8> {
     let text = number.to_string();
     format!("{text} {:08x}\n", crc32fast::hash(text.as_bytes())).into_bytes()

@@ -11,14 +11,14 @@ use super::types::{Loaded, Restored};
 use crate::codec::{Meta, decode_row, encode_key};
 use crate::{Error, Result};
 
-/// The bytes of rows that the reader passes to the decoder at a time.
+/// The bytes of stored rows that the reading thread passes to the decoding thread at a time while the state is loaded.
 const CHUNK_BYTES: usize = 256 << 10;
-/// The number of chunks that are read ahead of the decoder.
+/// The number of chunks of stored rows that may be read ahead of the decoding thread while the state is loaded.
 const AHEAD: usize = 8;
 
 type Raw = Vec<(Box<[u8]>, Box<[u8]>)>;
 
-/// Loads all rows into one list.
+/// Loads all rows of the checkpointed state into one list, with the checkpoint's applied position and membership.
 pub(super) fn all(state: &Generation) -> Result<Loaded> {
     let Meta { applied, membership } = state.meta()?;
     Ok(Loaded {
@@ -28,7 +28,8 @@ pub(super) fn all(state: &Generation) -> Result<Loaded> {
     })
 }
 
-/// Builds the core from the rows as they are read. `pager` keeps payloads out of memory.
+/// Rebuilds the state machine from the checkpointed rows as they are read. `pager` keeps the payloads of a large
+/// backlog out of memory.
 pub(super) fn restore(state: &Generation, pager: Option<&Pager>) -> Result<Restored> {
     let Meta { applied, membership } = state.meta()?;
     let core = rows(state, |rows| match pager {
@@ -43,8 +44,8 @@ pub(super) fn restore(state: &Generation, pager: Option<&Pager>) -> Result<Resto
     })
 }
 
-/// Passes all rows to `consume`, with the job rows last. Fails if a row does not decode or is stored under another
-/// row's key.
+/// Passes all rows of the checkpointed state to `consume`, with the job rows last. Fails if a row does not decode or is
+/// stored under another row's key.
 pub(super) fn rows<T: Send>(
     state: &Generation,
     consume: impl FnOnce(&mut dyn Iterator<Item = Row>) -> T + Send,

@@ -57,10 +57,10 @@ use crate::{Error, Result, StoreOptions};
 /// The subdirectory of the data directory that contains snapshots.
 pub(crate) const SNAPSHOTS: &str = "snapshots";
 
-/// The maximum time that one sweep spends on purges.
+/// The maximum time that one periodic cleanup of the history spends on deleting purged jobs from disk.
 const PURGE_TIME: Duration = Duration::from_millis(200);
 
-/// The number of the first generation in a new directory.
+/// The number `N` of the first `state-N` database in a new data directory.
 pub(crate) const FIRST: u64 = 1;
 
 /// The checkpointed rows of the state, and the history of finished jobs. Cheap to clone.
@@ -73,10 +73,11 @@ struct Shared {
     options: StoreOptions,
     state: RwLock<Arc<Generation>>,
     overlay: Mutex<Overlay>,
-    /// The current history time. Jobs that expire at or before it are hidden.
+    /// The current time against which the retention of finished jobs is measured. Jobs that expire at or before it are
+    /// hidden.
     time: AtomicU64,
     durable: Mutex<Option<LogPosition>>,
-    /// The purge in progress, and the cursor at which it continues.
+    /// The purge of finished jobs that is being applied on disk, and the cursor at which it continues.
     purging: Mutex<Option<(Arc<Removal>, HistoryCursor)>>,
     /// Held during every change to the database, so that a flush or snapshot captures a single position.
     writing: Mutex<Writing>,
@@ -106,16 +107,16 @@ impl Prepared {
 }
 
 impl Shared {
-    /// Passes a read result through the alarm, so that corruption stops the node.
+    /// Returns the result of a read unchanged, and reports a fatal error such as corruption, which stops the node.
     fn read<T>(&self, result: Result<T>) -> Result<T> {
         self.alarm.read(result)
     }
 }
 
 struct Writing {
-    /// The metadata of the last written checkpoint.
+    /// The applied position and membership of the last written checkpoint.
     meta: Meta,
-    /// The number of the current generation.
+    /// The number `N` of the active `state-N` database.
     number: u64,
     /// The size of the last checkpoint's write batch.
     batch_bytes: usize,
@@ -132,7 +133,8 @@ impl Writing {
         }
     }
 
-    /// Records the failure, if `result` is one. A database that has failed is never written again.
+    /// Returns the result of a write unchanged, and records its error, if any. A state database that has failed is
+    /// never written again.
     fn note<T>(&mut self, alarm: &Alarm, result: Result<T>) -> Result<T> {
         if let Err(error) = &result {
             self.failed = Some(error.to_string().into());
@@ -248,7 +250,7 @@ impl StateStore {
         self.shared.read(load::all(&self.state()))
     }
 
-    /// Builds the core from the saved rows.
+    /// Rebuilds the state machine from the rows of the last checkpoint.
     pub fn restore(&self) -> Result<Restored> {
         self.shared.read(load::restore(&self.state(), Some(&self.shared.pager)))
     }
@@ -258,8 +260,8 @@ impl StateStore {
         &self.shared.pager
     }
 
-    /// Writes a checkpoint as one atomic batch, flushes if a flush is due, and drops the checkpoint's finished jobs
-    /// from the overlay. Blocks on disk I/O, so do not call it from the apply loop.
+    /// Writes a checkpoint as one atomic batch, flushes if a flush is due, and drops the in-memory copies of the
+    /// finished jobs that it wrote. Blocks on disk I/O, so do not call it from the apply loop.
     pub fn write(&self, checkpoint: Checkpoint) -> Result<CheckpointSize> {
         let start = Instant::now();
         let mut writing = self.shared.writing.lock();
@@ -383,8 +385,8 @@ impl StateStore {
         self.shared.overlay.lock().audited.push_back(record);
     }
 
-    /// Sets the history time, which hides the jobs that have expired by then. The time comes from the state, so all
-    /// nodes hide a job at the same log entry.
+    /// Sets the time against which the retention of finished jobs is measured, which hides the jobs that have expired
+    /// by then. The time comes from the replicated state, so all nodes hide a job at the same log entry.
     pub fn note_time(&self, time: Timestamp) {
         self.shared.time.store(time, Ordering::Release);
     }
@@ -400,8 +402,8 @@ impl StateStore {
         }
     }
 
-    /// Hides the jobs of a removal immediately. A later checkpoint that has the removal in `removed` applies it on
-    /// disk.
+    /// Immediately hides the finished jobs that `removal`, such as a purge, takes out of the history. A later
+    /// checkpoint that has the removal in `removed` applies it on disk.
     pub fn note_removal(&self, removal: Arc<Removal>) {
         self.shared.overlay.lock().removals.add(removal);
     }
@@ -417,7 +419,7 @@ impl StateStore {
         Ok(history::Sizes::of(&self.state())?.until(limit))
     }
 
-    /// Returns whether any job that has not expired yet may expire by `time`.
+    /// Returns whether the retention period of any finished job that is still in the history may end by `time`.
     pub fn history_leaves_by(&self, time: Timestamp) -> bool {
         let leaves = |bucket: &history::Bucket| {
             !bucket.is_expired(self.time()) && bucket.begin().is_some_and(|begin| begin <= time)
@@ -434,7 +436,8 @@ impl StateStore {
         self.shared.alarm.write(history::sweep(&state, durable))
     }
 
-    /// Performs one step of the oldest pending purge. Returns `false` if there is none.
+    /// Deletes from disk the next batch of finished jobs that the oldest pending purge covers. Returns `false` if no
+    /// purge is pending.
     fn purge(&self, state: &Generation, durable: LogIndex) -> Result<bool> {
         let Some(removal) = history::next_purge(&self.shared.overlay.lock().removals, durable) else {
             return Ok(false);

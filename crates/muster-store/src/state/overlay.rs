@@ -24,9 +24,10 @@ pub(super) struct Overlay {
     jobs: BTreeMap<Key, Arc<JobRow>>,
     ids: HashMap<JobId, Key>,
     keys: HashMap<(TenantId, Name), KeyHolder>,
-    /// The removals that have not been applied on disk yet. Readers hide the affected jobs.
+    /// The purges and other removals of finished jobs that have not been applied on disk yet. Readers hide the affected
+    /// jobs.
     pub removals: Removals,
-    /// The audit records, in order.
+    /// The audit records that no checkpoint has written yet, in order.
     pub audited: VecDeque<Arc<AuditRecord>>,
 }
 
@@ -57,8 +58,8 @@ impl Overlay {
         self.jobs.insert(key, row);
     }
 
-    /// Drops a job that has been written to disk. Jobs must be removed oldest first. A later job with the same id
-    /// stays.
+    /// Drops the in-memory copy of a finished job that a checkpoint has written to disk. Jobs must be removed oldest
+    /// first. A later job with the same id stays.
     pub fn remove(&mut self, row: &Arc<JobRow>) {
         if self.unindexed.front().is_some_and(|first| Arc::ptr_eq(first, row)) {
             self.unindexed.pop_front();
@@ -89,7 +90,8 @@ impl Overlay {
         self.keys.get(&(tenant, Name::from(key))).copied()
     }
 
-    /// Returns up to `limit` jobs of a tenant, starting at `place`.
+    /// Returns up to `limit` of a tenant's finished jobs that are not on disk yet, starting at the history position
+    /// `place`.
     pub fn from(
         &mut self,
         tenant: TenantId,
@@ -104,7 +106,8 @@ impl Overlay {
             .collect()
     }
 
-    /// Creates the overlay for a newly opened state, which contains only the unfinished purges.
+    /// Creates the in-memory part of the history for a newly opened state database. It contains only the unfinished
+    /// purges.
     pub fn begin(state: &Generation) -> Result<Self> {
         Ok(Self {
             removals: Removals::load(state)?,

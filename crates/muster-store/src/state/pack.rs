@@ -21,10 +21,11 @@ const MAGIC: &[u8; 8] = b"MUSTSNAP";
 const PART_MAX: usize = 1 << 20;
 const WHAT: &str = "snapshot";
 
-/// The size of a part's header: length, CRC and tag.
+/// The size of the header of each part of a snapshot stream: length, CRC and tag.
 const PART_HEAD: u64 = 9;
 
-/// Packs the files of a directory. The directory must not change meanwhile.
+/// Writes a snapshot's metadata and the files of its database directory to one checksummed stream. The directory must
+/// not change meanwhile.
 pub(crate) fn pack(dir: &Path, meta: &Meta, to: &mut dyn Write) -> Result<()> {
     let io = || Error::io(format!("packing snapshot {}", dir.display()));
     let mut parts = PartWriter {
@@ -139,7 +140,8 @@ pub(crate) fn unpack(from: &Path, dir: &Path) -> Result<Meta> {
     Ok(meta)
 }
 
-/// Parses the size and name of a packed file. The name comes from another node, so only simple file names are accepted.
+/// Parses the size and name of a file in a snapshot stream. The name comes from another node, so only simple file names
+/// are accepted.
 fn file_head(body: &[u8]) -> Result<(u64, &str)> {
     let (size, name) = body
         .split_first_chunk::<8>()

@@ -13,28 +13,29 @@ use parking_lot::Mutex;
 
 use crate::space::{SpaceGuard, SpaceLevel};
 
-/// The payload bytes that share one file. Smaller files would be more numerous, and each uses one of the process's
-/// memory mappings.
+/// The bytes of job payloads that are collected before they are paged out to one memory-mapped file. Smaller files
+/// would be more numerous, and each uses one of the process's memory mappings.
 const FILE_BYTES: u64 = 4 << 20;
-/// Maximum number of rows that a restore holds back for one file. A row takes about 1 KiB, however small its payload is.
+/// The maximum number of job rows that loading the state buffers while their payloads accumulate to fill one
+/// memory-mapped file. A row takes about 1 KiB, however small its payload is.
 const HELD_ROWS_MAX: usize = 16_384;
-/// Smaller payloads stay in memory, because paging them out would save little.
+/// The size, in bytes, below which a job's payload stays in memory, because moving it to a file would save little.
 const PAYLOAD_MIN: usize = 64;
-/// The bound on wasted space, which arises because a file remains while any of its jobs is live. Paging stops once the
-/// files exceed the live payload bytes times the first value, plus the second.
+/// The bound on wasted space in the files of paged-out payloads, which arises because a file remains while any of its
+/// jobs is live. Paging stops once the files exceed the live payload bytes times the first value, plus the second.
 const WASTE: (u64, u64) = (4, 1 << 30);
 
-/// Decides which payloads to page out, and writes them to files.
+/// Moves the payloads of waiting jobs from memory to memory-mapped files when live jobs use too much memory.
 pub struct Pager {
     pages: Pages,
-    /// The bytes of payloads that stay in memory. 0 disables paging.
+    /// The memory, in bytes, that live jobs may use before payloads are moved to files. 0 disables paging.
     limit: u64,
     space: Arc<SpaceGuard>,
-    /// Candidates whose payloads do not fill a file yet.
+    /// The waiting jobs whose payloads will be moved to a file once there are enough of them to fill it.
     gathered: Mutex<Vec<Arc<JobRow>>>,
 }
 
-/// A job's spec and the paged-out copy of its payload.
+/// A job's spec, and the copy of its payload in a memory-mapped file that should replace the copy in memory.
 pub type Moved = (Arc<JobSpec>, Bytes);
 
 impl Pager {
@@ -62,8 +63,9 @@ impl Pager {
         jobs.collect()
     }
 
-    /// Adds `jobs` to the earlier candidates, and pages out their payloads once they fill a file. `paged` is the size
-    /// of the live payloads that are already in files. Payloads that cannot be written stay in memory.
+    /// Adds `jobs` to those waiting to be paged out, and writes their payloads to a memory-mapped file once they fill
+    /// one. Returns the payloads that were moved. `paged` is the size of the live payloads that are already in files.
+    /// Payloads that cannot be written stay in memory.
     pub fn take(&self, jobs: Vec<Arc<JobRow>>, paged: u64) -> Vec<Moved> {
         let mut gathered = self.gathered.lock();
         gathered.extend(jobs);
@@ -96,7 +98,8 @@ impl Pager {
         self.pages.holds(payload)
     }
 
-    /// Restores a core, and moves payloads to files as their rows are read, so that a long queue is never in memory as a whole.
+    /// Rebuilds the state machine from its stored rows, and moves payloads to files as their rows are read, so that a
+    /// long queue is never in memory as a whole.
     pub(super) fn restore(&self, rows: impl Iterator<Item = Row>) -> Result<Core, RestoreError> {
         let mut loader = Loader {
             pager: self,
@@ -120,7 +123,8 @@ fn is_pageable(job: &JobRow) -> bool {
     job.lease.is_none() && job.spec.payload.data.len() >= PAYLOAD_MIN
 }
 
-/// Holds job rows back until their payloads fill a file.
+/// Buffers job rows while the state is loaded, until their payloads fill a memory-mapped file and can be moved out of
+/// memory together.
 struct Loader<'a> {
     pager: &'a Pager,
     /// The payload bytes of all rows read so far.
@@ -130,7 +134,8 @@ struct Loader<'a> {
 }
 
 impl Loader<'_> {
-    /// Returns the rows that are ready to be restored.
+    /// Accepts the next stored row, and returns the rows that are ready for the state machine. A job whose payload will
+    /// be paged out is buffered until a file is full.
     fn take(&mut self, row: Row) -> Vec<Row> {
         let Row::Job(job) = row else { return vec![row] };
         let size = job.spec.payload.data.len() as u64;

@@ -49,8 +49,8 @@ impl StateStore {
         Ok(row.and_then(|row| gone.visible(row)))
     }
 
-    /// Returns the id record of a finished job. The record exists for as long as the id is reserved, even after the job
-    /// has left the history.
+    /// Returns the summary of a finished job from the history's index by id. The summary exists for as long as the id
+    /// is reserved, even after the job has left the history.
     pub fn known_job(&self, id: JobId) -> Result<Option<KnownJob>> {
         if let Some(row) = self.shared.overlay.lock().job(id) {
             return Ok(Some(KnownJob::from(&*row)));
@@ -104,10 +104,10 @@ impl StateStore {
         Ok((page.rows, next))
     }
 
-    /// Returns the groups of a tenant's dead jobs, and whether the result is complete. It is incomplete if there are
-    /// too many groups. Blocks on disk I/O.
+    /// Returns a tenant's dead jobs, summarised in groups with the same error, and whether the result is complete. It
+    /// is incomplete if there are too many groups. Blocks on disk I/O.
     pub fn dead_groups(&self, tenant: TenantId) -> Result<(BTreeMap<GroupId, DeadGroup>, bool)> {
-        // Block checkpoints and purges, so that each job is counted either on disk or in the overlay.
+        // Block checkpoints and purges, so that each job is counted either on disk or in memory.
         let _writing = self.shared.writing.lock();
         let (unwritten, gone) = {
             let mut overlay = self.shared.overlay.lock();

@@ -14,7 +14,7 @@ use crate::{Error, Result, files};
 /// The time for which an unused snapshot is retained, so that an interrupted transfer can resume.
 pub(super) const RETENTION: Duration = Duration::from_mins(10);
 
-/// One file of a pinned snapshot.
+/// One database file of a snapshot that this node has created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotFile {
     /// The file's name within the snapshot.
@@ -25,15 +25,15 @@ pub struct SnapshotFile {
     pub bytes: u64,
 }
 
-/// The whole state and history as of one position. It consists of hard links to the database's files, so nothing is
-/// copied. The links are deleted when the snapshot is dropped.
+/// A snapshot of the whole state and job history as of one log position. It consists of hard links to the database's
+/// files, so nothing is copied. The links are deleted when the snapshot is dropped.
 #[derive(Debug)]
 pub struct PinnedSnapshot {
     /// An id that is unique among the snapshots of this node.
     pub id: u64,
     /// The snapshot's position and membership.
     pub info: SnapshotInfo,
-    /// The size of the packed snapshot in bytes.
+    /// The size in bytes of the snapshot when it is written as one stream for transfer.
     pub bytes: u64,
     meta: Meta,
     dir: PathBuf,
@@ -64,7 +64,8 @@ impl PinnedSnapshot {
         pack::list(&self.dir)?.into_iter().map(file).collect()
     }
 
-    /// Writes the packed snapshot. The output is always the same. Blocks on disk I/O.
+    /// Writes the snapshot as one checksummed stream, for transfer to another node. The output is always the same.
+    /// Blocks on disk I/O.
     pub fn pack(&self, to: &mut dyn Write) -> Result<()> {
         pack::pack(&self.dir, &self.meta, to)
     }
@@ -76,7 +77,7 @@ impl Drop for PinnedSnapshot {
     }
 }
 
-/// The directory of snapshots.
+/// Manages the `snapshots/` directory, which holds the snapshots that this node sends and those that it is receiving.
 #[derive(Debug)]
 pub(super) struct Snapshots {
     dir: PathBuf,
@@ -84,7 +85,8 @@ pub(super) struct Snapshots {
     kept: Option<RetainedSnapshot>,
 }
 
-/// A snapshot that is retained for transfers.
+/// The latest snapshot created for other nodes, which is retained so that an interrupted transfer can resume with the
+/// same bytes.
 #[derive(Debug)]
 struct RetainedSnapshot {
     snapshot: Arc<PinnedSnapshot>,
@@ -99,8 +101,8 @@ fn is_received(path: &Path) -> bool {
 }
 
 impl Snapshots {
-    /// Opens the directory and removes the pinned snapshots of an earlier process. Partly received files stay, because
-    /// the sender may resume them.
+    /// Opens the snapshot directory and removes the outgoing snapshots of an earlier process. Partly received files
+    /// stay, because the sender may resume them.
     pub fn open(dir: PathBuf) -> Result<Self> {
         files::make_dir(&dir)?;
         let io = || Error::io(format!("listing {}", dir.display()));
@@ -117,7 +119,7 @@ impl Snapshots {
         })
     }
 
-    /// Returns a new path for a pinned snapshot.
+    /// Returns an unused path for the directory of a new outgoing snapshot.
     pub fn next_pin(&mut self) -> PathBuf {
         self.number += 1;
         self.dir.join(format!("{}-pinned", self.number))
@@ -131,7 +133,7 @@ impl Snapshots {
         });
     }
 
-    /// Returns the retained snapshot, if it includes the entry at `least`.
+    /// Returns the snapshot that was retained for transfers, if it includes the log entry at the index `least`.
     pub fn kept(&mut self, least: u64) -> Option<Arc<PinnedSnapshot>> {
         let kept = self.kept.as_mut()?;
         let applied = kept.snapshot.info.applied?;

@@ -1,7 +1,9 @@
-//! Stores closed minutes of statistics at each resolution, in the column family of the applied position.
+//! Stores the job statistics of completed minutes, summed into intervals of each resolution, in the column family of
+//! the applied position.
 //!
-//! A key is `stats`, the resolution, the start of the interval and the tenant, so one range deletion removes the expired intervals of all tenants.
-//! Minutes are added in the checkpoint's batch, so replaying the log after a crash never adds one twice.
+//! A key is `stats`, the resolution, the start of the interval and the tenant, so one range deletion removes the
+//! expired intervals of all tenants. Minutes are added in the checkpoint's batch, so replaying the log after a crash
+//! never adds one twice.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,7 +18,7 @@ use crate::codec::{decode_stats, encode_stats};
 use crate::{Error, Result};
 
 const PREFIX: &[u8] = b"stats";
-/// The key that stores the number and the start time of the last minute that was added.
+/// The database key that stores the number and the start time of the last minute whose statistics were written.
 const LAST_MINUTE: &[u8] = b"last-minute";
 const READING: &str = "reading statistics";
 
@@ -45,7 +47,8 @@ fn get(disk: &Snapshot<'_>, key: &[u8]) -> Result<Option<StatsRow>> {
     bytes.map(|bytes| decode_stats(&bytes)).transpose()
 }
 
-/// Adds closed minutes to their intervals, and removes expired intervals once per hour.
+/// Adds the job statistics of completed minutes to the stored intervals of each resolution, and removes expired
+/// intervals once per hour.
 pub(super) fn put(state: &Generation, batch: &mut WriteBatch, minutes: &[Arc<Minute>]) -> Result<()> {
     let Some(last) = minutes.last() else { return Ok(()) };
     let disk = state.db.snapshot();
@@ -80,7 +83,8 @@ pub(super) fn put(state: &Generation, batch: &mut WriteBatch, minutes: &[Arc<Min
     Ok(())
 }
 
-/// Removes expired intervals, but at most one day of them, so that a clock that was set too far ahead does not erase the usage records.
+/// Removes the expired statistics intervals of one resolution, but at most one day of them, so that a clock that was
+/// set too far ahead does not erase the usage records.
 fn expire(disk: &Snapshot<'_>, batch: &mut WriteBatch, resolution: Resolution, now: Timestamp) -> Result<()> {
     let start = |from| key(resolution, from, ALL_TENANTS);
     let expired = resolution.floor(now.saturating_sub(resolution.retention()));
@@ -103,7 +107,7 @@ fn scan(disk: &Snapshot<'_>, keys: Range<Vec<u8>>, visit: &mut dyn FnMut(StatsRo
     Ok(())
 }
 
-/// Decodes every stored interval.
+/// Verifies that every stored interval of statistics can be decoded.
 pub(super) fn check(state: &Generation) -> Result<()> {
     let disk = state.db.snapshot();
     last_minute(&disk)?;
@@ -146,8 +150,9 @@ fn read(
 }
 
 impl StateStore {
-    /// Passes the statistics of the intervals that overlap `period`, a range of times of day, to `visit`. An interval can arrive in several
-    /// rows, which the caller adds up. `recent` selects the tenants. The cost grows with the length of the period. Blocks on the disk.
+    /// Passes the job statistics of the intervals that overlap `period`, a range of wall-clock times, to `visit`. An
+    /// interval can arrive in several rows, which the caller adds up. `recent` selects the tenants and supplies the
+    /// minutes that are not on disk yet. The cost grows with the length of the period. Blocks on the disk.
     pub fn statistics(
         &self,
         resolution: Resolution,
@@ -171,7 +176,8 @@ mod tests {
     const DAY: u64 = 1_440 * MINUTE;
     const START: Timestamp = 20_000 * DAY;
 
-    /// Writes minutes in which the tenants 1 and 2 each enqueued one job.
+    /// Writes a checkpoint with statistics for the minutes that begin at `starts`, in each of which the tenants 1 and 2
+    /// enqueued one job.
     fn write(store: &StateStore, starts: &[Timestamp]) {
         let minute = |from: &Timestamp| {
             let tenants = [1, 2].map(TenantId).map(|tenant| {
@@ -210,7 +216,7 @@ mod tests {
             .unwrap();
     }
 
-    /// Returns the number of enqueued jobs in each row of the first two days.
+    /// Returns the number of enqueued jobs in each stored statistics row of the test's first two days.
     fn enqueued(store: &StateStore, scope: StatsScope, resolution: Resolution) -> Vec<u64> {
         let mut rows = Vec::new();
         let mut add = |row: StatsRow| rows.push(row.series.iter().map(|series| series.counts.enqueued).sum());

@@ -20,7 +20,7 @@ pub(super) fn open(dir: &Path) -> StateStore {
     open_with(&options(dir)).unwrap()
 }
 
-/// Opens the state, and treats a directory without a pointer file as new.
+/// Opens the state database, and creates it if the directory has no `state.current` file.
 fn open_with(options: &StoreOptions) -> Result<StateStore> {
     let new = !options.dir.join(generation::POINTER).exists();
     let space = Arc::new(SpaceGuard::new(&options.dir, options.disk_reserve));
@@ -320,7 +320,7 @@ fn retained_snapshot_is_reused_while_recent_enough() {
     assert_eq!(links(), 1);
 }
 
-/// By default, RocksDB keeps every file open.
+/// Checks that the store limits the state database's open files, because by default RocksDB keeps every file open.
 #[test]
 fn state_database_limits_open_files() {
     let dir = tempfile::tempdir().unwrap();

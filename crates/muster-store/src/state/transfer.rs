@@ -1,4 +1,4 @@
-//! Pins snapshots of the state for other nodes, and prepares and installs the snapshots that this node receives.
+//! Creates snapshots of the state for other nodes, and verifies and installs the snapshots that this node receives.
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use super::{PinnedSnapshot, Prepared, Restored, SnapshotInfo, StateStore, check,
 use crate::{Error, Result};
 
 impl StateStore {
-    /// Flushes the last written checkpoint and pins it as a snapshot.
+    /// Flushes the last written checkpoint, and creates a snapshot of it from hard links to the database's files.
     pub fn pin_snapshot(&self) -> Result<Arc<PinnedSnapshot>> {
         let dir = self.shared.snapshots.lock().next_pin();
         let mut writing = self.shared.writing.lock();
@@ -36,8 +36,8 @@ impl StateStore {
         Ok(Arc::new(pinned?))
     }
 
-    /// Returns a snapshot that includes the entry at `least`. Reuses the snapshot retained for transfers if possible,
-    /// and otherwise pins and retains a new one. Returns `None` if no checkpoint was ever written.
+    /// Returns a snapshot that includes the log entry at the index `least`. Reuses the snapshot retained for transfers
+    /// if possible, and otherwise creates and retains a new one. Returns `None` if no checkpoint was ever written.
     pub fn snapshot_with(&self, least: LogIndex) -> Result<Option<Arc<PinnedSnapshot>>> {
         if let Some(kept) = self.shared.snapshots.lock().kept(least) {
             return Ok(Some(kept));
@@ -128,7 +128,8 @@ impl StateStore {
         }
     }
 
-    /// Builds the core of a prepared snapshot, as [`StateStore::restore`] will once it is installed.
+    /// Builds the state machine from a received snapshot that has been verified but not installed, as
+    /// [`StateStore::restore`] will once it is installed.
     pub fn restore_prepared(&self, path: &Path) -> Result<Restored> {
         let prepared = self.shared.prepared.lock();
         let Some(ready) = prepared.as_ref().filter(|prepared| prepared.from == path) else {
@@ -137,8 +138,8 @@ impl StateStore {
         load::restore(&ready.state, Some(&self.shared.pager))
     }
 
-    /// Replaces the state, the history and the overlay with a received snapshot, preparing it first if necessary, and
-    /// deletes the file. A crash leaves either the old state or the new one.
+    /// Replaces the state and the job history, including unwritten jobs in memory, with a received snapshot, verifying
+    /// it first if necessary, and deletes the file. A crash leaves either the old state or the new one.
     pub fn install_snapshot(&self, path: &Path) -> Result<SnapshotInfo> {
         let options = &self.shared.options;
         let ready = |prepared: &mut Option<Prepared>| prepared.take_if(|prepared| prepared.from == path);

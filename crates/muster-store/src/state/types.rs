@@ -8,7 +8,7 @@ use muster_core::{AuditRecord, Changes, Core, JobId, JobRow, LogIndex, Removal, 
 
 use crate::log::LogPosition;
 
-/// The saved rows of the state.
+/// The contents of the last checkpoint: all stored rows of the state, with the applied position and membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Loaded {
     /// All rows, in key order.
@@ -19,10 +19,10 @@ pub struct Loaded {
     pub membership: Bytes,
 }
 
-/// A core that was restored from the saved rows.
+/// A state machine that was rebuilt from a checkpoint, with the checkpoint's applied position and membership.
 #[derive(Debug)]
 pub struct Restored {
-    /// The core, or the inconsistency that was found in its rows.
+    /// The rebuilt state machine, or the inconsistency that was found in the stored rows.
     pub core: Result<Core, RestoreError>,
     /// The position of the last applied entry, or `None` if nothing was ever saved.
     pub applied: Option<LogPosition>,
@@ -33,20 +33,20 @@ pub struct Restored {
 /// The changes since the last checkpoint, as of one applied position. They are written atomically.
 #[derive(Clone, Debug, Default)]
 pub struct Checkpoint {
-    /// Changed rows that were collected ahead of the checkpoint's position. `changes` overrides rows with the same
-    /// keys.
+    /// Changed rows that were copied from the state machine before it reached the checkpoint's position. `changes`
+    /// overrides rows with the same keys.
     pub ahead: Vec<Row>,
     /// The changed and deleted rows of the state.
     pub changes: Changes,
     /// The jobs that finished, which move to the history.
     pub ended: Vec<Arc<JobRow>>,
-    /// The removals from the history, which apply after the jobs in `ended` are added.
+    /// The purges and other changes to jobs in the history, which apply after the jobs in `ended` are added.
     pub removed: Vec<Arc<Removal>>,
     /// The new audit records.
     pub audited: Vec<Arc<AuditRecord>>,
     /// The position of the last applied entry.
     pub applied: Option<LogPosition>,
-    /// The membership at that position, which is opaque to the store.
+    /// The cluster's encoded Raft membership as of `applied`. It is opaque to the store.
     pub membership: Bytes,
 }
 
@@ -72,7 +72,7 @@ pub struct CheckpointSize {
 pub struct HistoryCursor {
     /// The log index at which the job finished.
     pub ended_index: LogIndex,
-    /// The job's sequence number.
+    /// The job's sequence number in order of acceptance, which orders the jobs that finished at the same log index.
     pub sequence: u64,
 }
 
@@ -90,7 +90,7 @@ pub struct KeyHolder {
 pub struct SnapshotInfo {
     /// The position of the last applied entry.
     pub applied: Option<LogPosition>,
-    /// The membership at that position.
+    /// The cluster's encoded Raft membership as of `applied`.
     pub membership: Bytes,
     /// The feature level of the data, or 0 if the snapshot was not fully read.
     pub level: u32,

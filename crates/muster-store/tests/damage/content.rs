@@ -26,14 +26,14 @@ pub fn identity() -> Identity {
     }
 }
 
-/// The expected contents of a directory.
+/// The data that was written to a test's data directory, against which reads are compared after a corruption.
 #[derive(Default)]
 pub struct Content {
-    /// All entries ever appended, by index, including those up to `purged`.
+    /// All Raft log entries ever appended, by index, including those up to `purged`.
     pub entries: Vec<LogEntry>,
     pub purged: u64,
     pub vote: Bytes,
-    /// The rows of the state at each position at which it was flushed.
+    /// The rows of the state machine at each log index at which they were flushed to disk.
     pub states: BTreeMap<u64, Vec<Row>>,
     /// The finished jobs, in the order in which they finished.
     pub ended: Vec<Arc<JobRow>>,
@@ -290,7 +290,7 @@ impl Builder<'_> {
     }
 }
 
-/// Appends and waits for the sync.
+/// Appends entries to the Raft log and waits until they are synced to disk.
 pub fn append(store: &Store, entries: Vec<LogEntry>) {
     let (done, wait) = std::sync::mpsc::sync_channel(1);
     store

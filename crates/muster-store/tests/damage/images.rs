@@ -1,4 +1,4 @@
-//! The kinds of corruption, and the directory images that they are applied to.
+//! The kinds of corruption, and the copies of a data directory to which they are applied.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 
-/// The block size. One bit is flipped in each block of a file.
+/// The size of a file block in bytes. The corruption tests flip one bit in each block of a file.
 const BLOCK: u64 = 4096;
 /// The maximum number of bytes truncated from a long file.
 const TAIL: u64 = 64 << 10;
@@ -45,7 +45,7 @@ impl Damage {
         }
     }
 
-    /// Returns the kind of the corrupted file.
+    /// Returns the role of the corrupted file in the data directory, such as `state: tables`, for the table of totals.
     pub fn file_kind(&self) -> String {
         match self {
             Self::Flip { file, .. }
@@ -102,7 +102,7 @@ impl Damage {
     }
 }
 
-/// Returns the kind of a file, ignoring the number in its name.
+/// Returns the role of a file in the data directory, such as `state: tables`, ignoring the number in its name.
 pub fn file_kind(file: &Path) -> String {
     let text = file.to_string_lossy();
     let name = file.file_name().unwrap_or_default().to_string_lossy();

@@ -14,11 +14,11 @@ use crate::content::{Content, identity, options};
 pub enum Verdict {
     /// All data was read back correctly.
     Harmless,
-    /// The corruption was detected on open, so the node would be refilled.
+    /// The corruption was detected on open, so the node would be repaired with data from its peers.
     FoundOnOpen,
-    /// The corruption was detected on a read, so the node would exit and be refilled.
+    /// The corruption was detected on a read, so the node would exit and be repaired with data from its peers.
     FoundOnRead,
-    /// The votes are lost, so the node would have to be replaced.
+    /// The record of the node's Raft votes is lost, so the node would have to be replaced.
     Replaced,
     /// Wrong data was accepted as valid, or the store failed unexpectedly.
     Wrong(String),
@@ -99,7 +99,8 @@ fn read_log(store: &Store, entries: &[LogEntry]) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Checks the state and returns its applied index. An older state is acceptable if the log continues from it.
+/// Compares the stored state machine rows with `content`, and returns their applied log index. An older state is
+/// acceptable if the log continues from it.
 fn read_state(store: &Store, content: &Content) -> Result<u64, Fault> {
     let loaded = store.state().load()?;
     let applied = loaded.applied.map_or(0, |applied| applied.index);

@@ -24,8 +24,8 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 
-/// Returns a directory for the images. It is on a memory file system if one is available, because these tests do not
-/// depend on a disk.
+/// Returns a temporary directory for copies of the data directory. It is on a memory file system if one is available,
+/// because these tests do not depend on a disk.
 fn scratch() -> TempDir {
     let memory = Path::new("/dev/shm");
     let place = if memory.is_dir() {
@@ -108,8 +108,8 @@ impl Totals {
     }
 }
 
-/// Records an unacceptable verdict. Losing the votes requires both copies of the high-water mark to be lost, so
-/// corrupting one file must never cause it.
+/// Adds a message to `wrong` if the store handled a corruption unacceptably. The node's Raft votes are lost only if
+/// both copies of the high-water mark file are lost, so corrupting one file must never cause that.
 fn check(damage: &Damage, verdict: &Verdict, wrong: &mut Vec<String>) {
     match verdict {
         Verdict::Wrong(text) => wrong.push(format!("{damage:?}: {text}")),
@@ -118,7 +118,7 @@ fn check(damage: &Damage, verdict: &Verdict, wrong: &mut Vec<String>) {
     }
 }
 
-/// Returns a generator that makes the same choices in every run with the same `MUSTER_SEED`.
+/// Returns a random number generator that makes the same choices in every run with the same `MUSTER_SEED`.
 fn seeded() -> StdRng {
     StdRng::seed_from_u64(std::env::var("MUSTER_SEED").map_or(1, |seed| seed.parse().unwrap()))
 }
@@ -155,7 +155,7 @@ fn corruption_of_any_file_is_detected_or_harmless() {
     totals.print();
     println!("{done} of {} damages, {found} found", damages.len());
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    // Many corruptions are harmless, such as those of one copy of the mark or of files that are never read.
+    // Many corruptions are harmless, such as those of one copy of the high-water mark or of files that are never read.
     assert!(found * 8 > done, "much damage must be found: {found} of {done}");
 }
 
@@ -224,7 +224,8 @@ fn partial_rollback_is_detected_or_harmless() {
     }
 }
 
-/// The sender is unaware of the corruption, so the snapshot's parts have valid checksums.
+/// The receiver rejects a snapshot that contains a corrupt table file. The sender is unaware of the corruption, so the
+/// snapshot's parts have valid checksums.
 #[test]
 fn snapshot_of_corrupt_data_is_rejected() {
     let bench = Bench::new(24);

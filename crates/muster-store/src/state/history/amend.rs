@@ -16,18 +16,20 @@ use super::removals::Removals;
 use crate::Result;
 use crate::codec::{encode_job, encode_known};
 
-/// The row updates of one write batch.
+/// The changes that one checkpoint makes to jobs that have already finished: new retention times, and marks that they
+/// were redriven.
 #[derive(Default)]
 pub(in crate::state) struct Amendments<'a> {
     jobs: BTreeMap<JobId, Amendment<'a>>,
-    /// The pending removals, mainly purges.
+    /// The removals from the history that are not yet applied on disk, mainly purges. Jobs that they cover are not
+    /// updated.
     removals: Removals,
 }
 
 #[derive(Default)]
 struct Amendment<'a> {
     index: LogIndex,
-    /// The changes to the row's retention, in log order.
+    /// The changes to the finished job's retention period, in log order.
     retention: Vec<&'a Removal>,
     redriven_by: Option<JobId>,
 }
@@ -83,19 +85,21 @@ impl<'a> Amendments<'a> {
         Self { jobs, removals }
     }
 
-    /// Returns the amendment for this row, unless an earlier purge removed the job.
+    /// Returns the pending change to this finished job, unless an earlier purge removed the job.
     fn of_row(&self, row: &JobRow) -> Option<&Amendment<'a>> {
         let amendment = self.jobs.get(&row.spec.id)?;
         let there = row.changed_index <= amendment.index && !self.removals.purge_before(row, amendment.index);
         there.then_some(amendment)
     }
 
-    /// Returns the updated row of a job that finished since the last checkpoint, or `None` if it has no amendment.
+    /// Applies the pending change to a job that finished since the last checkpoint and is not on disk yet. Returns
+    /// `None` if there is no change for the job.
     pub(super) fn fresh(&self, row: &JobRow) -> Option<JobRow> {
         Some(self.of_row(row)?.apply_to(row))
     }
 
-    /// Updates the rows that are already on disk. Rows that are added in the same batch are not visible here.
+    /// Adds to `batch` the changes to the finished jobs that are already on disk. Jobs that are added in the same batch
+    /// are not visible here.
     pub fn write(&self, state: &Generation, batch: &mut WriteBatch, counts: &mut Counts) -> Result<()> {
         let history = state.history()?;
         let mut postings = Postings::default();

@@ -8,23 +8,27 @@ use rocksdb::ReadOptions;
 use super::super::generation::Generation;
 use crate::{Error, Result};
 
-/// The first byte of all keys in buckets. Keys of release 0.1 start with a tenant id, which is small, so they sort
-/// earlier.
+/// The first byte of every history key that belongs to an expiry bucket. Keys of release 0.1 start with a tenant id,
+/// which is small, so they sort earlier.
 const MARK: u64 = 0xff << 56;
-/// The flag in the width byte that marks a late bucket.
+/// The flag in the last byte of a history bucket's key prefix that marks a bucket for jobs whose retention changes
+/// after they finish.
 const LATE: u64 = 0x80;
-/// The base-2 logarithm of a bucket's minimum span in milliseconds, which is about 4 s.
+/// The base-2 logarithm of the shortest range of expiry times, in milliseconds, that one history bucket covers. That
+/// range is about 4 s.
 const WIDTH_MIN: u32 = 12;
-/// A bucket spans between an eighth and a quarter of its jobs' retention period, so there are few buckets and little
-/// data stays long past its expiry.
+/// The number of times that a job's retention period is halved to get the range of expiry times that its history bucket
+/// covers. A bucket spans between an eighth and a quarter of the period, so there are few buckets and little data stays
+/// long past its expiry.
 const PARTS: u32 = 2;
 
-/// The key prefix of a bucket. It encodes the bucket's end time in milliseconds and the base-2 logarithm of its span,
-/// so buckets sort by end time.
+/// A group of finished jobs that expire at about the same time and are deleted as one key range. The value is their key
+/// prefix. It encodes the bucket's end time in milliseconds and the base-2 logarithm of its span, so buckets sort by
+/// end time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(in crate::state) struct Bucket(u64);
 
-/// A lower bound for all buckets.
+/// A key prefix that sorts before every expiry bucket of the job history.
 pub(super) const FIRST: Bucket = Bucket(MARK);
 
 impl Bucket {
@@ -42,8 +46,8 @@ impl Bucket {
         Self(MARK | end << 8 | u64::from(width))
     }
 
-    /// Returns the late variant of this bucket. It holds jobs that are added later than other jobs with the same finish
-    /// time.
+    /// Returns the companion of this bucket for jobs whose retention changes after they finish, which are added later
+    /// than other jobs with the same finish time.
     pub fn late(self) -> Self {
         Self(self.0 | LATE)
     }
@@ -84,7 +88,7 @@ impl Bucket {
     }
 }
 
-/// Returns all buckets of a state, by seeking to the first key of each.
+/// Returns all expiry buckets that exist in a state database's job history, by seeking to the first key of each.
 pub(in crate::state) fn all(state: &Generation) -> Result<BTreeSet<Bucket>> {
     let mut found = BTreeSet::new();
     let mut options = ReadOptions::default();

@@ -17,7 +17,7 @@ const BY_ID: &str = "history id index";
 const BY_TERM: &str = "history index";
 const BY_KEY: &str = "history idempotency key index";
 
-/// Checks one record of the `history` column family.
+/// Checks that one record of the `history` column family decodes and is stored under the right key, and counts it.
 pub(in crate::state) fn record(key: &[u8], value: &[u8], counts: &mut StateCounts) -> Result<()> {
     let misplaced = |what| Err(Error::damaged(what, "it is stored under the key of another job"));
     match parts(key)? {
@@ -62,7 +62,7 @@ pub(in crate::state) fn record(key: &[u8], value: &[u8], counts: &mut StateCount
     Ok(())
 }
 
-/// Splits a key into its bucket, its record type and the rest. Returns `None` for a key of release 0.1.
+/// Splits a history key into its expiry bucket, its record type and the rest. Returns `None` for a key of release 0.1.
 fn parts(key: &[u8]) -> Result<Option<(Bucket, u8, &[u8])>> {
     if key.len() == legacy::KEY {
         return Ok(None);
@@ -75,8 +75,8 @@ fn parts(key: &[u8]) -> Result<Option<(Bucket, u8, &[u8])>> {
     Ok(Some((bucket, *part, rest)))
 }
 
-/// A recount of the dead jobs in each group. Within a bucket, the rows sort before the stored counts that they are
-/// compared with.
+/// A recount of the dead jobs in each error group, to verify the history's stored counts. Within an expiry bucket, the
+/// jobs sort before the stored counts that they are compared with.
 #[derive(Default)]
 pub(in crate::state) struct Recount(BTreeMap<(Bucket, Cohort), u64>);
 
@@ -102,7 +102,7 @@ impl Recount {
         }
     }
 
-    /// Checks, after all records have been read, that every group had a stored count.
+    /// Checks, after all history records have been read, that every group of dead jobs had a stored count.
     pub fn end(&self) -> Result<()> {
         match self.0.first_key_value() {
             None => Ok(()),

@@ -1,7 +1,7 @@
-//! The size of each dead-job group, and one sample job.
+//! Stores, for each group of dead jobs with the same error, the number of jobs and one sample job.
 //!
-//! The counters are stored in their jobs' bucket. Each covers jobs with the same expiry, so expired jobs are never
-//! counted. A counter is updated in the same batch as the row.
+//! The counters are stored in their jobs' expiry bucket. Each covers jobs with the same expiry, so expired jobs are
+//! never counted. A counter is updated in the same batch as the job's row.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,30 +19,30 @@ use super::removals::Hidden;
 use crate::codec::{decode_group, encode_group};
 use crate::{Error, Result};
 
-/// The maximum length of a sample's error message, in bytes.
+/// The maximum length, in bytes, of the error message that is stored as the example for a group of dead jobs.
 const MESSAGE_MAX: usize = 500;
-/// The maximum number of counters that one query reads.
+/// The maximum number of stored counters that one query for the groups of dead jobs reads.
 const COUNTERS_MAX: usize = 200_000;
-/// The maximum number of jobs that one query looks up individually, because the counters do not reflect their changes
-/// yet. A checkpoint occurs before more accumulate.
+/// The maximum number of jobs that one query for the groups of dead jobs looks up individually, because the stored
+/// counters do not reflect their changes yet. A checkpoint occurs before more accumulate.
 const LOOKUPS_MAX: usize = 10_000;
 
 /// A group of dead jobs that failed with the same error and have not been redriven.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadGroup {
-    /// The number of jobs.
+    /// The number of dead jobs in the group.
     pub jobs: u64,
-    /// When the first job died, in the cluster's time of day.
+    /// When the group's first job died, in the cluster's wall-clock time.
     pub first_at: Timestamp,
     /// When the last job died.
     pub last_at: Timestamp,
     /// The job that died last.
     pub last: JobId,
-    /// The kind of that job.
+    /// The kind of the job that died last.
     pub kind: Name,
-    /// The class of that job's error.
+    /// The error class of the job that died last.
     pub class: Name,
-    /// The error's message, which may be truncated.
+    /// The error message of the job that died last, which may be truncated.
     pub message: Name,
 }
 
@@ -83,7 +83,7 @@ fn merge<K: Ord>(groups: &mut BTreeMap<K, DeadGroup>, key: K, more: DeadGroup) {
     }
 }
 
-/// The jobs that share a counter: those with the same tenant, group and expiry.
+/// The dead jobs that share one stored counter: those with the same tenant, error group and expiry time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Cohort {
     pub tenant: TenantId,
@@ -105,7 +105,8 @@ impl Cohort {
         key(bucket, GROUPS, &[&parts[0], &parts[1], &parts[2]])
     }
 
-    /// Decodes a cohort from the part of a key after the bucket and the record type.
+    /// Decodes the tenant, error group and expiry time from the part of a counter's key after the bucket and the record
+    /// type.
     pub fn read(bytes: &[u8]) -> Result<Self> {
         let part = |at: usize| Some(u64::from_be_bytes(bytes.get(8 * at..8 * at + 8)?.try_into().ok()?));
         let cohort = || {
@@ -121,12 +122,13 @@ impl Cohort {
     }
 }
 
-/// The counter updates of one write batch.
+/// The changes that one write batch makes to the stored counts of dead jobs per error group.
 #[derive(Default)]
 pub(in crate::state) struct Counts {
-    /// For each counter: the number of jobs removed, and the jobs added.
+    /// For each stored counter: the number of dead jobs to subtract, and a summary of the dead jobs to add.
     changes: BTreeMap<(Bucket, Cohort), (u64, Option<DeadGroup>)>,
-    /// The log index and time of each removal in this batch that drops all earlier jobs of whole buckets.
+    /// For each removal in this batch that drops whole expiry buckets early: its log index, and the expiry time up to
+    /// which it drops them.
     cuts: Vec<(LogIndex, Timestamp)>,
 }
 
@@ -147,7 +149,8 @@ impl Counts {
         self.cuts.iter().any(cut)
     }
 
-    /// Counts a row that is added to a bucket.
+    /// Adds a job that is written to an expiry bucket to the count of its error group, if it is a dead job that belongs
+    /// to one.
     pub(super) fn add(&mut self, bucket: Bucket, row: &JobRow) {
         if let Some(cohort) = Cohort::of(row)
             && !self.is_cut(bucket, row.changed_index)
@@ -161,7 +164,7 @@ impl Counts {
         }
     }
 
-    /// Subtracts a stored row that leaves its bucket or its group.
+    /// Subtracts a stored dead job from the count of its error group, because it leaves its expiry bucket or the group.
     pub(super) fn take(&mut self, bucket: Bucket, row: &JobRow) {
         if let Some(cohort) = Cohort::of(row) {
             self.changes.entry((bucket, cohort)).or_default().0 += 1;
@@ -202,13 +205,13 @@ impl Counts {
     }
 }
 
-/// Returns the key range of a bucket's counters.
+/// Returns the key range of the counters of dead jobs in one expiry bucket.
 pub(super) fn range(bucket: Bucket) -> (Vec<u8>, Vec<u8>) {
     (key(bucket, GROUPS, &[]), bucket.after())
 }
 
-/// Returns a tenant's groups according to the stored counters, without expired jobs. The flag is `false` if there were
-/// too many counters to read.
+/// Returns a tenant's groups of dead jobs according to the stored counters, without expired jobs. The flag is `false`
+/// if there were too many counters to read.
 fn written(
     state: &Generation,
     tenant: TenantId,
@@ -259,8 +262,8 @@ pub(in crate::state) fn all(
     Ok((groups, complete))
 }
 
-/// Subtracts the jobs that were redriven since the last checkpoint, and the jobs that were deleted by id but are still
-/// on disk.
+/// Subtracts from the groups of dead jobs the jobs that were redriven since the last checkpoint, and the jobs that were
+/// deleted by id but are still on disk.
 fn subtract_redriven(
     state: &Generation,
     tenant: TenantId,
@@ -293,8 +296,8 @@ fn subtract_redriven(
     Ok(())
 }
 
-/// Adjusts the groups for a purge of whole groups that is still in progress, so that only the jobs that it spares are
-/// counted.
+/// Adjusts the counts of dead jobs for a purge of whole error groups that is still in progress, so that only the jobs
+/// that it spares are counted.
 fn subtract_purged(
     state: &Generation,
     tenant: TenantId,
@@ -341,7 +344,7 @@ fn subtract_purged(
     Ok(())
 }
 
-/// Returns the stored jobs of a group that died at or after a log index.
+/// Returns the stored dead jobs of one error group that died at or after a log index.
 fn since(state: &Generation, tenant: TenantId, group: GroupId, index: LogIndex) -> Result<Vec<JobRow>> {
     let mut list = TermCursor::open(state, By::Group(group).term(tenant))?;
     let (mut rows, mut from) = (Vec::new(), HistoryPosition::FIRST);

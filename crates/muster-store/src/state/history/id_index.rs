@@ -13,7 +13,8 @@ use super::position::{HistoryPosition, known_key};
 use crate::codec::decode_known;
 use crate::{Error, Result};
 
-/// The id record of a finished job.
+/// The summary of a finished job in the history's index by id. It can outlive the job's full record, so that a retried
+/// enqueue is still recognised.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownJob {
     /// The job's tenant.
@@ -22,11 +23,12 @@ pub struct KnownJob {
     pub state: JobState,
     /// The fingerprint that distinguishes a retried enqueue from a different job with the same id.
     pub fingerprint: u64,
-    /// The seed of the job's spec, by which a caller recognises its own job.
+    /// The random value that the enqueue call stored in the job, by which a retry of that call recognises the job as
+    /// its own.
     pub seed: u64,
     /// The log index at which the job finished.
     pub ended_index: LogIndex,
-    /// The job's sequence number.
+    /// The job's sequence number in order of acceptance. With `ended_index`, it locates the job in the history.
     pub sequence: u64,
     /// When the job finished.
     pub ended_at: Timestamp,
@@ -34,11 +36,13 @@ pub struct KnownJob {
     pub leaves_at: Timestamp,
     /// When the id becomes available for reuse, or 0 for never.
     pub known_until: Timestamp,
-    /// Whether the row was removed before it expired.
+    /// Whether the job's full record is absent from the history although it has not expired, because it was removed
+    /// early or the enqueue was merged into another job.
     pub removed: bool,
     /// The dead job from which this job was redriven.
     pub redriven_from: Option<JobId>,
-    /// Whether the row is stored in a late bucket, because its retention has changed or will change.
+    /// Whether the job's retention has changed or will change since it finished, in which case it is stored in a
+    /// separate expiry bucket.
     pub released: bool,
     /// If the enqueue was merged into an existing job and created no job of its own, the id of that job.
     pub merged_into: Option<JobId>,
@@ -51,8 +55,9 @@ impl From<&JobRow> for KnownJob {
 }
 
 impl KnownJob {
-    /// Creates the id record of a row. `revived` is the record of the dead job that the row redrives, if it still
-    /// exists. The new record lasts at least as long as that job, because it proves that the job was redriven.
+    /// Creates the id index's summary of a finished job. `revived` is the summary of the dead job that this job
+    /// redrives, if it still exists. The new summary lasts at least as long as that job, because it proves that the job
+    /// was redriven.
     pub(super) fn of(row: &JobRow, revived: Option<&Self>) -> Self {
         let until = |leaves_at: Timestamp| match leaves_at {
             0 => Timestamp::MAX,
@@ -81,18 +86,19 @@ impl KnownJob {
         HistoryPosition::at(self.ended_index, self.sequence)
     }
 
-    /// Returns the bucket of the job's row.
+    /// Returns the expiry bucket of the history that stores the job's full record.
     pub(super) fn bucket(&self) -> Bucket {
         let bucket = Bucket::of(self.leaves_at, self.ended_at);
         if self.released { bucket.late() } else { bucket }
     }
 
-    /// Returns the bucket of this record.
+    /// Returns the expiry bucket of the history that stores this summary, which can expire later than the job's full
+    /// record.
     pub(super) fn own_bucket(&self) -> Bucket {
         Bucket::of(self.known_until, self.ended_at)
     }
 
-    /// Returns whether the job's row exists at `time`.
+    /// Returns whether the job's full record is still in the history at `time`.
     pub(super) fn has_row(&self, time: Timestamp) -> bool {
         !self.removed && !has_expired(self.leaves_at, time)
     }
@@ -103,13 +109,14 @@ pub(super) fn has_expired(leaves_at: Timestamp, time: Timestamp) -> bool {
     leaves_at != 0 && leaves_at <= time
 }
 
-/// Looks up an id in all buckets. If the id was reused, the record of an earlier job may still exist, and the latest
-/// record is returned.
+/// Looks up a finished job's summary by id in all expiry buckets. If the id was reused, the summary of an earlier job
+/// may still exist, and the latest one is returned.
 pub(super) fn find(state: &Generation, id: JobId, time: Timestamp) -> Result<Option<KnownJob>> {
     find_starting_with(state, state.buckets(), id, time)
 }
 
-/// Searches again if the set of buckets has changed, because a checkpoint may have moved the record to a new bucket.
+/// Looks up a finished job's summary by id in `buckets`. Searches again if the set of buckets has changed meanwhile,
+/// because a checkpoint may have moved the summary to a new bucket.
 pub(super) fn find_starting_with(
     state: &Generation,
     mut buckets: Arc<BTreeSet<Bucket>>,

@@ -33,7 +33,7 @@ pub(in crate::state) fn decode_holder(bytes: &[u8]) -> Result<KeyHolder> {
     })
 }
 
-/// Returns whether a key that was acquired at `enqueued_at` has expired at `time`.
+/// Returns whether an idempotency key that was acquired at `enqueued_at` has expired at `time`.
 pub(in crate::state) fn is_free(enqueued_at: Timestamp, time: Timestamp) -> bool {
     enqueued_at.saturating_add(KEPT_KEYS) <= time
 }

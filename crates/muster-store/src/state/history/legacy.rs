@@ -10,7 +10,7 @@ use crate::codec::decode_job;
 use crate::{Error, Result};
 
 const BY_ID: &str = "history id index";
-/// The length of a key.
+/// The length, in bytes, of a finished job's key in the layout of release 0.1.
 pub(super) const KEY: usize = 24;
 
 pub(super) fn key(tenant: TenantId, position: HistoryPosition) -> Vec<u8> {
@@ -44,7 +44,8 @@ pub(super) fn job(state: &Generation, id: JobId) -> Result<Option<JobRow>> {
     Ok(Some(row))
 }
 
-/// Iterates over a tenant's jobs from the given position, most recently finished first.
+/// Iterates over a tenant's finished jobs in the layout of release 0.1, from the given position, most recently finished
+/// first.
 pub(super) fn from(
     state: &Generation,
     tenant: TenantId,

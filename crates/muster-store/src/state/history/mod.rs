@@ -1,6 +1,7 @@
 //! Stores, searches and expires finished jobs.
 //!
-//! Readers check the overlay before the disk, because jobs move only from the overlay to the disk.
+//! Readers check the overlay (finished jobs that are still only in memory) before the disk, because jobs move only from
+//! the overlay to the disk.
 
 mod amend;
 mod bucket;
@@ -44,8 +45,8 @@ use super::generation::Generation;
 use crate::codec::{decode_job, encode_job, encode_known};
 use crate::{Error, Result};
 
-/// Adds the jobs that finished since the last checkpoint to a batch, with their amendments applied. `find` looks up the
-/// id record of another finished job.
+/// Adds the jobs that finished since the last checkpoint to a write batch, including later changes to them such as a
+/// redrive (`amendments`). `find` looks up the id record of another finished job.
 pub(super) fn put(
     state: &Generation,
     batch: &mut WriteBatch,
@@ -91,7 +92,8 @@ pub(super) fn put(
     postings.write(state, batch)
 }
 
-/// Returns the id record of a finished job, for as long as the id is reserved.
+/// Looks up a finished job in the id index. Its record can outlive the job's row, and is returned for as long as the id
+/// is reserved.
 pub(super) fn known(state: &Generation, id: JobId, time: Timestamp) -> Result<Option<KnownJob>> {
     if let Some(known) = id_index::find(state, id, time)? {
         return Ok(Some(known));
@@ -113,8 +115,8 @@ pub(super) fn job(state: &Generation, id: JobId, time: Timestamp) -> Result<Opti
         Some(row) if row.spec.id == id => Ok(Some(row)),
         Some(_) => Err(Error::damaged(BY_ID, "it refers to the wrong job")),
         None if known.bucket().is_expired(state.flushed_time()) || removals::was_cut(state, &known)? => Ok(None),
-        // A purge or a release occurred between the two reads. Each happens at most once per job, so the recursion
-        // ends.
+        // A purge, or the release of the job's ordering key, occurred between the two reads. Each happens at most once
+        // per job, so the recursion ends.
         None if id_index::find(state, id, time)?.as_ref() != Some(&known) => job(state, id, time),
         None => Err(Error::damaged(BY_ID, "it refers to a job that does not exist")),
     }

@@ -41,7 +41,7 @@ impl PartialOrd for HistoryPosition {
 }
 
 impl HistoryPosition {
-    /// The position before all jobs.
+    /// The position that sorts before all finished jobs, where a search of the history starts.
     pub const FIRST: Self = Self([0; 16]);
 
     pub fn of(row: &JobRow) -> Self {

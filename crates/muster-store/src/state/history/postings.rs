@@ -1,7 +1,8 @@
-//! Posting lists: the positions of the jobs that have a search term, such as a queue.
+//! Posting lists, the search index of the history: the positions of the finished jobs that have a search term, such as
+//! a queue.
 //!
-//! Each checkpoint writes one or more lists per term, so a term's lists in a bucket are in checkpoint order and add
-//! little to the size of the rows.
+//! Each checkpoint writes one or more lists per term, so a term's lists in an expiry bucket are in checkpoint order and
+//! add little to the size of the rows.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +17,10 @@ use super::position::{HistoryPosition, posting_key, row_key};
 use crate::codec::{decode_job, decode_posting, encode_posting};
 use crate::{Error, Result};
 
-/// The maximum number of jobs in one list.
+/// The maximum number of jobs in one posting list of the history's search index.
 const LIST_MAX: usize = 1_000;
 
-/// A property by which jobs can be searched.
+/// A property by which the history of finished jobs can be searched.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum By<'a> {
     Tenant,
@@ -35,13 +36,14 @@ pub(super) enum By<'a> {
 }
 
 impl By<'_> {
-    /// Returns the term for an origin, or `None` for the API. Most jobs come from the API, so that list would add a
-    /// cost to each of them and filter out almost nothing.
+    /// Returns the search term for a job's origin, or `None` for the API. Most jobs come from the API, so indexing that
+    /// origin would add a cost to each of them and filter out almost nothing.
     pub fn origin(origin: Origin) -> Option<Self> {
         (origin != Origin::Api).then_some(Self::Origin(origin))
     }
 
-    /// Returns the hash that represents this term. Searches check the rows themselves, so a collision only costs time.
+    /// Returns the hash under which a tenant's jobs with this property are indexed. Searches check the rows themselves,
+    /// so a collision only costs time.
     pub fn term(self, tenant: TenantId) -> u64 {
         let (state, group, job);
         let (what, value) = match self {
@@ -105,7 +107,7 @@ fn has_same_terms(a: &JobRow, b: &JobRow) -> bool {
         && (x.extras.is_none() && y.extras.is_none())
 }
 
-/// The stored form of a posting list.
+/// The stored form of a posting list: the history positions of finished jobs that share a search term, such as a queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Posting {
     /// The earliest finish time of the jobs in the list.
@@ -128,7 +130,7 @@ impl Posting {
         }
     }
 
-    /// Returns a list of two jobs.
+    /// Returns a sample posting list of two jobs.
     #[cfg(test)]
     pub fn sample() -> Self {
         Self::new(
@@ -145,12 +147,14 @@ impl Posting {
     }
 }
 
-/// The postings that one checkpoint adds.
+/// The entries that one checkpoint adds to the history's search index: job positions and finish times, by expiry bucket
+/// and search term.
 #[derive(Default)]
 pub(super) struct Postings(BTreeMap<(Bucket, u64), Vec<(HistoryPosition, Timestamp)>>);
 
 impl Postings {
-    /// Adds jobs with their buckets. The terms of consecutive, similar jobs are computed once.
+    /// Indexes finished jobs under their search terms, each in its expiry bucket. The terms of consecutive, similar
+    /// jobs are computed once.
     pub fn add(&mut self, jobs: &[(Bucket, &JobRow)]) {
         for run in jobs.chunk_by(|a, b| a.0 == b.0 && has_same_terms(a.1, b.1)) {
             let (bucket, first) = run[0];
@@ -182,7 +186,8 @@ impl Postings {
     }
 }
 
-/// Removes a job from the lists of a late bucket, where each list has a single job. In other buckets its entries stay until the bucket is swept.
+/// Removes a job from the search index if it is in a late bucket (one for jobs added out of finish order), where each
+/// posting list has a single job. In other buckets its entries stay until the bucket is deleted.
 pub(super) fn remove(state: &Generation, batch: &mut WriteBatch, bucket: Bucket, row: &JobRow) -> Result<()> {
     for term in terms(row).filter(|_| bucket.is_late()) {
         batch.delete_cf(state.history()?, posting_key(bucket, term, HistoryPosition::of(row)));
@@ -190,23 +195,25 @@ pub(super) fn remove(state: &Generation, batch: &mut WriteBatch, bucket: Bucket,
     Ok(())
 }
 
-/// A cursor over the jobs that have a term, across all buckets and most recently finished first.
+/// A cursor over the finished jobs that have one search term, across all expiry buckets and most recently finished
+/// first.
 pub(super) struct TermCursor<'a> {
     buckets: Vec<BucketCursor<'a>>,
-    /// Lists and rows are read from one snapshot, because a checkpoint can move a job to another bucket during a search.
+    /// Posting lists and rows are read from one RocksDB snapshot, because a checkpoint can move a job to another expiry
+    /// bucket during a search.
     snapshot: Snapshot<'a>,
 }
 
-/// A cursor over the jobs that have a term in one bucket.
+/// A cursor over the finished jobs that have one search term, within one expiry bucket of the history.
 struct BucketCursor<'a> {
     bucket: Bucket,
     term: u64,
     lists: DBRawIterator<'a>,
-    /// The positions in the current list.
+    /// The history positions of the jobs in the posting list that was read last.
     positions: Vec<HistoryPosition>,
     at: usize,
     ended_from: Timestamp,
-    /// Whether the cursor has passed the last list.
+    /// Whether the cursor has passed the last posting list of its search term.
     exhausted: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Carries out purges incrementally. Readers hide the jobs that have not been deleted yet.
+//! Deletes purged jobs from the history in small steps. Readers hide the jobs that have not been deleted yet.
 
 use muster_core::{JobRow, KEPT_IDS, Purge, Removal, Removed, Timestamp};
 use rocksdb::WriteBatch;
@@ -60,7 +60,7 @@ pub(in crate::state) fn step(
     Ok(next)
 }
 
-/// Removes a row. Its id stays reserved for the minimum period after the job finished.
+/// Deletes a purged job's row from the history. Its id stays reserved for the minimum period after the job finished.
 fn remove(
     state: &Generation,
     batch: &mut WriteBatch,

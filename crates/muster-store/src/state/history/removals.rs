@@ -13,17 +13,19 @@ use super::position::{CUT, HistoryPosition, POSTINGS, ROWS, key, row_key};
 use crate::codec::{decode_removal, encode_removal};
 use crate::{Error, Result};
 
-/// The key prefix of purges in progress, which share a column family with the applied position.
+/// The key prefix under which unfinished history purges are recorded. They share a column family with the last applied
+/// log position.
 const PURGE: &[u8] = b"purge";
 
-/// Returns the key of a purge. It contains a digest as well as the log index, because one entry can contain several
-/// purges.
+/// Returns the key under which an unfinished purge is recorded. It contains a digest as well as the log index, because
+/// one entry can contain several purges.
 pub(super) fn purge_key(removal: &Removal) -> Result<Vec<u8>> {
     let digest = xxhash_rust::xxh3::xxh3_128(&encode_removal(removal)?);
     Ok([PURGE, &removal.index.to_be_bytes(), &digest.to_be_bytes()].concat())
 }
 
-/// The removals that have been registered but not yet applied on disk.
+/// The changes to finished jobs, such as purges and redrives, that readers must take into account because they are not
+/// yet applied on disk.
 #[derive(Clone, Debug, Default)]
 pub(in crate::state) struct Removals(Vec<Arc<Removal>>);
 
@@ -47,7 +49,7 @@ impl Removals {
         self.0.iter()
     }
 
-    /// Returns whether a pending purge before `index` removes this job.
+    /// Returns whether an unfinished purge from a log entry before `index` removes this job.
     pub(super) fn purge_before(&self, row: &JobRow, index: LogIndex) -> bool {
         let purges = self.0.iter().filter(|held| matches!(held.jobs, Removed::Matching(_)));
         purges.filter(|held| held.index < index).any(|held| takes(held, row))
@@ -58,7 +60,7 @@ impl Removals {
         self.0.retain(|held| **held != *purge);
     }
 
-    /// Loads the unfinished purges of a state.
+    /// Loads the unfinished history purges from the state database.
     pub fn load(state: &Generation) -> Result<Self> {
         let mode = IteratorMode::From(PURGE, Direction::Forward);
         let mut found = Vec::new();
@@ -82,7 +84,8 @@ pub(in crate::state) struct Hidden {
 }
 
 impl Hidden {
-    /// Returns a row as readers should see it, or `None` if it is hidden.
+    /// Returns a finished job's row with pending redrives applied, or `None` if the job has expired, been removed or
+    /// been merged into another job.
     pub fn visible(&self, mut row: Arc<JobRow>) -> Option<Arc<JobRow>> {
         if row.merged_into.is_some() || has_expired(row.leaves_at, self.time) {
             return None;
@@ -103,7 +106,8 @@ impl Hidden {
         Some(row)
     }
 
-    /// Returns whether a pending removal covers everything that the bucket has on disk.
+    /// Returns whether a pending removal for the history's size limit covers all jobs that this expiry bucket has on
+    /// disk.
     pub(super) fn covers_bucket(&self, bucket: Bucket) -> bool {
         let over = |removal: &Arc<Removal>| matches!(removal.jobs, Removed::Next { until } if bucket.is_expired(until));
         self.removals.0.iter().any(over)
@@ -131,7 +135,8 @@ pub(in crate::state) fn next_purge(removals: &Removals, durable: LogIndex) -> Op
         .cloned()
 }
 
-/// Adds a removal to the write batch of its checkpoint.
+/// Adds an early removal of finished jobs, for a purge or for the history's size limit, to the write batch of its
+/// checkpoint.
 pub(in crate::state) fn remove(state: &Generation, batch: &mut WriteBatch, removal: &Removal) -> Result<()> {
     match &removal.jobs {
         // These only update rows, which `Amendments` does.
@@ -151,13 +156,14 @@ pub(in crate::state) fn remove(state: &Generation, batch: &mut WriteBatch, remov
     Ok(())
 }
 
-/// Returns the key range of a bucket's rows that finished before a log index.
+/// Returns the key range of the jobs in an expiry bucket that finished before a log index.
 pub(super) fn cut_range(bucket: Bucket, index: LogIndex) -> (Vec<u8>, Vec<u8>) {
     let last = HistoryPosition::at(index.saturating_sub(1), u64::MAX);
     (row_key(bucket, last), key(bucket, POSTINGS, &[]))
 }
 
-/// Returns the log index before which the rows of a bucket were removed, or 0 if none were.
+/// Returns the log index before which an expiry bucket's jobs were removed to meet the history's size limit, or 0 if
+/// none were.
 pub(super) fn cut(state: &Generation, bucket: Bucket) -> Result<LogIndex> {
     let bytes = state.db.get_cf(state.history()?, key(bucket, CUT, &[]));
     let bytes = bytes.map_err(Error::database("reading history"))?;
@@ -169,12 +175,13 @@ pub(super) fn read_cut(bytes: &[u8]) -> Result<LogIndex> {
     index.map_err(|_| Error::damaged("history removal record", format!("it has {} bytes", bytes.len())))
 }
 
-/// Returns whether this job's row was removed together with the earlier rows of its bucket.
+/// Returns whether this job's row was removed early, with other rows of its expiry bucket, to meet the history's size
+/// limit.
 pub(super) fn was_cut(state: &Generation, known: &KnownJob) -> Result<bool> {
     Ok(known.ended_index < cut(state, known.bucket())?)
 }
 
-/// Returns the first key of a bucket's rows.
+/// Returns the key at which the job rows of an expiry bucket start.
 pub(super) fn rows_begin(bucket: Bucket) -> Vec<u8> {
     key(bucket, ROWS, &[])
 }

@@ -15,11 +15,11 @@ use super::postings::{By, TermCursor};
 use super::removals::Hidden;
 use crate::Result;
 
-/// The parameters and results of a search.
+/// The parameters and results of a search for one page of finished jobs.
 pub(in crate::state) struct Page<'a> {
     pub tenant: TenantId,
     pub filter: &'a JobFilter,
-    /// The jobs to hide.
+    /// Identifies the expired and removed jobs, which the search omits.
     pub gone: Hidden,
     /// The maximum number of jobs to return.
     pub limit: usize,
@@ -28,10 +28,10 @@ pub(in crate::state) struct Page<'a> {
     pub rows: Vec<Arc<JobRow>>,
 }
 
-/// The result of advancing a search.
+/// The result of advancing a history search to the next matching job.
 enum SearchItem {
     Job(HistoryPosition),
-    /// The budget ran out before this position.
+    /// The search reached its limit on examined jobs, and must resume at this position.
     Paused(HistoryPosition),
     Exhausted,
 }
@@ -93,7 +93,8 @@ impl Page<'_> {
         }
     }
 
-    /// Opens a posting list for each condition of the filter. The state is used only if the filter has exactly one.
+    /// Opens a search index cursor for each condition of the filter. The job state is used only if the filter specifies
+    /// exactly one.
     fn lists<'s>(&self, state: &'s Generation) -> Result<Vec<TermCursor<'s>>> {
         let filter = self.filter;
         let mut parts = Vec::new();
@@ -117,7 +118,7 @@ impl Page<'_> {
         terms.map(|term| TermCursor::open(state, term)).collect()
     }
 
-    /// Advances to the next job that is in all lists.
+    /// Advances the cursors to the first job at or after `to` that has all of their search terms.
     fn next(&mut self, lists: &mut [TermCursor<'_>], mut to: HistoryPosition) -> Result<SearchItem> {
         let (all, mut agreed) = (lists.len(), 0);
         loop {

@@ -8,14 +8,16 @@ use super::bucket::{Bucket, FIRST};
 use super::removals::{cut, cut_range, rows_begin};
 use crate::Result;
 
-/// In addition to the data that cannot be removed, expiring rows may always use the limit divided by this.
+/// When the history is trimmed to its size limit, jobs that can expire may always use the limit divided by this, in
+/// addition to the data that cannot be removed.
 const MIN_SHARE_DIVISOR: u64 = 16;
 
 /// The approximate disk usage of the history, in bytes.
 pub(in crate::state) struct Sizes {
-    /// The data that no removal frees: id records, indexes and the jobs of release 0.1.
+    /// The size of the data that removing jobs early does not free: id records, indexes and the jobs stored by release
+    /// 0.1.
     other: u64,
-    /// The size of each bucket's rows, in order of expiry.
+    /// The size of the job rows in each bucket (jobs that expire at about the same time), in order of expiry.
     rows: Vec<(Bucket, u64)>,
 }
 

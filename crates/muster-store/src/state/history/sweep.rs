@@ -8,9 +8,9 @@ use super::bucket::Bucket;
 use super::removals::{cut, cut_range};
 use crate::{Error, Result};
 
-/// Drops the buckets that have fully expired as of the last flushed checkpoint, which is the oldest state that a
-/// restart can see. Returns the number of buckets dropped. Also deletes the files of rows that were removed at or
-/// before the log index `durable`.
+/// Drops the history buckets whose jobs have all expired as of the last flushed checkpoint, which is the oldest state
+/// that a restart can see. Returns the number of buckets dropped. Also deletes the files of rows that were removed at
+/// or before the log index `durable`.
 ///
 /// Readers hide expired jobs, so neither the timing of a sweep nor a crash during it affects what they see.
 pub(in crate::state) fn sweep(state: &Generation, durable: LogIndex) -> Result<usize> {
@@ -37,8 +37,8 @@ pub(in crate::state) fn sweep(state: &Generation, durable: LogIndex) -> Result<u
     Ok(over.len())
 }
 
-/// Deletes the files that are entirely within a key range. Compaction later removes the records that share a file with
-/// other data.
+/// Deletes the history's table files that are entirely within a key range. Compaction later removes the records that
+/// share a file with other data.
 fn free_files(state: &Generation, from: &[u8], to: &[u8]) -> Result<()> {
     let freed = state.db.delete_file_in_range_cf(state.history()?, from, to);
     freed.map_err(Error::database("removing history"))

@@ -167,7 +167,7 @@ fn legacy_jobs_are_listed_after_newer_jobs() {
     }
 }
 
-/// Registers a removal at a log index and writes its checkpoint, as a node does.
+/// Registers a removal of finished jobs at a log index and writes its checkpoint, as a node does.
 fn remove(store: &StateStore, index: u64, jobs: Removed) {
     let removal = Arc::new(Removal { index, jobs });
     store.note_removal(removal.clone());
@@ -319,14 +319,15 @@ fn dead_job_expires_after_its_ordering_key_is_released() {
     assert_eq!(listed(&store), [5, 1]);
 }
 
-/// Stores a step of a running workflow.
+/// Writes a finished step of a workflow that is still running to the history, and returns the step.
 fn store_held_step(store: &StateStore) -> Arc<JobRow> {
     let step = Arc::new(ended(1, HELD + HOUR));
     store.write(with_ended(1, vec![step.clone()])).unwrap();
     step
 }
 
-/// Writes the checkpoint in which the step's workflow finishes, which moves the step to a new bucket.
+/// Writes the checkpoint in which the step's workflow finishes, which changes the step's expiry time and moves it to
+/// another bucket.
 fn finish_workflow(store: &StateStore, step: &JobRow) {
     let retained = Retained {
         jobs: vec![step.spec.id],
@@ -383,7 +384,7 @@ fn size_limit_removes_earliest_expiring_jobs() {
     store.verify().unwrap();
 }
 
-/// Returns the number of jobs in each group.
+/// Returns the number of dead jobs in each failure group of the test tenant.
 fn groups(store: &StateStore) -> Vec<(GroupId, u64)> {
     let (groups, complete) = store.dead_groups(TENANT).unwrap();
     assert!(complete);
@@ -414,7 +415,7 @@ fn group_counts_match_visible_dead_jobs() {
         (rows[1].ended_at, rows[9].ended_at, rows[9].spec.id)
     );
 
-    // Redrive one job that is on disk and one that is still in the overlay.
+    // Redrive one job that is on disk and one that is still only in memory.
     let redriven = [3, 10].map(|at: usize| Revived {
         job: rows[at].spec.id,
         by: JobId(at as u128),

@@ -1,4 +1,4 @@
-//! Builds packed streams with valid checksums for the fuzzer.
+//! Builds snapshot streams with valid checksums for the fuzzer.
 
 #![allow(clippy::expect_used, reason = "the fuzzer detects panics")]
 
@@ -6,8 +6,8 @@ use std::io::{BufWriter, Write};
 
 use super::{MAGIC, PartWriter};
 
-/// Builds a stream from `parts`, each of which has a tag, a length and a body. The end part always gets the correct
-/// overall checksum as its body.
+/// Builds a snapshot stream from the fuzzer's input `parts`, in which each part has a tag byte, a length byte and a
+/// body. The end part always gets the correct overall checksum as its body.
 pub(in crate::state) fn stream(mut parts: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     let mut writer = PartWriter {
