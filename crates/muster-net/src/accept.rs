@@ -25,23 +25,23 @@ use crate::files;
 use crate::rejection::reject;
 use crate::tls_handshake::{ServerTls, handshake};
 
-/// Maximum number of calls on one connection that the client has cancelled before the server accepted them. Exceeding
-/// it closes the connection with all its calls, so the limit is well above the number of calls that a legitimate client
-/// can cancel at once. It protects against floods.
+/// Maximum number of HTTP/2 calls on one connection that the client has cancelled before the server accepted them.
+/// Exceeding it closes the connection with all its calls, so the limit is well above the number of calls that a
+/// legitimate client can cancel at once. It protects against floods.
 pub const CANCELLED_MAX: usize = 10_000;
 
 /// The delay after `accept` fails because a resource is temporarily exhausted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Minimum interval between two log messages about the same problem.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum number of rejected connections that are being sent the reason concurrently. Any others are closed without a
-/// response.
+/// Maximum number of connections over the connection limit that are sent a rejection message at the same time. Any
+/// others are closed without a response.
 const REJECTIONS_MAX: usize = 32;
 
 /// The settings of a listener.
 #[derive(Clone)]
 pub struct Port {
-    /// The listener's key in the configuration.
+    /// The listener's name in the configuration, such as `api` or `peer`. It labels metrics and log messages.
     pub key: &'static str,
     /// Maximum number of concurrent connections. Further connections are rejected.
     pub connections_max: usize,
@@ -192,7 +192,7 @@ pub(crate) fn should_log(logged_at: &mut Option<Instant>) -> bool {
     due
 }
 
-/// An accepted socket that holds a connection permit.
+/// An accepted socket, which counts towards its listener's connection limit until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Incoming {
     pub(crate) stream: TcpStream,

@@ -1,4 +1,4 @@
-//! An accepted connection.
+//! An accepted connection, either plaintext or TLS, with an optional maximum age.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -16,11 +16,12 @@ use crate::accept::Incoming;
 
 /// The first bytes of the HTTP/2 connection preface.
 const HTTP_2: &[u8] = b"PRI";
-/// The stall timeout for HTTP/1.1 callers. A request can wait ten minutes for a job to finish, and unlike HTTP/2,
-/// HTTP/1.1 has no keep-alive pings.
+/// How long an HTTP/1.1 connection may be silent before it is closed. A request can wait ten minutes for a job to
+/// finish, and unlike HTTP/2, HTTP/1.1 has no keep-alive pings.
 const HTTP_1_STALL_TIMEOUT: Duration = Duration::from_mins(11);
 
-/// A plaintext or TLS connection. Every request on it carries `info` in its extensions.
+/// An accepted plaintext or TLS connection. Every request on it carries `info`, such as the caller's address, in its
+/// extensions.
 #[derive(Debug)]
 pub struct Connection<I = TcpConnectInfo> {
     stream: Stream,
@@ -67,7 +68,8 @@ impl Connection {
         }
     }
 
-    /// Replaces the `info` that the connection's requests carry.
+    /// Replaces the connection metadata, such as the caller's address, that each request on this connection carries in
+    /// its extensions.
     pub fn with_info<I>(self, info: I) -> Connection<I> {
         Connection {
             stream: self.stream,
@@ -98,7 +100,7 @@ impl Stream {
         }
     }
 
-    /// Returns either kind of stream as a trait object.
+    /// Returns the plaintext or TLS stream as a trait object.
     fn any(&mut self) -> Pin<&mut dyn ReadWrite> {
         match self {
             Self::Plain(stream) => Pin::new(stream),

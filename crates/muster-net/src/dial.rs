@@ -19,18 +19,20 @@ use crate::accept::should_log;
 
 /// The interval between keep-alive pings on an idle connection.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// The stall timeout, unless the link has proved to be slow.
+/// How long a connection to another node may go without progress before it fails. The timeout grows if the link proves
+/// to be slow.
 const STALL_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Returns the current TLS client configuration, and the name that the server's certificate must contain.
 pub type ClientTls = Arc<dyn Fn() -> io::Result<(Arc<ClientConfig>, ServerName<'static>)> + Send + Sync>;
 
-/// Returns a channel that connects on first use, and reconnects when its connection fails or stalls.
+/// Returns a gRPC channel that connects on first use, and reconnects when its connection fails or stalls.
 pub fn connect_lazy(endpoint: &Endpoint) -> Channel {
     connect_lazy_with(endpoint, dial)
 }
 
-/// Like `connect_lazy`, but opens streams with the caller's `dial` function.
+/// Returns a gRPC channel that connects on first use, like `connect_lazy`, but opens streams with the caller's `dial`
+/// function.
 pub fn connect_lazy_with<D, F, S>(endpoint: &Endpoint, dial: D) -> Channel
 where
     D: Fn(Uri) -> F + Send + 'static,
@@ -40,7 +42,8 @@ where
     lazy(endpoint, move |to, link| link.connect(dial(to)))
 }
 
-/// Like `connect_lazy`, but with TLS. The endpoint must still use `http://`, because encryption happens below tonic.
+/// Returns a gRPC channel that connects on first use, like `connect_lazy`, but with TLS. The endpoint must still use
+/// `http://`, because encryption happens below tonic.
 pub fn connect_tls_lazy(endpoint: &Endpoint, tls: ClientTls) -> Channel {
     let logged_at = Arc::new(Mutex::new(None));
     lazy(endpoint, move |to, link| {

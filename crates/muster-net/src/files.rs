@@ -8,8 +8,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// Advice that accompanies errors caused by the open file limit.
 pub const ADVICE: &str = "raise the open file limit with LimitNOFILE= in a systemd unit or ulimit -n in a shell";
 
-/// Raises the soft limit to the hard limit and returns the resulting limit, or `u64::MAX` if there is none. Processes
-/// start with a low soft limit, and the hard limit is usually much higher.
+/// Raises the process's soft limit on open files to the hard limit and returns the resulting limit, or `u64::MAX` if
+/// there is none. Processes start with a low soft limit, and the hard limit is usually much higher.
 pub fn raise_limit() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let highest = Rlimit {

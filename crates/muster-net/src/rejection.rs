@@ -1,11 +1,11 @@
-//! The response sent on a rejected connection.
+//! Sends the reason to a client whose connection is rejected, because the port is full or requires TLS.
 
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// How long the caller is given to send its request, and again to read the response.
+/// How long a client whose connection is being rejected is given to send its request, and again to read the response.
 const REJECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The HTTP/2 error code for excessive load.
@@ -13,8 +13,8 @@ const ENHANCE_YOUR_CALM: u32 = 0xb;
 /// The HTTP/2 error code for a connection that does not meet the security requirements.
 const INADEQUATE_SECURITY: u32 = 0xc;
 
-/// Sends the reason and closes the connection. An HTTP/2 client then knows that none of its calls was started, and some
-/// clients display the reason.
+/// Rejects a connection with an HTTP/2 GOAWAY frame that contains the reason, and closes it. An HTTP/2 client then
+/// knows that none of its calls was started, and some clients display the reason.
 pub(crate) async fn reject(stream: TcpStream, why: &str) {
     send_and_close(stream, &goaway(ENHANCE_YOUR_CALM, why)).await;
 }
@@ -65,7 +65,7 @@ async fn send_and_close(mut stream: impl AsyncRead + AsyncWrite + Unpin, text: &
     let _timed_out = tokio::time::timeout(REJECTION_TIMEOUT, send).await;
 }
 
-/// Builds the server's initial SETTINGS frame, followed by a GOAWAY frame with the error code and reason.
+/// Builds the server's initial HTTP/2 SETTINGS frame, followed by a GOAWAY frame with the error code and reason.
 fn goaway(error: u32, why: &str) -> Vec<u8> {
     let mut bytes = frame(4, &[]);
     let mut body = 0_u32.to_be_bytes().to_vec();
@@ -75,7 +75,7 @@ fn goaway(error: u32, why: &str) -> Vec<u8> {
     bytes
 }
 
-/// Builds a connection-level frame: length, type, no flags, stream 0 and the body.
+/// Builds a connection-level HTTP/2 frame: length, type, no flags, stream 0 and the body.
 fn frame(kind: u8, body: &[u8]) -> Vec<u8> {
     let length = (body.len() as u32).to_be_bytes();
     let mut frame = length[1..].to_vec();

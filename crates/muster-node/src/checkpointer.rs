@@ -13,16 +13,17 @@ use crate::context::Context;
 use crate::options::CheckpointOptions;
 use crate::task::OwnedTask;
 
-/// Memory growth from new jobs that cuts a pause short. A checkpoint needs several times as much memory as it writes,
-/// and would otherwise cover an entire burst of large jobs.
+/// If the state's memory use grows by more than this many bytes, the next checkpoint starts early. A checkpoint needs
+/// several times as much memory as it writes, and would otherwise cover an entire burst of large jobs.
 const MEMORY_GROWTH_MAX: u64 = 16 << 20;
-/// Minimum interval between two checks of the memory growth.
+/// Minimum interval at which the checkpointer checks the growth of the state's memory use while it waits for the next
+/// checkpoint.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
-/// Messages to the checkpointer.
+/// Messages to the actor that writes checkpoints of the state to disk.
 #[derive(Debug)]
 pub(crate) enum CheckpointerMsg {
-    /// The pause is over.
+    /// The pause between two checkpoints is over, so the next one must be written.
     Due,
     /// A checkpoint has completed or failed.
     Written(Result<Checkpointed, String>),
@@ -35,7 +36,7 @@ pub(crate) struct Checkpointer;
 pub(crate) struct CheckpointerState {
     context: Arc<Context>,
     pause: Duration,
-    /// The current pause or checkpoint. Only one of them runs at a time.
+    /// The task that is waiting for the next checkpoint or writing it. Only one runs at a time.
     task: Option<OwnedTask>,
 }
 
@@ -96,8 +97,8 @@ impl CheckpointerState {
     }
 }
 
-/// Waits until there are changes to write, and then until the pause is over or new jobs have increased memory use too
-/// much.
+/// Waits until the next checkpoint is due: until the state has changes to write, and then until `pause` has elapsed or
+/// memory use has grown too much.
 async fn pause_until_due(context: &Context, pause: Duration) {
     let memory_used = || read(context.consensus.as_ref(), Core::memory).unwrap_or(0);
     let mut applied = context.consensus.applied();
@@ -116,7 +117,7 @@ async fn pause_until_due(context: &Context, pause: Duration) {
     }
 }
 
-/// Returns whether there are no changes to write.
+/// Returns whether the state has no changes for a checkpoint to write.
 fn is_idle(context: &Context) -> bool {
     read(context.consensus.as_ref(), |core| core.changes_len() == 0).unwrap_or(true)
 }
@@ -129,8 +130,8 @@ async fn checkpoint(context: &Context) -> Result<Checkpointed, String> {
     context.consensus.checkpoint().await
 }
 
-/// Adapts the pause to the last checkpoint's lock time, which grows with the number of rows that changed during the
-/// pause.
+/// Returns the pause before the next checkpoint, adapted to how long the last one held the state lock. That time grows
+/// with the number of rows that changed during the pause.
 fn next_pause(options: &CheckpointOptions, pause: Duration, last: Checkpointed) -> Duration {
     let next = if last.lock > options.lock_target {
         pause.mul_f64(options.lock_target.as_secs_f64() / last.lock.as_secs_f64())

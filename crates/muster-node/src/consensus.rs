@@ -10,10 +10,10 @@ use muster_raft::{ProposeError, Raft, Role};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Cost of one checkpoint.
+/// The cost of writing one checkpoint of the state to disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Checkpointed {
-    /// Time for which the state was locked.
+    /// How long the checkpoint held the state machine's lock.
     pub lock: Duration,
 }
 
@@ -24,17 +24,19 @@ pub(crate) trait Consensus: Send + Sync + 'static {
     fn role(&self) -> watch::Receiver<Role>;
     /// Returns a receiver for the last applied log index.
     fn applied(&self) -> watch::Receiver<LogIndex>;
-    /// Returns approximately the timestamp that a new entry would get now.
+    /// Returns approximately the timestamp that a new log entry would get now.
     fn clock(&self) -> Timestamp;
-    /// Returns whether there is capacity for more jobs.
+    /// Returns whether this node has enough disk space and memory for more jobs.
     fn accepts_jobs(&self) -> bool;
-    /// See [`Raft::available_since`].
+    /// On the leader, returns the time since which it has been able to commit entries, or `None` during an outage. See
+    /// [`Raft::available_since`].
     fn available_since(&self) -> Option<Instant>;
     /// Returns whether this node is in contact with a leader that has a quorum.
     fn has_leader(&self) -> bool;
-    /// See [`Raft::received_by`].
+    /// On the leader, returns the index of the last log entry that `node` may have received. See [`Raft::received_by`].
     fn received_by(&self, node: NodeId) -> LogIndex;
-    /// See [`Raft::received_before_start`].
+    /// Returns the index of the last log entry that this node may have received before it started. See
+    /// [`Raft::received_before_start`].
     fn received_before_start(&self) -> LogIndex;
     /// Calls `visit` once with this node's applied state.
     fn with_core(&self, visit: &mut dyn FnMut(&Core));

@@ -18,7 +18,7 @@ pub(crate) struct Context {
     pub consensus: SharedConsensus,
     pub hub: Arc<NodeHub>,
     pub handlers: HandlerRegistry,
-    /// Notes from running jobs that are waiting to be proposed.
+    /// Heartbeats, progress reports, job checkpoints and log lines from running jobs that are waiting to be proposed.
     pub notes: Notes,
     /// `FetchJobs` calls that wait for jobs.
     pub polls: Polls,
@@ -49,7 +49,8 @@ impl Context {
         });
     }
 
-    /// Copies this node's drained flag from the state to the hub. Called at startup and after the state is replaced.
+    /// Reads from the replicated state whether this node is drained (accepts no new worker sessions), and publishes
+    /// that to the node's actors. Called at startup and after a snapshot replaces the state.
     pub(crate) fn refresh_drained(&self) {
         let own = self.options.node;
         let drained = read(self.consensus.as_ref(), |core| {
@@ -58,12 +59,13 @@ impl Context {
         self.hub.set_drained(drained.unwrap_or_default());
     }
 
-    /// Whether the feature is active.
+    /// Returns whether the cluster's feature level enables `feature`.
     pub(crate) fn has(&self, feature: Feature) -> bool {
         read(self.consensus.as_ref(), |core| core.has(feature)).unwrap_or_default()
     }
 
-    /// Returns the command that ends a session whose node failed after it had received the log up to `received`.
+    /// Returns the command that declares a worker session lost because its node failed. `received` is the last log
+    /// index that the failed node may have received.
     pub(crate) fn lose_with_node(&self, session: SessionId, received: LogIndex) -> Command {
         if self.has(Feature::LeaseCommands) {
             LeaseCommand::LoseWithNode { session, received }.into()

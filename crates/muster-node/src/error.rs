@@ -3,7 +3,7 @@
 use muster_core::Refusal;
 use muster_raft::ProposeError;
 
-/// Errors of the node.
+/// An error from starting a node, opening a worker session or fetching jobs.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// An option is invalid.
@@ -28,10 +28,10 @@ pub enum Error {
         /// The maximum number of sessions.
         limit: usize,
     },
-    /// The state machine rejected the session.
+    /// The state machine rejected the worker session.
     #[error("the worker session was rejected: {0}")]
     Refused(Refusal),
-    /// The session could not be proposed.
+    /// The command that opens the worker session could not be committed, or its outcome is unknown.
     #[error("opening a worker session: {0}")]
     Propose(#[from] ProposeError),
     /// An actor could not be started.

@@ -12,33 +12,34 @@ use muster_raft::AppliedEntry;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Limits on a feed's queue: the number of changes, and the total size of the finished jobs among them.
+/// Limits on the job changes buffered for one subscriber: their number, and the total size of the finished jobs among
+/// them.
 const CHANGES_MAX: usize = 20_000;
 const BYTES_MAX: usize = 8 << 20;
 /// The approximate size of a finished job, excluding its payload and result.
 const ROW_BYTES: usize = 1 << 10;
-/// Maximum number of changes returned at once.
+/// Maximum number of job changes that a subscriber receives at once.
 const BATCH_MAX: usize = 500;
 
-/// A change to one job.
+/// A change to one job, as delivered to a subscriber of a tenant's job changes.
 #[derive(Clone, Debug)]
 pub enum FollowedJob {
     /// The job may have changed. It can belong to any tenant and be in any state, so the subscriber must read it.
     Changed(JobId),
-    /// The job finished and matches the filter.
+    /// The job has finished and matches the subscriber's filter.
     Ended(Arc<JobRow>),
 }
 
-/// The changes since the previous read.
+/// The job changes that a subscriber receives in one read of its feed.
 #[derive(Clone, Debug, Default)]
 pub struct JobChanges {
     /// The changes, in the order in which they were applied.
     pub jobs: Vec<FollowedJob>,
-    /// True if some changes before these were dropped.
+    /// True if some earlier changes were dropped, because the subscriber was too slow or a snapshot replaced the state.
     pub missed: bool,
 }
 
-/// The open job feeds. Costs one atomic read per log entry when there are none.
+/// The open subscriptions to job changes on this node. Costs one atomic read per log entry when there are none.
 #[derive(Debug, Default)]
 pub(crate) struct JobFeeds {
     open: AtomicUsize,
@@ -88,7 +89,8 @@ impl JobFeeds {
         }
     }
 
-    /// Reports a gap to every feed. Called when the state is replaced, because the individual changes are then unknown.
+    /// Notifies every subscriber that it has missed changes. Called when a snapshot replaces the state, because the
+    /// individual changes are then unknown.
     pub(crate) fn notify_restored(&self) {
         for feed in self.feeds.lock().iter() {
             feed.queue.lock().missed = true;

@@ -20,19 +20,20 @@ use crate::sessions::SessionsMsg;
 use crate::traces::TraceQueue;
 use crate::watch::{JobChange, JobWatch, JobWatches};
 
-/// Receives every applied entry and forwards the events that concern this node, in one delivery per session and entry.
+/// Receives every applied log entry and forwards its events to this node's worker sessions, job watchers and scheduler.
+/// Each session gets at most one delivery per entry.
 ///
 /// The hub is created before Raft starts, because log replay already sends it entries; see [`crate::Node::start`].
 #[derive(Debug, Default)]
 pub struct NodeHub {
     /// This node's id, once it is known.
     own: OnceLock<NodeId>,
-    /// Whether this node is drained.
+    /// Whether this node is drained, and therefore accepts no new worker sessions.
     drained: watch::Sender<bool>,
     links: RwLock<HashMap<SessionId, Arc<SharedSession>>>,
     watches: Arc<JobWatches>,
     feeds: Arc<JobFeeds>,
-    /// Cancelled when the watches are closed.
+    /// Cancelled during the node's shutdown, when all job watches and change feeds are closed.
     pub(crate) stopping: CancellationToken,
     payloads: OnceLock<PayloadSource>,
     traces: OnceLock<TraceQueue>,
@@ -60,8 +61,8 @@ impl NodeHub {
         self.payloads.get().cloned()
     }
 
-    /// Sets this node's id, so that the hub tracks its drain events from now on. The caller must read the initial value
-    /// from the state.
+    /// Sets this node's id, so that the hub notices from now on when the node is drained or undrained. The caller must
+    /// read the initial drain status from the state.
     pub(crate) fn set_node_id(&self, node: NodeId) {
         let _already = self.own.set(node);
     }
@@ -104,7 +105,8 @@ impl NodeHub {
         self.stopping.cancel();
     }
 
-    /// Registers a session. Returns false if the node already has `max` sessions.
+    /// Registers a worker session, so that it receives its jobs from applied log entries. Returns false if the node
+    /// already has `max` sessions.
     pub(crate) fn register(&self, link: Arc<SharedSession>, max: usize) -> bool {
         let mut links = self.links.write();
         if links.len() >= max {
@@ -221,7 +223,7 @@ impl NodeHub {
     }
 }
 
-/// Updates the metrics that only the leader counts.
+/// Adds the events of one log entry to the metrics that only the leader counts, such as finished and retried jobs.
 fn count(events: &[Event]) {
     let mut counts = EntryCounts::default();
     let mut lost: HashSet<JobId> = HashSet::new();

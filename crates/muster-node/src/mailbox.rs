@@ -37,7 +37,7 @@ impl<M: Message> Mailbox<M> {
         }
     }
 
-    /// Returns the current instance.
+    /// Returns a reference to the most recently started instance of the actor.
     #[cfg(test)]
     pub(crate) fn actor(&self) -> Option<ActorRef<M>> {
         self.actor.read().clone()

@@ -26,15 +26,16 @@ pub(crate) struct EntryCounts {
     pub retried_failed: u64,
     pub retried_lost: u64,
     pub leases_lost: u64,
-    /// The number of rate limits that were reached, by limit level.
+    /// The number of times that a rate limit was reached, indexed by the limit's level: cluster, tenant, queue, kind or
+    /// key.
     pub limits_closed: [u64; 5],
     pub keys_throttled: u64,
     pub orders_held: u64,
-    /// The number of schedule ticks by outcome, in the order of [`TICKS`].
+    /// The number of ticks (scheduled times) of schedules with each outcome, in the order of [`TICKS`].
     pub ticks: [u64; 6],
 }
 
-/// The metric labels for the outcomes of schedule ticks.
+/// The metric labels for the possible outcomes when a schedule is due to run.
 const TICKS: [&str; 6] = ["fired", "missed", "overlapped", "replaced", "paused", "refused"];
 
 impl EntryCounts {
@@ -48,7 +49,8 @@ impl EntryCounts {
         }
     }
 
-    /// Counts the ticks of a record. A record without a count represents at least one tick.
+    /// Counts the outcome of a schedule's ticks (scheduled times). One record can cover several ticks, and a record
+    /// without a count counts as one.
     pub(crate) fn ticked(&mut self, tick: &TickRecord) {
         let outcome = match tick.outcome {
             TickOutcome::Fired(_) => 0,

@@ -1,4 +1,4 @@
-//! The node's interface to the layers above it.
+//! The node's interface to the API layer: worker sessions, fetching and reporting jobs, watches and shutdown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +31,8 @@ use crate::supervisor::{NodeSupervisor, SupervisorMsg};
 use crate::traces::TraceQueue;
 use crate::watch::JobWatch;
 
-/// The timeout for opening a session. If the caller gives up earlier, dropping its future unregisters the session.
+/// The timeout for committing a new worker session. If the caller gives up earlier, dropping its future unregisters the
+/// session.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for closing all sessions gracefully when the node stops.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -59,8 +60,8 @@ impl Drop for Inner {
 }
 
 impl Node {
-    /// Starts the actors. `hub` is the sink that `raft` was started with. `handlers` run in this process for the local
-    /// workers they name; pass [`HandlerRegistry::default`] for none.
+    /// Starts the node's actors. `hub` must be the receiver of applied entries that `raft` was started with. `handlers`
+    /// run in this process for the local workers they name; pass [`HandlerRegistry::default`] for none.
     ///
     /// Call this on the runtime that should run the actors and local workers.
     pub fn start(
@@ -126,7 +127,8 @@ impl Node {
         open_session(&self.inner.context, hello, false).await
     }
 
-    /// Submits a note from a running attempt, whichever node delivered its lease. Returns `None` if Raft has stopped.
+    /// Submits a heartbeat, progress report, job checkpoint or log lines from a running attempt, whichever node
+    /// delivered its lease. Returns `None` if Raft has stopped.
     pub async fn submit_note(&self, note: Note) -> Option<NoteReply> {
         let (sender, receiver) = oneshot::channel();
         queue_note(&self.inner.context, note, NoteRecipient::Caller(sender)).await;
@@ -164,7 +166,7 @@ impl Node {
         self.inner.context.hub.watch_job(job)
     }
 
-    /// Returns a token that is cancelled when the node starts to shut down.
+    /// Returns a token that is cancelled during the node's shutdown, after its worker sessions have been closed.
     pub fn stopping(&self) -> CancellationToken {
         self.inner.context.hub.stopping.child_token()
     }
@@ -309,7 +311,7 @@ pub(crate) async fn open_session(
     Ok(SessionHandle::new(link, Arc::clone(context)))
 }
 
-/// A guard that unregisters the session unless it was opened, even if the caller is cancelled.
+/// A guard that removes a worker session from this node unless opening it succeeded, even if the caller is cancelled.
 struct Registration<'a> {
     context: &'a Context,
     session: SessionId,

@@ -1,4 +1,5 @@
-//! Proposes the notes of all running jobs on this node once per second, usually in one command.
+//! Proposes the notes (heartbeats, progress reports, job checkpoints and log lines) of all running jobs on this node
+//! once per second, usually in one command.
 //!
 //! Notes from one attempt are merged between rounds. The background task starts with the first note and exits when none
 //! are pending.
@@ -16,21 +17,24 @@ use crate::consensus::read;
 use crate::context::Context;
 use crate::propose::{RetryOutcome, propose_with_retries};
 
-/// The interval between two rounds.
+/// The interval at which a node proposes the pending heartbeats, progress reports and logs of its running jobs.
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
-/// How often the pause between two rounds checks for heartbeats that cannot wait.
+/// How often a node checks for job heartbeats that must be proposed early, because their leases are about to expire.
 const URGENT_EVERY: Duration = Duration::from_millis(100);
-/// Maximum size of one command. The rest of a larger round is proposed immediately afterwards.
+/// Maximum size of one command with heartbeats, progress and logs from running jobs. Any remainder is proposed
+/// immediately afterwards.
 const COMMAND_BYTES_MAX: usize = 4 << 20;
-/// Maximum size of all pending notes. Above it, streams are not read until there is capacity again.
+/// Maximum total size of the progress reports, job checkpoints and log lines that are waiting to be proposed. Above it,
+/// workers' streams are not read until there is capacity again.
 const WAITING_BYTES_MAX: usize = 64 << 20;
-/// Maximum number of notes checked per acquisition of the state lock.
+/// Maximum number of pending job heartbeats and progress reports checked per acquisition of the state lock.
 const NOTES_PER_LOCK: usize = 2_000;
 
-/// The recipient of a note's reply, which reports whether the lease is still active.
+/// The recipient of the reply to a job's heartbeat or progress report. The reply reports whether the lease is still
+/// active.
 #[derive(Debug)]
 pub(crate) enum NoteRecipient {
-    /// A session, which is notified only if the lease is lost.
+    /// A worker session, which is notified only if the lease is lost.
     Session(SessionId),
     Caller(oneshot::Sender<NoteReply>),
 }
@@ -38,7 +42,8 @@ pub(crate) enum NoteRecipient {
 /// Identifies an attempt. The lease alone is not enough, because a caller could pair it with another job.
 type Attempt = (LeaseId, JobId);
 
-/// An attempt's merged notes since the last command.
+/// The heartbeats, progress, checkpoint and log lines that one attempt has sent since the last proposal, merged into
+/// one note.
 #[derive(Debug)]
 struct PendingNote {
     note: Note,
@@ -48,9 +53,11 @@ struct PendingNote {
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     state: Mutex<State>,
-    /// Starts the next round early, because a finished attempt's notes must be committed before its report.
+    /// Triggers the next proposal early, because a finished attempt's progress and logs must be committed before its
+    /// outcome.
     flush_now: Notify,
-    /// Notified when a command completes, which frees capacity and may unblock reports.
+    /// Notified when a proposal of pending progress and logs completes, which frees capacity and may unblock reports of
+    /// outcomes.
     flushed: Notify,
 }
 
@@ -58,19 +65,20 @@ pub(crate) struct Notes {
 struct State {
     waiting: BTreeMap<Attempt, PendingNote>,
     bytes: usize,
-    /// Jobs with waiting notes whose leases have not been checked for urgency.
+    /// The jobs with pending heartbeats or progress that have not yet been checked for a lease that is about to expire.
     unchecked: Vec<JobId>,
-    /// Where the next command continues a round that did not fit into one command. Without this cursor, attempts that
-    /// sort first could starve the others.
+    /// The attempt at which the next command starts, if the pending progress and logs did not fit into the last
+    /// command. Without this cursor, attempts that sort first could starve the others.
     resume_at: Option<Attempt>,
-    /// The attempts whose notes are in flight.
+    /// The attempts whose heartbeats, progress or logs are being proposed.
     in_flight: BTreeSet<Attempt>,
-    /// True while the flush task is running.
+    /// True while the background task that proposes pending heartbeats, progress and logs is running.
     task_running: bool,
     said_at: Timestamp,
 }
 
-/// Queues a note for the next round. Waits while too many bytes are pending.
+/// Queues a running attempt's heartbeat, progress, checkpoint or log lines for the next periodic proposal. Waits while
+/// too many bytes are pending.
 pub(crate) async fn queue_note(context: &Arc<Context>, note: Note, recipient: NoteRecipient) {
     let mut next = Some((note, recipient));
     while let Some((note, recipient)) = next.take() {
@@ -94,7 +102,7 @@ pub(crate) async fn queue_note(context: &Arc<Context>, note: Note, recipient: No
     }
 }
 
-/// Waits until all pending notes of the reported attempts have been committed.
+/// Waits until the pending progress, checkpoints and log lines of the attempts in `reports` have been committed.
 pub(crate) async fn flush_notes_of(context: &Context, reports: &[AttemptReport]) {
     let notes = &context.notes;
     loop {
@@ -137,7 +145,8 @@ impl State {
         self.bytes = self.bytes + pending.note.bytes() - before;
     }
 
-    /// Takes the notes for the next command. Returns `None` if there are none, in which case the flush task must exit.
+    /// Takes as many pending notes (heartbeats, progress and logs) as fit into one command. Returns `None` if there are
+    /// none, in which case the proposing task must exit.
     fn take(&mut self) -> Option<Vec<PendingNote>> {
         let (mut taken, mut bytes) = (Vec::new(), 0);
         self.unchecked.clear();
@@ -164,8 +173,8 @@ impl State {
     }
 }
 
-/// Resets the state if Raft stops or the flush task panics. Waiting callers then see their channels close, and the next
-/// note starts a new task.
+/// Discards the pending notes (job heartbeats, progress and logs) if Raft stops or the task that proposes them panics.
+/// Waiting callers then see their channels close, and the next note starts a new task.
 struct FlushGuard {
     context: Arc<Context>,
     done: bool,
@@ -231,7 +240,8 @@ async fn flush_loop(context: Arc<Context>) {
     }
 }
 
-/// Completes when a pending note's lease could expire before the next regular round commits.
+/// Completes when a job with a pending heartbeat or progress report could lose its lease before the next regular
+/// proposal commits.
 async fn urgent_note(context: &Context) {
     loop {
         tokio::time::sleep(URGENT_EVERY).await;
@@ -253,7 +263,8 @@ fn finish_flush(context: &Context) {
     context.notes.flushed.notify_waiters();
 }
 
-/// Replies directly to heartbeats that would not change the state, and returns the other notes.
+/// Replies directly to job heartbeats that would not change the state, and returns the remaining notes, which must be
+/// proposed.
 fn reply_to_idle_notes(context: &Context, taken: Vec<PendingNote>) -> Vec<PendingNote> {
     let mut to_propose = Vec::new();
     let mut taken = taken.into_iter();

@@ -12,20 +12,20 @@ use crate::{Error, TracingOptions};
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeOptions {
-    /// This node's id. Not read from the table: the server sets it.
+    /// This node's id. It is not read from the configuration's `[server]` table: the server sets it.
     #[serde(skip)]
     pub node: muster_core::NodeId,
     /// Maximum number of worker sessions on this node. Default 10,000.
     pub sessions_max: usize,
-    /// Maximum number of reports per session whose acknowledgement has not yet been taken by the stream. Further
-    /// reports block the stream. Default 20,000.
+    /// Maximum number of job outcome reports per worker session whose acknowledgement has not yet been passed to the
+    /// worker's stream. Further reports block the stream. Default 20,000.
     pub session_reports_max: usize,
-    /// Maximum number of reports in one proposal of a session. Default 2,000.
+    /// Maximum number of job outcome reports that a worker session proposes in one command. Default 2,000.
     pub report_batch_max: usize,
     /// The timeout after which a proposal is retried. Default `"5s"`; must not be 0.
     #[serde(with = "duration")]
     pub propose_timeout: Duration,
-    /// How long local workers have to finish their running jobs at shutdown. Default `"500ms"`.
+    /// How long the workers that run inside this node have to finish their running jobs at shutdown. Default `"500ms"`.
     #[serde(with = "duration")]
     pub local_drain: Duration,
     /// How long workers have to finish their running jobs and move to another node when this node is drained. After
@@ -73,10 +73,11 @@ pub struct RestartOptions {
     /// Maximum number of restarts of one actor within `window`. One more crash stops the node, or closes the session in
     /// the case of a session actor. Default 5.
     pub max: u32,
-    /// The window in which `max` applies. Default `"30s"`; must not be 0.
+    /// The period within which an actor may be restarted at most `max` times. Default `"30s"`; must not be 0.
     #[serde(with = "duration")]
     pub window: Duration,
-    /// The delay before the first restart. It doubles with each restart within the window. Default `"10ms"`.
+    /// The delay before a crashed actor's first restart. It doubles with each restart within `window`. Default
+    /// `"10ms"`.
     #[serde(with = "duration")]
     pub backoff_min: Duration,
     /// The maximum delay before a restart. Default `"2s"`.
@@ -99,14 +100,14 @@ impl Default for RestartOptions {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct CheckpointOptions {
-    /// The minimum pause. Default `"50ms"`; must not be 0.
+    /// The minimum pause between two checkpoints. Default `"50ms"`; must not be 0.
     #[serde(with = "duration")]
     pub pause_min: Duration,
-    /// The maximum pause. Default `"1s"`.
+    /// The maximum pause between two checkpoints. Default `"1s"`.
     #[serde(with = "duration")]
     pub pause_max: Duration,
-    /// The target for the total time that one checkpoint holds the state lock. Exceeding it shortens the pause. Default
-    /// `"3ms"`; must not be 0.
+    /// The target for the total time that one checkpoint holds the state lock. Exceeding it shortens the pause before
+    /// the next checkpoint. Default `"3ms"`; must not be 0.
     #[serde(with = "duration")]
     pub lock_target: Duration,
 }

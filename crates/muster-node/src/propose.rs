@@ -15,11 +15,11 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) enum RetryOutcome {
     Reply(Reply),
-    /// Raft has stopped, or the deadline has passed.
+    /// No reply was received, because Raft has stopped or the deadline has passed.
     None,
 }
 
-/// Retries `command` until it gets a reply, Raft stops or `until` passes.
+/// Proposes `command` to Raft, and retries until it gets a reply, Raft stops or `until` passes.
 pub(crate) async fn propose_with_retries(context: &Context, command: Command, until: Option<Instant>) -> RetryOutcome {
     let mut pause = PAUSE_MIN;
     loop {

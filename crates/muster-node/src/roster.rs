@@ -1,4 +1,4 @@
-//! The leader's list of open sessions and the time at which each was last seen.
+//! The leader's list of open worker sessions and the time at which each was last seen.
 //!
 //! The list is not replicated. A new leader rebuilds it from the replicated sessions.
 
@@ -8,10 +8,11 @@ use std::time::Duration;
 use muster_core::{Millis, SessionId, Timestamp};
 use tokio::time::Instant;
 
-/// The delay before a session's loss is proposed again if the first proposal had no effect.
+/// The delay before the leader proposes again that a silent worker session is lost, if the first proposal had no
+/// effect.
 const LOSS_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// A session as it appears in the replicated state.
+/// A worker session's TTL and the time of its last renewal, as recorded in the replicated state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplicatedSession {
     pub session: SessionId,
@@ -22,11 +23,11 @@ pub(crate) struct ReplicatedSession {
 #[derive(Debug)]
 struct Entry {
     ttl: Duration,
-    /// The time at which the session is declared lost unless it is renewed.
+    /// The time at which the leader declares the worker session lost, unless the session's node renews it first.
     deadline: Instant,
-    /// True if the session has been renewed since its last renewal was recorded in the log.
+    /// True if the worker session has been renewed since the leader last recorded a renewal in the Raft log.
     renewed: bool,
-    /// When a renewal was last recorded in the log, as far as this leader knows.
+    /// When a renewal of the worker session was last recorded in the Raft log, as far as this leader knows.
     recorded: Instant,
 }
 
@@ -36,7 +37,7 @@ pub(crate) struct Roster {
 }
 
 impl Roster {
-    /// Builds the roster of a leader that takes over at `now`.
+    /// Builds the list of worker sessions and their expiry deadlines for a leader that takes over at `now`.
     ///
     /// Each session gets one TTL from `now`, minus the time for which it was already silent while other sessions were
     /// being renewed. Repeated elections therefore do not keep a dead session alive.
@@ -63,7 +64,8 @@ impl Roster {
         roster
     }
 
-    /// Adds newly opened sessions and removes closed ones.
+    /// Adds newly opened worker sessions and removes closed ones. `known` lists the open sessions in the replicated
+    /// state.
     pub(crate) fn refresh(&mut self, known: &[ReplicatedSession], now: Instant) {
         let open: HashSet<_> = known.iter().map(|known| known.session).collect();
         self.entries.retain(|session, _| open.contains(session));
@@ -87,7 +89,7 @@ impl Roster {
         }
     }
 
-    /// Returns the sessions to declare lost now.
+    /// Returns the worker sessions that were not renewed within their TTL and must now be declared lost.
     pub(crate) fn lost(&mut self, now: Instant) -> Vec<SessionId> {
         let mut lost = Vec::new();
         for (session, entry) in &mut self.entries {
@@ -100,8 +102,8 @@ impl Roster {
         lost
     }
 
-    /// Returns the sessions whose renewal should be recorded in the log now. Each session is recorded at most once per
-    /// third of its TTL.
+    /// Returns the worker sessions whose renewal should be recorded in the Raft log now. Each session is recorded at
+    /// most once per third of its TTL.
     pub(crate) fn record(&mut self, now: Instant) -> Vec<SessionId> {
         let mut record = Vec::new();
         for (session, entry) in &mut self.entries {
@@ -114,7 +116,8 @@ impl Roster {
         record
     }
 
-    /// Returns the next time at which a session expires or is due to be recorded, assuming no further renewals.
+    /// Returns the next time at which a worker session expires or its renewal must be recorded in the Raft log,
+    /// assuming no further renewals.
     pub(crate) fn next_wake(&self) -> Option<Instant> {
         let wakes = self.entries.values().map(|entry| {
             if entry.renewed {

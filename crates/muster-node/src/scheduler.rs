@@ -23,31 +23,35 @@ use crate::roster::{ReplicatedSession, Roster};
 use crate::schedules::{self, next_wake};
 use crate::task::OwnedTask;
 
-/// The maximum sleep, so that a forward jump of the wall clock is noticed.
+/// The longest that the leader's scheduler sleeps, so that it notices a forward jump of the wall clock.
 const SLEEP_MAX: Duration = Duration::from_secs(30);
-/// The delay before the roster is refreshed, so that sessions that open at the same time are added together. This is
-/// safe because no TTL is below one second.
+/// The delay before the leader reloads its list of worker sessions after a change, so that sessions that open at the
+/// same time are added together. This is safe because no TTL is below one second.
 const ROSTER_PAUSE: Duration = Duration::from_millis(200);
-/// The interval at which the leader's gauges are updated.
+/// The interval at which the leader updates its metrics for queue depth and unroutable jobs.
 const GAUGES_EVERY: Duration = Duration::from_secs(5);
-/// Maximum number of lanes scanned for the gauges per acquisition of the state lock.
+/// Maximum number of lanes (groups of jobs with the same routing and limits) scanned per acquisition of the state lock
+/// when counting unroutable jobs.
 const LANES_PER_LOCK: usize = 2_000;
-/// The delay after a failed proposal.
+/// How long the scheduler waits after a failed proposal, and between its checks during an outage or while a proposal is
+/// in flight.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// How long a decision to fire timers or to end a session remains valid. It is shorter than any lease, so a command that was
-/// decided before an outage is not stamped after it.
+/// How long the leader's decision to fire timers or to declare a worker session lost remains valid. It is shorter than
+/// any lease, so a command that was decided before an outage does not get a timestamp after it.
 pub(crate) const DECISION_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// Messages to the scheduler.
 #[derive(Debug)]
 pub(crate) enum SchedulerMsg {
-    /// The signals have changed, or the timer has fired.
+    /// The scheduler must check for due work, because its timer has fired, a timer is due earlier than before, or the
+    /// worker sessions have changed.
     Wake,
-    /// A node has renewed these sessions.
+    /// A node has confirmed that the workers of these sessions are still alive, which renews the sessions.
     Vouched(Vec<SessionId>),
-    /// The role of this node may have changed.
+    /// This node's Raft role may have changed.
     Role,
-    /// A tick proposal from `period` has completed; `done` is true if it succeeded.
+    /// A proposal to fire due timers and schedules, or to extend leases, has completed. `period` is the leadership
+    /// period in which it was made, and `done` is true if it succeeded.
     Ticked { period: Period, done: bool },
     #[cfg(test)]
     Panic,
@@ -68,17 +72,19 @@ pub(crate) struct SchedulerState {
     _role: OwnedTask,
 }
 
-/// The state that exists only while this node is the leader.
+/// The part of the scheduler's state that exists only while this node is the leader.
 struct LeaderState {
     period: Period,
-    /// True during the outage that ended the period.
+    /// True while this node is still the leader but cannot commit entries, for example because it cannot reach a
+    /// majority.
     is_cut_off: bool,
-    /// True until the leases have been extended in this period.
+    /// True until the leases of running jobs have been extended, which must happen after an election or outage before
+    /// any timer fires.
     extend_leases: bool,
     roster: Roster,
-    /// When to reload the list of sessions.
+    /// When to reload the list of worker sessions from the replicated state, or `None` if the list has not changed.
     refresh_at: Option<Instant>,
-    /// Whether a tick is in flight or waiting to be retried.
+    /// Whether a proposal to fire due timers and schedules is in flight or waiting to be retried.
     tick: Tick,
     gauges_at: Instant,
     timer: Option<OwnedTask>,
@@ -162,7 +168,7 @@ async fn follow_role(mut role: tokio::sync::watch::Receiver<Role>, scheduler: Ac
 }
 
 impl SchedulerState {
-    /// Creates, updates or drops the leader state to match the node's current role.
+    /// Creates, updates or drops the scheduler's leader-only state to match the node's current Raft role.
     fn sync_with_role(&mut self, now: Instant) {
         let term = leading(&self.context.consensus.role().borrow());
         let since = self.context.consensus.available_since();
@@ -214,7 +220,8 @@ impl SchedulerState {
 }
 
 impl LeaderState {
-    /// Performs all work that is due and sets the timer for the next deadline.
+    /// Performs the leader's due work: fires timers and schedules, expires silent worker sessions and updates gauges.
+    /// Then sets the timer for the next deadline.
     fn act(&mut self, context: &Arc<Context>, myself: &ActorRef<SchedulerMsg>, now: Instant) {
         if self.is_cut_off {
             // A proposal that waits for the majority would otherwise be stamped with a time after the outage.
@@ -257,10 +264,11 @@ impl LeaderState {
         }
     }
 
-    /// Proposes a tick if one is due and none is in flight. Returns the time at which to check again.
+    /// Proposes to fire the due timers and schedules, unless such a proposal is in flight. After an election or outage,
+    /// extends the leases first. Returns the time at which to check again.
     fn tick(&mut self, context: &Arc<Context>, myself: &ActorRef<SchedulerMsg>, now: Instant) -> Option<Instant> {
         match self.tick {
-            // The tick's completion wakes the scheduler, but an outage does not, so poll.
+            // The proposal's completion wakes the scheduler, but an outage does not, so poll.
             Tick::InFlight => return Some(now + RETRY_DELAY),
             Tick::Pause(until) if until > now => return Some(until),
             Tick::Pause(_) | Tick::Idle => self.tick = Tick::Idle,
@@ -317,8 +325,8 @@ impl LeaderState {
     }
 }
 
-/// Returns the command that declares a session lost. A node reports its own silent workers, so if the leader has to do
-/// it, the session's node has failed or cannot reach the leader.
+/// Returns the command that declares a worker session lost. A node reports its own silent workers, so if the leader has
+/// to do it, the session's node has failed or cannot reach the leader.
 fn lose(context: &Context, session: SessionId) -> Command {
     let holder = read(context.consensus.as_ref(), |core| core.session_holder(session)).flatten();
     match holder.filter(|holder| holder.node != context.options.node) {
@@ -327,13 +335,14 @@ fn lose(context: &Context, session: SessionId) -> Command {
     }
 }
 
-/// Returns the milliseconds until a timer that is due at `due` can fire. The replicated time may be slightly ahead of
-/// the clock.
+/// Returns the milliseconds until a timer that is due at `due` can fire. The state machine's time (`replicated`) may be
+/// slightly ahead of the node's `clock`.
 fn until_due(due: Timestamp, replicated: Timestamp, clock: Timestamp) -> u64 {
     due.saturating_sub(replicated.max(clock))
 }
 
-/// Returns whether a command can end attempts because time has passed.
+/// Returns whether a command can end running attempts because of elapsed time, by firing timers or by declaring a
+/// worker session lost.
 fn ends_attempts(command: &Command) -> bool {
     match command {
         Command::Tick | Command::LoseSession { .. } => true,
@@ -342,7 +351,8 @@ fn ends_attempts(command: &Command) -> bool {
     }
 }
 
-/// Proposes a command if this node is still the leader of `term`. `decided` is a time at which the scheduler saw no outage.
+/// Proposes a command if this node is still the leader of `term`, and returns whether it was applied. `decided` is a
+/// time at which the scheduler saw no outage; a command that can end attempts is valid only briefly after it.
 pub(crate) async fn propose(context: &Context, term: u64, command: Command, decided: Instant) -> bool {
     if leading(&context.consensus.role().borrow()) != Some(term) {
         return false;

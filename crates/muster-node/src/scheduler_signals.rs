@@ -4,10 +4,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use muster_core::Timestamp;
 
-/// The sentinel for "no due time".
+/// The timestamp value that means that no timer is pending.
 const NEVER: u64 = u64::MAX;
 
-/// Written for each applied entry, and read by the scheduler when it wakes.
+/// Atomic values through which the state machine passes its time, its next due timer and session changes to the
+/// leader's scheduler. Written for each applied entry, and read by the scheduler when it wakes.
 #[derive(Debug)]
 pub(crate) struct SchedulerSignals {
     now: AtomicU64,
@@ -44,12 +45,13 @@ impl SchedulerSignals {
         self.leads() && (news || earlier)
     }
 
-    /// Forces a refresh of the roster after the state was replaced.
+    /// Makes the scheduler reload its list of worker sessions after a snapshot has replaced the state.
     pub(crate) fn restored(&self) {
         self.roster_changed.store(true, Ordering::SeqCst);
     }
 
-    /// Initialises the signals from the state when this node becomes the leader.
+    /// Initialises the shared values with the state machine's time and next due timer when this node becomes the
+    /// leader, and enables wake-ups.
     pub(crate) fn begin(&self, now: Timestamp, next_due: Option<Timestamp>) {
         self.now.fetch_max(now, Ordering::SeqCst);
         self.next_due.store(next_due.unwrap_or(NEVER), Ordering::SeqCst);
@@ -65,12 +67,13 @@ impl SchedulerSignals {
         self.leads.load(Ordering::SeqCst)
     }
 
-    /// Returns the replicated time.
+    /// Returns the state machine's time as of the last applied log entry.
     pub(crate) fn now(&self) -> Timestamp {
         self.now.load(Ordering::SeqCst)
     }
 
-    /// Returns the time to set the timer for. From now on, only an earlier due time wakes the scheduler.
+    /// Returns the time to which the scheduler must set its timer, or `None` if no timer is pending. From now on, only
+    /// an earlier due time wakes the scheduler.
     pub(crate) fn arm(&self) -> Option<Timestamp> {
         loop {
             let next_due = self.next_due.load(Ordering::SeqCst);

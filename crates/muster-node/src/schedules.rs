@@ -1,4 +1,4 @@
-//! Computes due and next ticks on the leader. `apply` accepts each tick once.
+//! Advances due cron and interval schedules on the leader. The state machine accepts each scheduled time only once.
 
 use muster_core::{Command, Core, DueSchedule, ScheduleCommand, Timestamp};
 use tokio::time::Instant;
@@ -7,12 +7,14 @@ use crate::consensus::read;
 use crate::context::Context;
 use crate::scheduler::propose;
 
-/// Maximum number of schedules in one command.
+/// Maximum number of due schedules that the leader advances in one command.
 const SCHEDULES_MAX: usize = 500;
-/// Maximum number of runs in one command. The last schedule may exceed it.
+/// Maximum number of scheduled job runs that the leader proposes in one command. The last schedule in the command may
+/// exceed it.
 const RUNS_MAX: usize = 1_000;
 
-/// Returns when the leader next has work to do: immediately if its time zone rules are newer than the active ones.
+/// Returns when the leader must next fire a timer or schedule. That is immediately if its time zone rules are newer
+/// than those with which the schedules were computed.
 pub(crate) fn next_wake(core: &Core) -> Option<Timestamp> {
     if has_newer_zones(core) {
         Some(0)
@@ -25,9 +27,9 @@ fn has_newer_zones(core: &Core) -> bool {
     core.schedules() > 0 && &**core.zone_rules() < muster_cron::rules()
 }
 
-/// The work that is due in the current state.
+/// The timers and schedules that the leader must fire now.
 struct Due {
-    /// True if any timer is due.
+    /// True if any timer of the state machine, such as a job's delay or timeout, is due.
     timers: bool,
     newer_zones: bool,
     time_of_day: Timestamp,
@@ -60,8 +62,9 @@ pub(crate) async fn tick(context: &Context, term: u64, decided: Instant) -> bool
     timers && schedules
 }
 
-/// Builds the command that advances the due schedules. Returns `None` if no schedule is due or there is no capacity for
-/// jobs. Each schedule's catch-up policy handles the ticks that are late as a result.
+/// Builds the command that advances the due schedules, or that first activates newer time zone rules. Returns `None` if
+/// no schedule is due or the node has no disk space or memory for jobs. Each schedule's catch-up policy handles the
+/// runs that are late as a result.
 fn advance(context: &Context, due: &Due) -> Option<ScheduleCommand> {
     if due.newer_zones {
         let rules = muster_cron::rules();

@@ -17,9 +17,10 @@ use crate::session::{Outages, SessionActor, SessionArgs, SessionEnd, SharedSessi
 use crate::supervision::{Restarts, Verdict};
 use crate::task::OwnedTask;
 
-/// The maximum interval between two rounds.
+/// The maximum interval at which a node checks its worker sessions for silence and renews them with the leader.
 const ROUND_MAX: Duration = Duration::from_secs(5);
-/// The minimum interval between two rounds, and the delay after a renewal that did not reach a leader.
+/// The minimum interval at which a node checks and renews its worker sessions, and the delay after a renewal that did
+/// not reach a leader.
 const ROUND_MIN: Duration = Duration::from_millis(100);
 /// The timeout for closing a session whose actor has crashed too often. After that, the leader expires the session.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,15 +28,15 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Messages to the session supervisor.
 #[derive(Debug)]
 pub(crate) enum SessionsMsg {
-    /// A session was opened and registered.
+    /// A worker session was opened on this node and needs an actor.
     Opened(SessionId),
     /// Restart a session's crashed actor.
     Restart(SessionId),
-    /// The next round is due.
+    /// It is time to close the sessions of silent workers and renew the other sessions.
     Round,
-    /// The replicated state was replaced.
+    /// A snapshot replaced the replicated state, so this node's worker sessions must be reconciled with it.
     Reconcile,
-    /// The node is drained.
+    /// The node has been drained, so its workers must move to other nodes.
     Drained,
     #[cfg(test)]
     Panic,
@@ -48,11 +49,12 @@ pub(crate) struct SessionsState {
     outages: Arc<Outages>,
     actors: HashMap<ActorId, SessionId>,
     restarts: HashMap<SessionId, Restarts>,
-    /// Sessions that have an actor.
+    /// The worker sessions that currently have a running actor.
     driven: HashSet<SessionId>,
-    /// The time of the next round, and its timer.
+    /// The time at which the worker sessions are next checked and renewed, and the timer task that triggers it.
     timer: Option<(Instant, OwnedTask)>,
-    /// Background tasks, such as reconciling and closing sessions. Finished tasks are removed in each round.
+    /// Background tasks, such as reconciling and closing sessions. Finished tasks are removed whenever the sessions are
+    /// checked.
     tasks: Vec<OwnedTask>,
     renewal: Option<OwnedTask>,
     _drain: OwnedTask,
@@ -222,8 +224,8 @@ impl SessionsState {
         self.round(myself);
     }
 
-    /// Closes the sessions of silent workers and of workers that missed the drain deadline, renews the other sessions
-    /// that are due, and schedules the next round.
+    /// Closes the sessions of silent workers and of workers that did not leave a drained node in time, renews the other
+    /// sessions that are due, and schedules the next check.
     fn round(&mut self, myself: &ActorRef<SessionsMsg>) {
         let now = Instant::now();
         self.outages.sample();
@@ -301,8 +303,8 @@ async fn renew_sessions(context: Arc<Context>, links: Vec<Arc<SharedSession>>) {
     }
 }
 
-/// Ends orphaned sessions immediately, and again after the log has been replayed, because its last entries may open
-/// more sessions.
+/// Ends the worker sessions that this node held before it restarted. Does so immediately, and again after the log has
+/// been replayed, because its last entries may open more sessions.
 async fn lose_orphans_of_last_run(context: Arc<Context>) {
     lose_orphans(&context).await;
     let (mut applied, logged) = (context.consensus.applied(), context.consensus.received_before_start());
@@ -311,7 +313,8 @@ async fn lose_orphans_of_last_run(context: Arc<Context>) {
     }
 }
 
-/// Ends the sessions that the state assigns to this node but that it does not hold. Their streams broke when it last stopped.
+/// Ends the worker sessions that the replicated state assigns to this node but that the node does not hold. Their
+/// streams broke when the node last stopped.
 async fn lose_orphans(context: &Context) {
     let node = context.options.node;
     let orphans = read(context.consensus.as_ref(), |core| {

@@ -1,5 +1,5 @@
-//! A fake consensus layer over the real core. It has one node and no disk, and tests can disconnect it or drop its
-//! responses.
+//! A fake consensus layer over the real state machine. It has one node and no disk, and tests can disconnect it or drop
+//! its responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -63,9 +63,10 @@ pub(crate) struct FakeConsensus {
     pub replies_to_drop: AtomicUsize,
     /// If set, session renewals fail.
     pub renewals_fail: AtomicBool,
-    /// If set, entries are applied without notifying the hub, as if they had arrived in a snapshot.
+    /// If set, commands are applied without notifying the node's sessions and actors, as if the changes had arrived in
+    /// a snapshot.
     pub events_suppressed: AtomicBool,
-    /// The time that was left until the deadline when a tick was last proposed.
+    /// The time that was left until the proposal's deadline when a `Tick` command was last proposed.
     pub tick_timeout: Mutex<Option<Duration>>,
     pub checkpoints: AtomicU64,
     pub checkpoint_fails: AtomicBool,

@@ -13,20 +13,21 @@ use tokio::sync::watch;
 pub enum JobChange {
     /// The job changed but is still live.
     State {
-        /// The current state.
+        /// The job's state after the change.
         state: JobState,
-        /// The number of attempts started.
+        /// The number of attempts that the job has started.
         attempts: u32,
     },
     /// The running job reported progress.
     Progress,
     /// The job finished.
     Ended(Arc<JobRow>),
-    /// The node's state was replaced, so the job must be read again.
+    /// A snapshot replaced the node's state, so the job must be read again.
     StateReplaced,
 }
 
-/// The open watches, by job. Costs one atomic read per log entry when there are none.
+/// The open subscriptions to changes of single jobs, by job id. Costs one atomic read per log entry when there are
+/// none.
 #[derive(Debug, Default)]
 pub(crate) struct JobWatches {
     waiting: AtomicUsize,

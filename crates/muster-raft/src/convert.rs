@@ -136,7 +136,8 @@ fn membership_in(membership: wire::Membership) -> Result<Membership, Malformed> 
     Membership::new(voters, members).map_err(|err| malformed("membership", err))
 }
 
-/// Converts a membership to the core's representation. A node is a voter if it belongs to any voter set.
+/// Converts an openraft membership to the state machine's list of members. A node is a voter if it belongs to any voter
+/// set.
 pub(crate) fn core_members(membership: &Membership) -> Vec<Member> {
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
     let member = |(id, address): (&u64, &Address)| Member {

@@ -15,9 +15,9 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::peer::{Caller, SILENCE};
 
-/// A future that completes when the peer server has stopped.
+/// A future that completes when the gRPC server for the other nodes has stopped.
 type Serving = BoxFuture<'static, Result<(), tonic::transport::Error>>;
-/// Creates a channel to the given node. The connection is opened on first use.
+/// A function that creates a gRPC channel to the given node. The connection is opened on first use.
 pub(crate) type Connect = Arc<dyn Fn(NodeId, &Endpoint) -> Channel + Send + Sync>;
 /// A function that returns the current time in milliseconds since the Unix epoch.
 pub type WallClock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
@@ -26,7 +26,7 @@ pub type WallClock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// The peer retries the interrupted requests.
 const AGE_MAX: Duration = Duration::from_hours(1);
 
-/// Returns a connector that uses the real network.
+/// Returns a function that creates gRPC channels to other nodes over the real network, with TLS if it is configured.
 pub(crate) fn connect(tls: Option<Tls>) -> Connect {
     Arc::new(move |node, endpoint| match tls.clone() {
         None => muster_net::connect_lazy(endpoint),
@@ -46,7 +46,7 @@ pub(crate) fn millis(time: Duration) -> Timestamp {
     Timestamp::try_from(time.as_millis()).unwrap_or(Timestamp::MAX)
 }
 
-/// Serves other nodes until `end` completes.
+/// Runs the gRPC server for the other nodes on `listener` until `end` completes.
 pub(crate) fn serve(
     listener: TcpListener,
     connections_max: usize,

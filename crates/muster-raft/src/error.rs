@@ -5,7 +5,7 @@ use std::time::Duration;
 use muster_core::NodeId;
 use muster_failpoint::Injected;
 
-/// The node cannot start or must stop.
+/// An error that prevents a node's Raft layer from starting, or that makes it stop.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     /// The options are invalid or inconsistent.
@@ -22,11 +22,11 @@ pub enum Error {
     WipedNode {
         /// This node's id.
         node: NodeId,
-        /// The peer that lists this node as a member.
+        /// The id of the peer that lists this node as a member.
         peer: NodeId,
-        /// The peer's cluster id.
+        /// The id of the cluster that lists this node as a member.
         cluster: u128,
-        /// The next unused node id.
+        /// The next unused node id, which the error message suggests for the replacement node.
         next: NodeId,
         /// This node's address for clients.
         api: Box<str>,
@@ -39,7 +39,7 @@ pub enum Error {
          replace the binary on every machine, then start all nodes again. This node's data was not changed"
     )]
     EarlierRelease {
-        /// The node that runs the earlier release.
+        /// The id of the node that still runs the earlier release.
         peer: NodeId,
     },
     /// This node was removed from the cluster.
@@ -53,16 +53,16 @@ pub enum Error {
         node: NodeId,
         /// The cluster that this node was removed from.
         cluster: u128,
-        /// The log index of the removal.
+        /// The log index at which this node was removed from the cluster.
         index: u64,
-        /// The next unused node id.
+        /// The next unused node id, which the error message suggests for adding this machine again.
         next: NodeId,
         /// This node's address for other nodes.
         peer: Box<str>,
         /// This node's address for clients.
         api: Box<str>,
     },
-    /// This node's configured addresses differ from those in the membership.
+    /// This node's configured addresses differ from those that the cluster's membership records for it.
     #[error(
         "node {node} is configured with peer = {peer} and api = {api}, but the cluster knows it at {known_peer} and \
          {known_api}. If the node moved, run `muster cluster set-address {node} --peer {peer} --api {api}` and start \
@@ -71,16 +71,16 @@ pub enum Error {
     AddressDiffers {
         /// This node's id.
         node: NodeId,
-        /// The configured peer address.
+        /// This node's address for other nodes, according to its configuration.
         peer: Box<str>,
-        /// The configured API address.
+        /// This node's address for clients, according to its configuration.
         api: Box<str>,
-        /// The peer address in the membership.
+        /// This node's address for other nodes, according to the cluster's membership.
         known_peer: Box<str>,
-        /// The API address in the membership.
+        /// This node's address for clients, according to the cluster's membership.
         known_api: Box<str>,
     },
-    /// No member signed a certificate for this node.
+    /// This node could not obtain a TLS certificate while joining, because no member of the cluster signed one.
     #[error(
         "node {node} could not obtain a certificate: {reason}. Either place the certificate authority's key \
          (`authority_key` in [tls]) on a member while nodes join, or run `muster tls issue {node} --host ADDRESS` on \
@@ -89,7 +89,7 @@ pub enum Error {
     NoCertificate {
         /// This node's id.
         node: NodeId,
-        /// The cause, such as the reason that each member gave.
+        /// Why no certificate was obtained, such as the reason that each member gave.
         reason: String,
     },
     /// A peer rejected this node's certificate.
@@ -98,12 +98,12 @@ pub enum Error {
          inspect them with `muster tls show FILE`"
     )]
     NotTrusted {
-        /// The peer's id.
+        /// The id of the peer that rejected this node's certificate.
         peer: NodeId,
-        /// The reason that the peer gave.
+        /// The reason that the peer gave for rejecting the certificate.
         reason: String,
     },
-    /// A member rejected the join token.
+    /// A member of the cluster rejected the token with which this node tried to join.
     #[error(
         "node {node} is not allowed to join: {reason}. To create a new token, run `muster cluster token create \
          --node {node}`"
@@ -111,7 +111,7 @@ pub enum Error {
     JoinRefused {
         /// This node's id.
         node: NodeId,
-        /// The reason that the member gave.
+        /// The reason that the member gave for rejecting the join token.
         reason: String,
     },
     /// The join token and the configured members belong to different clusters.
@@ -123,11 +123,11 @@ pub enum Error {
     TokenOfOtherCluster {
         /// This node's id.
         node: NodeId,
-        /// The cluster id in the token.
+        /// The id of the cluster for which the join token was created.
         token: u128,
-        /// The member that was queried.
+        /// The id of the configured member that belongs to a different cluster than the join token.
         peer: NodeId,
-        /// That member's cluster id.
+        /// The id of the cluster to which the configured member (`peer`) belongs.
         theirs: u128,
     },
     /// The data directory belongs to another node.
@@ -147,7 +147,7 @@ pub enum Error {
          addresses in the configuration"
     )]
     OtherCluster {
-        /// The peer's id.
+        /// The id of the peer that belongs to another cluster.
         peer: NodeId,
         /// The peer's cluster id.
         theirs: u128,
@@ -166,9 +166,9 @@ pub enum Error {
         node: NodeId,
         /// The peer that belongs to the recovered cluster.
         peer: NodeId,
-        /// The old cluster's id.
+        /// The id of the cluster before the recovery, to which this node's data belongs.
         ours: u128,
-        /// The recovered cluster's id.
+        /// The new id that the cluster received when it was recovered without this node.
         theirs: u128,
     },
     /// The state and the identity file in the data directory belong to different clusters.
@@ -192,14 +192,14 @@ pub enum Error {
     RolledBack {
         /// This node's id.
         node: NodeId,
-        /// The peer that has seen the later position.
+        /// The id of the peer that has seen a later vote or log position from this node.
         peer: NodeId,
-        /// The vote and log position that the peer has seen.
+        /// The latest vote and log position of this node that the peer has seen.
         seen: String,
-        /// The vote and log position on disk.
+        /// The outdated vote and log position in this node's data directory.
         found: String,
     },
-    /// The state of this node differs from that of a majority.
+    /// This node's state hash differs from that of a majority of the nodes at the same log index.
     #[error(
         "the state of node {node} at log index {index} has hash {own:016x}, but the majority has {majority:016x}: \
          this node has diverged, because of a bug or corruption that checksums did not detect. Rebuild it with \
@@ -208,11 +208,11 @@ pub enum Error {
     Diverged {
         /// This node's id.
         node: NodeId,
-        /// The log index at which the hashes were compared.
+        /// The log index at which the nodes' state hashes were compared.
         index: u64,
         /// The hash of this node's state.
         own: u64,
-        /// The hash of the majority's state.
+        /// The state hash on which a majority of the nodes agree.
         majority: u64,
     },
     /// A log entry requires a feature level that this version does not support.
@@ -223,9 +223,9 @@ pub enum Error {
     LevelTooHigh {
         /// This node's id.
         node: NodeId,
-        /// The entry's log index.
+        /// The index of the log entry that this version cannot apply.
         index: u64,
-        /// The required feature level.
+        /// The feature level that the log entry requires.
         needed: u32,
         /// The highest feature level that this version supports.
         newest: u32,
@@ -238,12 +238,12 @@ pub enum Error {
     UndecodableEntry {
         /// This node's id.
         node: NodeId,
-        /// The entry's log index.
+        /// The index of the log entry that cannot be decoded.
         index: u64,
         /// The decoding error.
         detail: String,
     },
-    /// This node's data is corrupt, and there is no other node to refill it from.
+    /// This node's data is corrupt, and there is no other node from which to copy intact data.
     #[error(
         "the data of node {node} is corrupt ({reason}), and no other node is configured to refill it from; restore a \
          backup"
@@ -254,8 +254,8 @@ pub enum Error {
         /// A description of the corruption.
         reason: String,
     },
-    /// Corrupt data was detected while the node was running. The process must exit, and refills its data on the next
-    /// start.
+    /// Corrupt data was detected while the node was running. The process must exit, and repairs its data from the other
+    /// nodes on the next start.
     #[error("{0}; on its next start, this node refills its data from the other nodes")]
     Damaged(String),
     /// The cluster exists, and this node is not a member.
@@ -266,9 +266,9 @@ pub enum Error {
     NotMember {
         /// This node's id.
         node: NodeId,
-        /// The cluster found at the configured addresses.
+        /// The id of the cluster found at the configured addresses.
         cluster: u128,
-        /// That cluster's members.
+        /// The node ids of the existing cluster's members, which do not include this node.
         members: Box<[NodeId]>,
         /// This node's address for clients.
         api: Box<str>,
@@ -285,7 +285,7 @@ pub enum Error {
         node: NodeId,
         /// The members in this node's configuration.
         ours: Vec<NodeId>,
-        /// The peer's id.
+        /// The id of the peer that is configured with a different member list.
         peer: NodeId,
         /// The members in the peer's configuration.
         theirs: Vec<NodeId>,
@@ -293,9 +293,9 @@ pub enum Error {
     /// A different node responded at a member's address.
     #[error("node {actual} responded at the address configured for node {expected}")]
     WrongNode {
-        /// The node that is configured at the address.
+        /// The id of the node that the configuration lists at the address.
         expected: NodeId,
-        /// The node id in the response.
+        /// The id of the node that actually responded at the address.
         actual: NodeId,
     },
     /// A storage operation failed. The process must exit, because the state on disk is unknown.
@@ -304,10 +304,10 @@ pub enum Error {
     /// Raft stopped unexpectedly.
     #[error("raft stopped: {0}")]
     Raft(String),
-    /// The peer server or the Raft thread could not be started.
+    /// The gRPC server for the other nodes or the Raft thread could not be started.
     #[error("starting the raft thread: {0}")]
     Start(String),
-    /// `shutdown` was called.
+    /// Raft has stopped because `shutdown` was called.
     #[error("raft is shut down")]
     Stopped,
 }
@@ -344,17 +344,17 @@ pub enum ProposeError {
         /// The reason why the outcome is unknown.
         reason: String,
     },
-    /// Too many commands or bytes are waiting. The command had no effect.
+    /// Too many commands, or bytes of commands, are waiting to be proposed. The command had no effect.
     #[error(
         "overloaded: {value} {what}{} are already waiting, and the limit is {limit}; retry after {retry_after:?}",
         if *own { " of this tenant" } else { "" }
     )]
     Overloaded {
-        /// The quantity that reached its limit.
+        /// Which limit on waiting commands was reached: their number or their total size.
         what: Waits,
-        /// The amount that is already waiting.
+        /// The number of commands or bytes that are already waiting to be proposed.
         value: u64,
-        /// The maximum amount that may wait.
+        /// The maximum number of commands or bytes that may wait to be proposed.
         limit: u64,
         /// True if `value` and `limit` refer to the share of the command's tenant, which must leave capacity for other
         /// tenants.
@@ -386,9 +386,9 @@ pub enum ProposeError {
          {retry_after:?}"
     )]
     Late {
-        /// How long the first command in the queue has waited.
+        /// How long the first command in the leader's queue has waited.
         waited: Duration,
-        /// The longest permitted wait.
+        /// The longest that commands may wait in the leader's queue before new ones are rejected.
         lag_max: Duration,
         /// The suggested delay before a retry.
         retry_after: Duration,
@@ -398,12 +398,13 @@ pub enum ProposeError {
     Stopped,
 }
 
-/// The quantity that a limit on waiting commands applies to.
+/// The quantity that an overload limit applies to: the number or the size of the commands that are waiting to be
+/// proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Waits {
-    /// The number of commands.
+    /// The number of commands that are waiting to be proposed.
     Commands,
-    /// The total size of the commands.
+    /// The total size of the commands that are waiting to be proposed.
     Bytes,
 }
 
@@ -429,15 +430,15 @@ pub enum ReadError {
     /// No leader confirmed the read before the deadline.
     #[error("no leader confirmed the read in time: {reason}")]
     Unconfirmed {
-        /// The cause of the last failure.
+        /// Why the last attempt to confirm the read with a leader failed.
         reason: String,
     },
-    /// The read was confirmed, but this node did not catch up before the deadline.
+    /// The leader confirmed the read, but this node did not apply the log up to the required index before the deadline.
     #[error("this node has applied the log up to index {applied}, but the read requires index {needed}")]
     Behind {
-        /// This node's applied index.
+        /// The last log index that this node has applied.
         applied: u64,
-        /// The index that the read requires.
+        /// The log index that this node must have applied for the read to be linearizable.
         needed: u64,
     },
     /// This node is shutting down.

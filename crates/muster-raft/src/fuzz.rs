@@ -36,8 +36,8 @@ fn append(bytes: &[u8]) {
     }
 }
 
-/// Decodes a snapshot part and its head, which only the first part has. The `store-snapshot` target covers the
-/// snapshot's contents.
+/// Fuzz target that decodes one message of a Raft snapshot transfer and its header, which only the first message has.
+/// The `store-snapshot` target covers the snapshot's contents.
 fn snapshot(bytes: &[u8]) {
     let part = wire::SnapshotPart::decode(bytes).ok();
     let Some(head) = part.and_then(|part| part.head) else {
@@ -50,7 +50,7 @@ fn snapshot(bytes: &[u8]) {
     }
 }
 
-/// Decodes votes and memberships in the format that the log database and snapshots use.
+/// Fuzz target that decodes Raft votes and memberships in the format that the log database and snapshots use.
 fn votes(bytes: &[u8]) {
     let owned = Bytes::copy_from_slice(bytes);
     if let Ok(vote) = convert::vote_from_bytes(owned.clone()) {
@@ -63,7 +63,8 @@ fn votes(bytes: &[u8]) {
     }
 }
 
-/// Parses a join token. An error message must never contain the secret, whatever the input.
+/// Fuzz target that parses the token with which a node joins a cluster. An error message must never contain the secret,
+/// whatever the input.
 fn token(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     match text.parse::<JoinToken>() {

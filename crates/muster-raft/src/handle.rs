@@ -35,7 +35,8 @@ use crate::storage::{PinnedState, StateUser};
 use crate::time::clock::ClockStatus;
 use crate::types::LogId;
 
-/// How long a read on a node with a full disk waits for the entries that the node already has to be applied.
+/// How long a linearizable read on a node with a full disk waits for the log entries that the node already has to be
+/// applied.
 const DISK_FULL_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The replicated log on this node. Cheap to clone; its methods may be called from any tokio runtime.
@@ -48,7 +49,7 @@ struct Inner {
     sink: Arc<dyn ApplySink>,
     parts: Started,
     stop: CancellationToken,
-    /// The runtime of the Raft thread.
+    /// The tokio runtime of the dedicated thread that runs Raft.
     runtime: Handle,
     /// Closes when the Raft thread has exited.
     ended: watch::Receiver<()>,
@@ -57,12 +58,12 @@ struct Inner {
     _stop_with_last_handle: DropGuard,
 }
 
-/// Statistics of one checkpoint.
+/// Statistics of one checkpoint, which writes the state machine's changes to disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CheckpointStats {
-    /// The applied index that the checkpoint covers.
+    /// The index of the last log entry whose changes the checkpoint includes.
     pub applied: LogIndex,
-    /// The total time for which the state was locked, over all parts of the checkpoint.
+    /// The total time for which the checkpoint held the state machine's lock.
     pub locked: Duration,
     /// The duration of the checkpoint.
     pub took: Duration,
@@ -73,10 +74,11 @@ pub struct CheckpointStats {
 /// An upper bound on the staleness of a node's applied state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Freshness {
-    /// The last applied index.
+    /// The index of the last log entry that this node has applied.
     pub applied: LogIndex,
-    /// The state at `applied` includes every write that was acknowledged more than this long ago. `None` if no leader
-    /// has confirmed a read since this node started, or if the node lags too far behind.
+    /// The maximum staleness of this node's state: at the log index `applied`, it includes every write that was
+    /// acknowledged more than this long ago. `None` if no leader has confirmed a read since this node started, or if
+    /// the node lags too far behind.
     pub age: Option<Duration>,
 }
 
@@ -87,7 +89,7 @@ pub struct Progress {
     pub last_log_index: LogIndex,
     /// The index of the last entry known to be replicated to each member.
     pub matched: BTreeMap<NodeId, LogIndex>,
-    /// For each other member, whether it responded within the last election timeout.
+    /// For each other member, whether it responded to the leader within the last election timeout.
     pub answered: BTreeMap<NodeId, bool>,
     /// A description of the current step of the membership change, if one is in progress.
     pub stage: Option<String>,
@@ -105,7 +107,7 @@ impl Raft {
         Self::start_with_clock(options, store, sink, peer_listener, wall_clock())
     }
 
-    /// Like `start`, but uses `wall_clock` instead of the system clock.
+    /// Starts the Raft thread like `start`, but uses `wall_clock` instead of the system clock.
     pub fn start_with_clock(
         options: RaftOptions,
         store: Store,
@@ -185,7 +187,7 @@ impl Raft {
         self.0.parts.submitter.submit(commands, deadline).await
     }
 
-    /// Proposes a command without showing it to a test server's [`crate::Interceptor`].
+    /// Proposes a command, bypassing the hook with which a test server can change commands ([`crate::Interceptor`]).
     pub async fn propose_directly(&self, command: Command, deadline: Instant) -> Result<(), ProposeError> {
         self.0.parts.submitter.submit(vec![command], deadline).await.map(drop)
     }
@@ -255,8 +257,8 @@ impl Raft {
         enrol::renew(&self.0.options, &members, public_key).await
     }
 
-    /// Returns the approximate timestamp that this node would give an entry as the leader, in milliseconds since the
-    /// Unix epoch. It is never earlier than the last applied entry.
+    /// Returns the approximate timestamp that this node would give a new log entry as the leader, in milliseconds since
+    /// the Unix epoch. It is never earlier than the timestamp of the last applied entry.
     pub fn clock(&self) -> Timestamp {
         self.0.parts.clock.now()
     }
@@ -267,13 +269,14 @@ impl Raft {
         self.0.parts.clock.offset()
     }
 
-    /// Returns the offsets between the members' clocks and cluster time, based on recent readings.
+    /// Returns how far each member's clock differs from the cluster's time, based on recent readings.
     pub fn clocks(&self) -> ClockStatus {
         let members: Vec<NodeId> = self.members().iter().map(|member| member.id).collect();
         self.0.parts.clock.compare(&members)
     }
 
-    /// Returns a receiver for this node's role. The channel closes when Raft has stopped.
+    /// Returns a receiver for this node's Raft role, such as leader or follower. The channel closes when Raft has
+    /// stopped.
     pub fn role(&self) -> watch::Receiver<Role> {
         self.0.parts.role.clone()
     }
@@ -352,7 +355,8 @@ impl Raft {
         }
     }
 
-    /// Returns a function that computes the same age as [`Raft::freshness`] without keeping the node alive.
+    /// Returns a function that computes an upper bound on the staleness of this node's state, like [`Raft::freshness`],
+    /// without keeping the node alive.
     pub fn age(&self) -> impl Fn() -> Option<Duration> + Send + use<> {
         let (applied, confirmations) = (self.applied(), self.0.parts.confirmations.clone());
         move || confirmations.age(*applied.borrow(), Instant::now())
@@ -470,18 +474,18 @@ impl Raft {
         self.0.store.room() == SpaceLevel::default() && self.memory().free() > 0
     }
 
-    /// Returns the version and highest feature level that each member reported recently.
+    /// Returns the Muster version and the highest supported feature level that each member reported recently.
     pub fn member_levels(&self) -> Vec<MemberLevel> {
         member_levels(&self.0.parts.raft, &self.0.parts.facts, self.0.options.node)
     }
 
-    /// Returns the underlying store.
+    /// Returns the on-disk store that holds this node's log, state and job history.
     pub fn store(&self) -> &Store {
         &self.0.store
     }
 
-    /// Notifies the leader that these sessions on this node are alive. The call is not written to the log, and a lost
-    /// call is harmless if the next one arrives in time.
+    /// Notifies the leader that these worker sessions on this node are alive, so that it does not expire them. The call
+    /// is not written to the log, and a lost call is harmless if the next one arrives in time.
     pub async fn vouch(&self, sessions: Vec<SessionId>) -> Result<(), ProposeError> {
         if self.0.parts.role.borrow().is_leader() {
             self.0.sink.vouched(self.0.options.node, &sessions);
@@ -513,8 +517,8 @@ impl Raft {
             .map_err(|err| Error::Storage(format!("the checkpoint task failed: {err}")))?
     }
 
-    /// Writes a checkpoint, pins it for a backup, and returns it with a summary of its contents. Returns `None` before
-    /// the first entry.
+    /// Writes a checkpoint of the state, keeps its files available for a backup, and returns it with a summary of its
+    /// contents. Returns `None` before the first log entry.
     pub async fn pin_state(&self) -> Result<Option<PinnedState>, Error> {
         let (checkpointer, fatal) = (self.0.parts.checkpointer.clone(), self.0.parts.fatal.clone());
         let pinned = blocking(move || {
@@ -527,8 +531,8 @@ impl Raft {
             .map_err(|err| Error::Storage(format!("the task that pins the state failed: {err}")))?
     }
 
-    /// Records that the log is archived up to `upto` and may be purged up to there. This matters only if
-    /// [`RaftOptions::log_hold_bytes`] is set.
+    /// Records that the log is archived in object storage up to the index `upto`, and may be purged up to there. This
+    /// matters only if [`RaftOptions::log_hold_bytes`] is set.
     pub fn archived(&self, upto: LogIndex) {
         self.0.parts.archived.fetch_max(upto, Ordering::Relaxed);
     }

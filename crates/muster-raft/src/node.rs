@@ -54,7 +54,7 @@ use crate::time::clock::ReplicatedClock;
 use crate::time::tick_driver::drive_ticks;
 use crate::types::{Address, LeaderId, OpenRaft};
 
-/// The inputs for starting a node.
+/// The inputs for starting a node's Raft thread.
 pub(crate) struct StartParams {
     pub(crate) options: RaftOptions,
     pub(crate) store: Store,
@@ -82,9 +82,9 @@ pub(crate) struct Started {
     pub(crate) proposed: Proposed,
     pub(crate) memory: Memory,
     pub(crate) availability: Availability,
-    /// The index of the first applied entry of the current leader.
+    /// The index of the first log entry from the current leader's term that this node has applied.
     pub(crate) term_start: Arc<AtomicU64>,
-    /// The last entry that this node may have received before it started.
+    /// The index of the last log entry that this node may have received before it started.
     pub(crate) received_before_start: LogIndex,
     pub(crate) archived: Arc<AtomicU64>,
     pub(crate) confirmations: Confirmations,
@@ -93,18 +93,20 @@ pub(crate) struct Started {
     pub(crate) facts: Facts,
 }
 
-/// A request to tell the leader that these sessions are alive.
+/// A request to notify the leader that these worker sessions are alive, so that it does not expire them.
 pub(crate) struct RenewSessionsCall {
     pub(crate) sessions: Vec<SessionId>,
     pub(crate) reply: oneshot::Sender<Result<(), ProposeError>>,
 }
 
-/// The timeout of a session renewal. A failed renewal is superseded by the next one.
+/// The timeout of the call that notifies the leader that this node's worker sessions are alive. A failed call is
+/// superseded by the next one.
 const VOUCH_DEADLINE: Duration = Duration::from_secs(2);
-/// The longest wait for open peer streams at shutdown.
+/// How long a stopping node waits for open gRPC streams from other nodes to close.
 const SERVER_STOP: Duration = Duration::from_millis(500);
 
-/// Runs a node until its stop token is cancelled. `started` receives the parts for the handle, or the startup error.
+/// Runs a node's Raft layer until its stop token is cancelled. `started` receives the parts that the `Raft` handle
+/// needs, or the startup error.
 pub(crate) async fn run(params: StartParams, started: oneshot::Sender<Result<Started, Error>>) {
     let stop = params.stop.clone();
     let closing = CancellationToken::new();
@@ -193,7 +195,7 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
     let applied = watch::Sender::new(0);
     let applied_lead = watch::Sender::new(None::<LeaderId>);
     let term_start = Arc::<AtomicU64>::default();
-    // A node that is refilling has lost its log.
+    // A node that is repairing corrupt data from its peers has lost its log.
     let logged = store.log().bounds().last.filter(|_| !store.refilling());
     let received_before_start = logged.map_or(LogIndex::MAX, |last| last.index);
     let changed = watch::Sender::new(0);
@@ -379,7 +381,7 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
         }
     });
 
-    // A node that is refilling was initialised before, even if its log is now empty.
+    // A node that is repairing corrupt data from its peers was initialised before, even if its log is now empty.
     let initialised = store.refilling()
         || raft
             .is_initialized()
@@ -406,7 +408,8 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
     Ok((handle, serving))
 }
 
-/// The receiving ends of the handle's request channels.
+/// The receiving ends of the channels through which the `Raft` handle sends proposals, reads and session renewals to
+/// the Raft thread.
 struct Received {
     calls: UnboundedReceiver<Call>,
     reads: UnboundedReceiver<ReadCall>,
@@ -448,8 +451,8 @@ fn spawn_tasks(
     tokio::spawn(gauges.publish(stop.clone()));
 }
 
-/// Builds openraft's configuration. `votes` is false for a node that is being refilled, which must not stand for
-/// election.
+/// Builds openraft's configuration. `votes` is false for a node that is repairing corrupt data from its peers, which
+/// must not stand for election.
 fn config(options: &RaftOptions, cluster: u128, votes: bool) -> Result<Config, Error> {
     let (least, lease) = options.election_timeouts();
     let config = Config {
@@ -468,8 +471,8 @@ fn config(options: &RaftOptions, cluster: u128, votes: bool) -> Result<Config, E
         // followers had synced and committed.
         enable_leader_restore: Some(false),
         enable_elect: votes,
-        // A node that is being refilled starts with an empty log. That is safe as long as a node that has lost
-        // acknowledged entries does not vote, and such a node abstains.
+        // A node that is repairing corrupt data from its peers starts with an empty log. That is safe as long as a node
+        // that has lost acknowledged entries does not vote, and such a node abstains.
         allow_log_reversion: Some(true),
         backoff: "100ms".to_owned(),
         ..Config::default()
@@ -516,8 +519,8 @@ async fn load(store: &Store) -> Result<AppliedState, Error> {
     loaded.await.map_err(|err| Error::Start(err.to_string()))?
 }
 
-/// Fails if the state belongs to a different cluster than the identity file. The state has no cluster id until the
-/// first command is applied.
+/// Fails if the replicated state has a different cluster id than the data directory's identity file. The state has no
+/// cluster id until the first command is applied.
 fn check_cluster(state: &Mutex<AppliedState>, identity: u128) -> Result<(), Error> {
     let state = state.lock().core.meta().cluster;
     if state == 0 || state == identity {
@@ -541,8 +544,8 @@ fn check_level(state: &Mutex<AppliedState>, options: &RaftOptions) -> Result<(),
     Ok(())
 }
 
-/// Proposes `Bootstrap` if this node is the leader and the log has no cluster id yet, and raises the feature level of a
-/// cluster from the first release. Stops the node if the log belongs to another cluster.
+/// Once this node is the leader, proposes the `Bootstrap` command if the log has no cluster id yet, and raises the
+/// feature level of a cluster that the first release created. Stops the node if the log belongs to another cluster.
 async fn first_command(
     mut role: watch::Receiver<Role>,
     state: Arc<Mutex<AppliedState>>,

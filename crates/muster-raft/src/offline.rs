@@ -9,25 +9,26 @@ use crate::options::MemberConfig;
 use crate::storage::{AppliedState, Decoded, StateFacts};
 use crate::types::{LeaderId, LogId, Vote};
 
-/// The number of changed rows and finished jobs that triggers a write. This limits the memory usage of a long replay.
+/// The number of changed rows and finished jobs at which an offline log replay writes a checkpoint. This limits the
+/// memory usage of a long replay.
 const WRITE_AFTER: usize = 50_000;
-/// The number of log bytes to read at a time.
+/// The number of bytes that an offline replay reads from the log at a time.
 const READ_BYTES: usize = 4 << 20;
 
-/// The gap between the old cluster's last known log index and the new cluster's first. It is assumed to exceed the
-/// number of lost entries: at 10,000 entries per second, it covers 29 hours.
+/// The number of log indexes that a restored or recovered cluster skips after the old cluster's last known index. It is
+/// assumed to exceed the number of lost entries: at 10,000 entries per second, it covers 29 hours.
 ///
 /// Fencing tokens contain the log index, so the gap ensures that tokens issued in lost entries are never reused.
 pub const INDEX_GAP: LogIndex = 1 << 30;
 
-/// The parameters of a new cluster that is created from an existing state.
+/// The parameters of a new cluster that a restore or recovery creates from an existing state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewClusterParams {
     /// The new cluster's id.
     pub cluster: u128,
-    /// The cluster that the new one replaces. Its nodes are told that they have been superseded.
+    /// The id of the cluster that the new one replaces, if any. Its nodes are notified that they have been superseded.
     pub predecessor: Option<u128>,
-    /// The node that owns this data directory.
+    /// The id of the node that will use this data directory in the new cluster.
     pub node: NodeId,
     /// The members of the new cluster, all of which are voters.
     pub members: Vec<MemberConfig>,
@@ -42,7 +43,7 @@ pub struct OfflineState {
 }
 
 impl OfflineState {
-    /// Loads the saved state.
+    /// Loads the state machine from the last checkpoint in `store`.
     pub fn open(store: Store) -> Result<Self, Error> {
         let applied = AppliedState::restore(store.state().restore()?)?;
         check_level_supported(applied.core.level(), applied.core.meta().applied)?;
@@ -54,7 +55,8 @@ impl OfflineState {
         &self.applied.core
     }
 
-    /// Returns a summary of the state, or `None` before the first entry.
+    /// Returns a summary of the state, such as its log position, hash and job counts, or `None` before the first log
+    /// entry.
     pub fn facts(&self) -> Option<StateFacts> {
         self.applied.facts()
     }
@@ -114,8 +116,8 @@ impl OfflineState {
         Ok(())
     }
 
-    /// Turns the state into the initial state of a new cluster: all sessions are closed, and their running jobs return
-    /// to the queue. Closes the directory, after which the node can start on it.
+    /// Turns the state into the initial state of a new cluster: all worker sessions are closed, and their running jobs
+    /// return to the queue. Closes the data directory, after which the node can start on it.
     pub fn refound(mut self, params: &NewClusterParams) -> Result<(), Error> {
         let last = self
             .applied

@@ -54,15 +54,16 @@ pub struct RaftOptions {
     /// The maximum time without contact from the leader before a follower stands for election. Each node picks a random
     /// timeout between the two limits. Default 900 ms.
     pub election_max: Duration,
-    /// The bytes of log to retain for members that have been offline. The excess is purged once the state is flushed,
-    /// and a member that needs it receives a snapshot. Default 256 MiB, at least 1 MiB.
+    /// The bytes of log to retain for members that have been offline. The excess is purged once the state is flushed to
+    /// disk, and a member that needs purged entries receives a snapshot. Default 256 MiB, at least 1 MiB.
     pub log_keep_bytes: u64,
     /// The age at which entries are purged even if the log is small. Default 1 hour, at least 1 minute.
     pub log_keep: Duration,
-    /// Entries that have not been archived ([`crate::Raft::archived`]) are retained until the log reaches this size in
-    /// bytes. With 0, purging does not wait for an archive. Default 0.
+    /// Log entries that have not been archived in object storage ([`crate::Raft::archived`]) are retained until the log
+    /// reaches this size in bytes. With 0, purging does not wait for an archive. Default 0.
     pub log_hold_bytes: u64,
-    /// The number of entries between the state hashes that nodes compare. Default 4,096, at least 1.
+    /// The interval, in log entries, at which nodes compare the hashes of their states to detect divergence. Default
+    /// 4,096, at least 1.
     pub state_hash_every: u64,
     /// The highest feature level that this node supports. Default [`muster_core::LEVEL_MAX`]; a lower value makes the
     /// node behave like an older version.
@@ -74,12 +75,15 @@ pub struct RaftOptions {
     pub entry_bytes: usize,
     /// The maximum size of one command in bytes. Larger commands are rejected. Default 20 MiB.
     pub command_bytes_max: usize,
-    /// The maximum number of entries that the leader has proposed but not applied, 1–16. Default 4. Only large entries
-    /// are proposed beyond the second, so that under light load a caller waits for about one entry.
+    /// The maximum number of log entries that the leader has proposed but not applied, 1–16. Default 4. With two
+    /// entries in flight, only a large entry is proposed in addition, so that under light load a caller waits for about
+    /// one entry.
     pub entries_in_flight_max: usize,
-    /// The number of waiting commands on this node above which calls are rejected. Default 65,536.
+    /// The maximum number of commands that may wait to be proposed on this node. Further calls are rejected. Default
+    /// 65,536.
     pub waiting_commands_max: usize,
-    /// The size in bytes of the waiting commands on this node above which calls are rejected. Default 128 MiB.
+    /// The maximum total size in bytes of the commands that may wait to be proposed on this node. Further calls are
+    /// rejected. Default 128 MiB.
     pub waiting_bytes_max: usize,
     /// The leader rejects a tenant's new jobs while the tenant's earlier jobs have been waiting to be proposed for
     /// longer than this. Default 1 s, at least 100 ms.
@@ -87,7 +91,8 @@ pub struct RaftOptions {
     /// The memory limit for live jobs in bytes. The smallest limit among the members applies. At least 16 MiB, or 0 for
     /// no limit. Default 0.
     pub jobs_memory: u64,
-    /// Set only by `muster test-server`. Default: none.
+    /// The hooks through which `muster test-server` controls time and injects faults. Nothing else sets them. Default:
+    /// none.
     pub test_hooks: Option<TestHooks>,
 }
 
@@ -228,8 +233,9 @@ impl RaftOptions {
         (2 * self.heartbeat).saturating_sub(Duration::from_millis(1))
     }
 
-    /// Returns how long a follower can suspend its ticks after contact with the leader. This is slightly less than the
-    /// earliest time at which it could stand for election, so that openraft's ticks have resumed by then.
+    /// Returns how long a follower can suspend openraft's periodic timer after contact with the leader. This is
+    /// slightly less than the earliest time at which it could stand for election, so that the timer has resumed by
+    /// then.
     pub(crate) fn quiet(&self) -> Duration {
         let (least, lease) = self.election_timeouts();
         (lease + least).saturating_sub(self.heartbeat / 2)

@@ -20,9 +20,9 @@ use crate::status::leadership::CurrentLeader;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
-/// The timeout of one attempt to reach the leader or a quorum.
+/// The timeout of one attempt to confirm a linearizable read with the leader or a quorum.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The delay between attempts while the leader stays the same.
+/// The delay between attempts to confirm a linearizable read while the leader stays the same.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// The interval at which a node requests a read index even without readers, so that it can bound the age of a stale
 /// read.
@@ -42,11 +42,12 @@ pub(crate) struct Reader {
     pub(crate) channels: Channels,
     pub(crate) lead: watch::Receiver<CurrentLeader>,
     pub(crate) calls: UnboundedReceiver<ReadCall>,
-    /// Records each confirmed read index.
+    /// Records each read index that a leader confirms, from which the node bounds the staleness of its state.
     pub(crate) confirmations: Confirmations,
 }
 
-/// Requests a read index periodically until `stop` is cancelled.
+/// Requests a Raft read index periodically, so that the node can bound the staleness of its state even without readers.
+/// Runs until `stop` is cancelled.
 pub(crate) async fn confirm(reads: UnboundedSender<ReadCall>, stop: CancellationToken) {
     let mut next = housekeeping::every(CONFIRM_EVERY);
     loop {
@@ -84,7 +85,8 @@ impl Reader {
         }
     }
 
-    /// Retries until every call has received a read index, expired or been cancelled.
+    /// Obtains one read index for all waiting linearizable reads, and retries until every call has received it, expired
+    /// or been cancelled.
     async fn round(&mut self, calls: &mut Vec<ReadCall>) {
         loop {
             let lead = *self.lead.borrow_and_update();

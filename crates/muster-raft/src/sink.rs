@@ -8,24 +8,25 @@ use muster_core::{Command, Core, Event, JobId, LogIndex, NodeId, SessionId, Time
 pub struct AppliedEntry {
     /// The entry's log index.
     pub index: LogIndex,
-    /// The replicated time after the entry.
+    /// The state machine's time after the entry was applied.
     pub now: Timestamp,
-    /// The events that the entry produced.
+    /// The events that applying the entry produced, such as job assignments and state changes.
     pub events: Vec<Event>,
-    /// The new jobs that callers enqueued in this entry. Empty unless [`ApplySink::follows_jobs`] returns true.
+    /// The ids of the new jobs that callers enqueued in this entry. Empty unless a subscriber needs them, as reported
+    /// by [`ApplySink::follows_jobs`].
     pub accepted: Vec<JobId>,
-    /// The earliest replicated time at which a `Tick` would have an effect.
+    /// The state machine's time at which the next timer is due, or `None` if no timer is pending.
     pub next_due: Option<Timestamp>,
 }
 
-/// Receives notifications from the Raft layer. Entries are reported one at a time, in log order. The methods must not
-/// block.
+/// Receives notifications of applied log entries, installed snapshots and renewed worker sessions from the Raft layer.
+/// Entries are reported one at a time, in log order. The methods must not block.
 pub trait ApplySink: Send + Sync + 'static {
     /// Called after an entry is applied on this node, including entries that are replayed at startup.
     fn applied(&self, applied: &AppliedEntry);
     /// Called after a snapshot has replaced the whole state. Data that was derived from events must be rebuilt.
     fn restored(&self);
-    /// Called on the leader when node `from` reports that these sessions are alive.
+    /// Called on the leader when node `from` reports that these worker sessions are alive.
     fn vouched(&self, from: NodeId, sessions: &[SessionId]);
     /// Returns true if a subscriber needs the ids of newly enqueued jobs. Default: false.
     fn follows_jobs(&self) -> bool {
@@ -35,7 +36,8 @@ pub trait ApplySink: Send + Sync + 'static {
     fn has_listeners(&self) -> bool {
         false
     }
-    /// Returns the observer that receives every entry in full. The default is `None`, which adds no cost.
+    /// Returns the test observer that receives the commands, replies and resulting state of every applied entry. The
+    /// default is `None`, which adds no cost.
     fn witness(&self) -> Option<&dyn ApplyObserver> {
         None
     }
@@ -51,14 +53,15 @@ pub struct ObservedEntry<'a> {
     pub data: Bytes,
     /// The entry's commands.
     pub commands: &'a [Command],
-    /// The resulting replies and events.
+    /// The replies and events that applying the entry's commands produced.
     pub applied: &'a muster_core::Applied,
-    /// The state after the entry.
+    /// The state machine after the entry was applied.
     pub core: &'a Core,
 }
 
-/// Receives every entry in full, so that tests can record and check them. This slows the node down.
+/// Receives the commands, replies and resulting state of every applied log entry, so that tests can record and check
+/// them. This slows the node down.
 pub trait ApplyObserver: Send + Sync {
-    /// Called with the state locked after an entry is applied, and before anything else is notified of it.
+    /// Called with the state machine locked after a log entry is applied, and before anything else is notified of it.
     fn applied(&self, entry: &ObservedEntry<'_>);
 }

@@ -11,14 +11,14 @@ use tokio::time::Instant;
 use crate::error::ProposeError;
 use crate::handle::Raft;
 
-/// The hooks of a test server. All of its nodes share them.
+/// The hooks through which `muster test-server` controls time and injects faults. All of its nodes share them.
 #[derive(Clone, Debug)]
 pub struct TestHooks {
-    /// Replaces the wall clock as the source of replicated time.
+    /// A manually advanced clock that replaces the wall clock as the source of log entries' timestamps.
     pub clock: ManualClock,
     /// Replaces the random seed of each job's backoff jitter.
     pub jitter_seed: u64,
-    /// Sees the commands of [`Raft::propose`] and [`Raft::propose_many`].
+    /// Inspects, and can change or fail, each command passed to [`Raft::propose`] and [`Raft::propose_many`].
     pub interceptor: Arc<dyn Interceptor>,
 }
 
@@ -43,9 +43,10 @@ impl ManualClock {
     }
 }
 
-/// Runs before a command is proposed.
+/// A test server's hook that runs before each command is proposed.
 pub trait Interceptor: Debug + Send + Sync {
-    /// Can change the command, and propose others first with [`Raft::propose_directly`]. An error fails the proposal.
+    /// Runs before `command` is proposed. It can change the command, and propose others first with
+    /// [`Raft::propose_directly`]. An error fails the proposal.
     fn intercept<'a>(
         &'a self,
         raft: &'a Raft,

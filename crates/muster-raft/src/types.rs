@@ -21,7 +21,7 @@ impl fmt::Display for CommandBytes {
     }
 }
 
-/// The replies to one entry, one per command.
+/// The state machine's replies to one log entry, one per command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Replies(pub Vec<Reply>);
 
@@ -46,8 +46,8 @@ impl fmt::Display for Address {
     }
 }
 
-/// A responder that calls a function. It runs where the entry is applied, so callers are woken without an intermediate
-/// task.
+/// An openraft responder that passes a proposal's result to a function. It runs where the entry is applied, so callers
+/// are woken without an intermediate task.
 pub(crate) struct Callback<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> Callback<T> {

@@ -1,5 +1,6 @@
 //! Implements `FetchJobs` at feature levels below `THIRD_RELEASE`, with the commands that release 0.2 understands. The
-//! call opens an ordinary session, waits for its first jobs and then detaches it, which takes three log entries.
+//! call opens an ordinary worker session, waits for its first jobs and then detaches it, so that the leases outlive the
+//! call. This takes three log entries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,16 +20,17 @@ use crate::node::open_session;
 use crate::propose::{RetryOutcome, propose_with_retries};
 use crate::session::{SessionEnd, SessionHandle, SessionHello, SessionInput};
 
-/// The timeout for committing the `Detach` command. If the session ends without being detached, its jobs are released.
+/// The timeout for committing the `Detach` command, which lets the leases of fetched jobs outlive the `FetchJobs` call.
+/// If the call's session ends without it, the jobs are released.
 const DETACH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long to wait for the free slots to be committed, even if the caller's wait is shorter, and the interval at which
-/// that is checked.
+/// How long a `FetchJobs` call waits for the worker's free slots to be committed, even if the caller asked for a
+/// shorter wait, and the interval at which it checks.
 const DISPATCH_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// A guard that releases the session's jobs, without counting their attempts, if the caller disconnects before
-/// receiving them.
+/// A guard that releases the jobs assigned to a `FetchJobs` call, without counting their attempts, if the caller
+/// disconnects before receiving them.
 struct Fetch(SessionHandle);
 
 impl Drop for Fetch {
@@ -45,8 +47,8 @@ pub(super) async fn fetch(
 ) -> Result<Vec<Assignment>, Error> {
     let (slots, heartbeat_interval) = (worker.class.slots, Duration::from_millis(worker.ttl) / 3);
     let mut fetch = Fetch(open_session(context, worker, false).await?);
-    // Only the session's first output reaches the caller, so a job that others could overtake would be released on
-    // every fetch.
+    // Only the session's first output reaches the caller, so a job that others could overtake while its payload
+    // downloads would be released on every fetch.
     fetch.0.keep_order(true);
     let session = fetch.0.id;
     let credits = SessionInput {

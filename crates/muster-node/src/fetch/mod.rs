@@ -1,7 +1,7 @@
-//! Jobs for workers that poll instead of holding a stream.
+//! Leases jobs to workers that poll with `FetchJobs` instead of holding a stream.
 //!
-//! A call waits on this node until the state has jobs for it, and then proposes one [`LeaseCommand::Fetch`]. The jobs come from the
-//! same dispatch as those of streams, so shares and limits apply.
+//! A call waits on this node until the state has jobs for it, and then proposes one [`LeaseCommand::Fetch`]. The jobs
+//! come from the same dispatch as those of streams, so shares and limits apply.
 
 mod by_session;
 mod polls;
@@ -26,14 +26,15 @@ use crate::notes::flush_notes_of;
 use crate::propose::{RetryOutcome, propose_with_retries};
 use crate::session::{ReportAck, SessionHello, with_payload};
 
-/// Time for a fetch to commit and be applied on this node.
+/// The timeout for the command that leases jobs to a polling worker to commit and be applied on this node.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a waiting call checks whether its poller needs renewal.
+/// How often a waiting `FetchJobs` call checks whether the state's record of its polling worker needs renewal.
 const RECHECK: Duration = Duration::from_secs(10);
-/// Pause after a fetch that found nothing, because other workers were faster or a limit was reached.
+/// How long a waiting `FetchJobs` call pauses after a proposal that leased no jobs, because other workers were faster
+/// or a limit was reached.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// See [`crate::Node::fetch`].
+/// Leases jobs to a polling worker, waiting up to `until` for the first ones. See [`crate::Node::fetch`].
 pub(crate) async fn fetch(
     context: &Arc<Context>,
     worker: SessionHello,
@@ -69,7 +70,8 @@ pub(crate) async fn fetch(
     }
 }
 
-/// Returns the jobs of a fetch to their queues if the call fails or its caller disconnects.
+/// A guard that returns the jobs leased to a `FetchJobs` call to their queues if the call fails or its caller
+/// disconnects.
 struct Undelivered<'a>(&'a Arc<Context>, Option<SessionId>);
 
 impl Drop for Undelivered<'_> {
@@ -138,7 +140,7 @@ async fn lease(context: &Arc<Context>, worker: &SessionHello, lease_for: Millis)
     Ok(jobs)
 }
 
-/// See [`crate::Node::report`].
+/// Proposes the outcome of an attempt without using a worker session. See [`crate::Node::report`].
 pub(crate) async fn report(
     context: &Context,
     report: AttemptReport,
@@ -146,7 +148,8 @@ pub(crate) async fn report(
 ) -> Result<ReportReply, ProposeError> {
     let (job, lease) = (report.job, report.lease);
     let results = vec![report];
-    // An attempt's last notes count only while its lease is active, so commit them before the report.
+    // An attempt's last progress reports and log lines count only while its lease is active, so commit them before its
+    // outcome.
     let settled = tokio::time::timeout_at(deadline, flush_notes_of(context, &results)).await;
     if settled.is_err() {
         let reason = "the job's latest progress and logs were not committed in time".to_owned();

@@ -10,15 +10,16 @@ use tokio::sync::watch;
 use crate::consensus::read;
 use crate::context::Context;
 
-/// The waiting calls on this node, grouped by the jobs that they accept.
+/// The `FetchJobs` calls that are waiting for jobs on this node, grouped by the jobs that their workers accept.
 #[derive(Debug, Default)]
 pub(crate) struct Polls(Mutex<HashMap<WorkerClass, Weak<Group>>>);
 
 #[derive(Debug, Default)]
 struct Group {
-    /// Held by the call that has waited longest. Only that call checks the state after each log entry.
+    /// Held by the `FetchJobs` call that has waited longest among those that accept the same jobs. Only that call
+    /// checks for available jobs after each log entry.
     turn: tokio::sync::Mutex<()>,
-    /// The total slots of the fetches in flight.
+    /// The total number of worker slots for which the `FetchJobs` calls in this group are currently leasing jobs.
     claimed: watch::Sender<u64>,
 }
 
@@ -30,7 +31,8 @@ pub(super) struct Poll<'a> {
     slots: u32,
 }
 
-/// Reserves jobs for a fetch in flight.
+/// A node-local reservation of available jobs for one `FetchJobs` call while it leases them, so that other waiting
+/// calls do not propose commands for the same jobs.
 pub(super) struct Claim(Arc<Group>, u64);
 
 impl Drop for Claim {
@@ -58,8 +60,8 @@ impl<'a> Poll<'a> {
         }
     }
 
-    /// Returns a claim if jobs are available or the worker's poller needs a fetch. If `unclaimed` is set, only jobs
-    /// that no other call has claimed count.
+    /// Allows this `FetchJobs` call to propose a fetch if jobs are available, or if the state's record of its worker
+    /// must be created or renewed. If `unclaimed` is set, jobs that other calls have reserved do not count.
     pub(super) fn try_claim(&self, unclaimed: bool) -> Option<Claim> {
         let (consensus, slots) = (self.context.consensus.as_ref(), u64::from(self.slots));
         let now = consensus.clock();
@@ -72,7 +74,8 @@ impl<'a> Poll<'a> {
         is_granted.then(|| Claim(Arc::clone(&self.group), slots))
     }
 
-    /// Waits for a claim. Returns `None` if Raft has stopped.
+    /// Waits until this `FetchJobs` call may propose a fetch, and reserves jobs for it. Returns `None` if Raft has
+    /// stopped.
     pub(super) async fn claim(&self) -> Option<Claim> {
         let _turn = self.group.turn.lock().await;
         let (mut applied, mut claimed) = (self.context.consensus.applied(), self.group.claimed.subscribe());

@@ -15,7 +15,7 @@ pub(crate) struct PrivateAddress {
     address: IpAddr,
 }
 
-/// Checks a host that is an IP literal. Host names are checked when they are resolved.
+/// Rejects a URL whose host is a non-public IP address. Host names are checked when they are resolved.
 pub(crate) fn check_host(url: &reqwest::Url) -> Result<(), PrivateAddress> {
     let host = url.host_str().unwrap_or_default();
     let address = host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();

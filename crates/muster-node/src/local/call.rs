@@ -14,21 +14,23 @@ use super::handler::{HandlerError, JobContext};
 use super::http::CONNECT_TIMEOUT;
 use super::outcome::{EndpointResponse, outcome_of};
 
-/// Maximum size of a response body that is stored as the job's result.
+/// Maximum size of an HTTP endpoint's response body that is stored as the job's result.
 const RESULT_MAX: usize = 64 << 10;
-/// A connection that was closed for being idle fails within this time. A later close means that the application had
-/// started on the job.
+/// An HTTP worker resends a request if a reused connection closes within this time, because the endpoint closed it for
+/// being idle. A later close means that the endpoint had started on the job.
 const IDLE_CLOSE_WINDOW: Duration = Duration::from_secs(1);
 
-/// The time limit of one request.
+/// The time limit of an HTTP worker's request: the worker's timeout or the attempt's remaining time, whichever is
+/// shorter.
 pub(super) struct Limit {
     pub time: Duration,
-    /// True if the attempt's timeout expires before the worker's.
+    /// True if the limit comes from the attempt's timeout, which expires before the HTTP worker's own timeout.
     of_attempt: bool,
 }
 
 impl Limit {
-    /// Picks the shorter limit. `left` is the attempt's remaining time, if it has a timeout.
+    /// Creates a request's time limit as the shorter of the HTTP worker's timeout and `left`, the attempt's remaining
+    /// time if it has a timeout.
     pub(super) fn new(worker: Duration, left: Option<Duration>) -> Self {
         match left {
             Some(left) if left < worker => Self {
@@ -42,7 +44,7 @@ impl Limit {
         }
     }
 
-    /// Describes the length and the source of the limit, for an error message.
+    /// Describes how long the request's time limit was and which timeout set it, for an error message.
     fn describe(&self, job: &JobContext) -> String {
         let attempt = Duration::from_millis(job.job.options.attempt_timeout);
         if self.of_attempt {
@@ -87,14 +89,14 @@ pub(super) async fn call(
     outcome_of(completed, &job.job, job.attempt, SystemTime::now())
 }
 
-/// Returns whether a response body is only a code such as Slack's `channel_not_found`, which reveals nothing about the
-/// URL.
+/// Returns whether a response body is only an error code such as Slack's `channel_not_found`, which can be stored
+/// without revealing a secret URL.
 fn is_error_code(body: &[u8], url: &Url) -> bool {
     let is_word = body.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
     is_word && !url.as_str().contains(&*String::from_utf8_lossy(body))
 }
 
-/// Sends the request, and retries if the application closed the idle connection at the same moment.
+/// Sends an HTTP request, and retries if the endpoint closed the reused idle connection at the same moment.
 async fn send(request: RequestBuilder, connections: &Connections) -> Result<Response, reqwest::Error> {
     let started = Instant::now();
     loop {

@@ -10,7 +10,8 @@ use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::HttpInfo;
 use parking_lot::Mutex;
 
-/// The local addresses of connections that have delivered a response. The number of ports bounds the size of the set.
+/// Tracks which of an HTTP worker's connections have already delivered a response, by local address, to recognise
+/// failures of reused connections. The number of ports bounds the size of the set.
 #[derive(Default)]
 pub(super) struct Connections(Mutex<HashSet<SocketAddr>>);
 

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 /// The context that a handler receives for one attempt.
 #[derive(Clone, Debug)]
 pub struct JobContext {
-    /// The job.
+    /// The job to run, including its payload and options.
     pub job: Arc<JobSpec>,
     /// The attempt number, starting at 1.
     pub attempt: u32,
@@ -26,7 +26,7 @@ pub struct JobContext {
     /// Cancelled when a client requests cancellation of the job. The handler should return promptly, and is dropped 10
     /// s later.
     pub cancelled: CancellationToken,
-    /// For a job in a workflow, the outcomes of its dependencies.
+    /// For a job in a workflow, the outcomes of the jobs that it depends on.
     pub parents: Vec<ParentEnd>,
 }
 
@@ -44,12 +44,12 @@ pub enum HandlerError {
     },
     /// Run the job again after this delay, without counting the attempt.
     Snoozed(Duration),
-    /// A downstream service is throttling requests, so no job with this limit key starts until `retry_after` has
-    /// passed. The attempt is not counted.
+    /// A downstream service is throttling requests, so no job with this limit key (the name of a limited resource)
+    /// starts until `retry_after` has passed. The attempt is not counted.
     Throttled {
-        /// One of the job's limit keys.
+        /// The throttled resource, which must be one of the job's limit keys.
         key: Name,
-        /// How long the key is blocked.
+        /// How long jobs with this limit key must wait before they start.
         retry_after: Duration,
     },
     /// The handler stopped because cancellation was requested.
@@ -114,7 +114,7 @@ pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Runs attempts. A panic in a handler fails the attempt.
+/// Runs job attempts for a worker inside the node. A panic in a handler fails the attempt.
 pub(crate) trait Handler: Send + Sync + 'static {
     fn run(&self, job: JobContext) -> BoxFuture<'static, AttemptOutcome>;
 }
@@ -201,7 +201,7 @@ impl EmbeddedWorker {
     }
 }
 
-/// Workers that run in this process.
+/// The workers with Rust handlers that a node runs in its own process.
 #[derive(Clone, Default)]
 pub struct HandlerRegistry {
     workers: Vec<EmbeddedWorker>,
@@ -232,7 +232,7 @@ impl Handler for ByKind {
     }
 }
 
-/// The definition of a local worker, either HTTP or embedded.
+/// The name, accepted jobs, concurrency and handler of a worker that runs inside the node, either HTTP or embedded.
 #[derive(Clone)]
 pub(crate) struct WorkerDefinition {
     pub name: Name,

@@ -1,4 +1,4 @@
-//! The request headers that describe a job.
+//! Builds the HTTP headers that describe a job in the requests of an `http` worker.
 
 use std::fmt::Write;
 
@@ -51,8 +51,8 @@ pub(super) fn headers(job: &JobContext) -> HeaderMap {
     if !spec.metadata.is_empty() {
         add("muster-metadata", &printable(&pairs(&spec.metadata)));
     }
-    // Individual headers for receivers that need only one pair. Keys that are not valid header names are omitted, and
-    // proxies drop some others.
+    // Add one header per metadata pair, for receivers that need only one pair. Keys that are not valid header names are
+    // omitted, and proxies drop some others.
     for (key, value) in &spec.metadata {
         match &**key {
             "traceparent" | "tracestate" => add(key, value),
@@ -68,7 +68,8 @@ pub(super) fn headers(job: &JobContext) -> HeaderMap {
     headers
 }
 
-/// Encodes as many parents as fit into the header, and then as many of their results as fit.
+/// Builds the JSON value of the `muster-parents` header from the outcomes of a workflow job's dependencies. Includes as
+/// many dependencies as fit, and then as many of their results as fit.
 fn parents(ends: &[ParentEnd]) -> String {
     let mut budget = PARENTS_MAX - 1;
     let named = ends.iter().map_while(|end| {
@@ -84,7 +85,8 @@ fn parents(ends: &[ParentEnd]) -> String {
     printable(&named.into())
 }
 
-/// Encodes the event that the job waited for, if it arrived.
+/// Builds the JSON value of the `muster-event` header from the event that the job waited for. Returns `None` if no
+/// event arrived.
 fn event(wait: &EventWait) -> Option<String> {
     let event = wait.event.as_ref()?;
     let mut entry = json!({ "name": &*wait.name, "id": &*event.id, "left_out": true });
@@ -93,7 +95,7 @@ fn event(wait: &EventWait) -> Option<String> {
     Some(printable(&entry))
 }
 
-/// Adds `data` to the JSON object as base64, if it fits into the remaining budget.
+/// Adds `data` to the JSON object as base64, if it fits into `budget`, the bytes that remain in the header.
 fn add_data(entry: &mut Value, field: &str, data: &[u8], budget: &mut usize) {
     // Four quotes, a comma, a colon, and one byte because `false` is longer than `true`.
     const OVERHEAD: usize = 7;

@@ -19,9 +19,10 @@ use super::signature::{signature, webhook_id, webhook_key, webhook_signature};
 use crate::Error;
 use crate::options::above_zero;
 
-/// The timeout for establishing a connection.
+/// The timeout for an HTTP worker to connect to its endpoint.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The idle timeout of a connection. It is shorter than that of typical applications: 5 s in Node.js and 75 s in nginx.
+/// How long an HTTP worker keeps an idle connection open. It is shorter than the idle timeout of typical servers: 5 s
+/// in Node.js and 75 s in nginx.
 const IDLE_MAX: Duration = Duration::from_secs(4);
 /// Maximum number of redirects to follow, if redirects are allowed.
 const REDIRECTS_MAX: usize = 5;
@@ -50,8 +51,8 @@ pub struct HttpWorkerOptions {
     /// Maximum number of concurrent requests, 1–10,000. Default 10.
     #[serde(default = "default_concurrency")]
     pub concurrency: u32,
-    /// The signing secret; see [`crate::signature`]. Must not be empty. If it starts with `whsec_`, the rest is the
-    /// base64-encoded key for the Standard Webhooks signature.
+    /// The secret with which the worker signs its requests; see [`crate::signature`]. Must not be empty. If it starts
+    /// with `whsec_`, the rest is the base64-encoded key for the Standard Webhooks signature.
     pub secret: Secret,
     /// A PEM file of CA certificates to trust for an `https` endpoint, in addition to the public authorities and the
     /// system's trust store. The path is relative to the configuration file. Default: none.
@@ -69,7 +70,7 @@ pub struct HttpWorkerOptions {
     /// The build id of the application behind the URL, for rollouts. Default: none.
     #[serde(default)]
     pub build: Option<Name>,
-    /// Additional worker labels. Only webhook workers have them.
+    /// Additional labels of the worker, which jobs can require. Only the workers that deliver alert webhooks have them.
     #[serde(skip)]
     pub labels: Vec<(Name, Name)>,
     /// Whether the URL must be omitted from errors, results and logs.
@@ -149,7 +150,7 @@ impl HttpWorkerOptions {
         Ok(())
     }
 
-    /// Checks that the `ca` file, if any, can be loaded.
+    /// Checks that the file of CA certificates (`ca`), if any, can be loaded.
     pub fn check_files(&self) -> Result<(), Error> {
         let Some(file) = &self.ca else { return Ok(()) };
         muster_tls::web_authorities(file)

@@ -1,4 +1,5 @@
-//! Workers that run inside the node. They use ordinary sessions, without a stream.
+//! Workers that run inside the node: HTTP workers and embedded Rust handlers. They use ordinary worker sessions,
+//! without a network stream.
 
 mod address;
 mod call;

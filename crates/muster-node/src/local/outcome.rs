@@ -9,15 +9,16 @@ use reqwest::header::{DATE, HeaderMap, RETRY_AFTER};
 
 use super::handler::{HandlerError, millis};
 
-/// The minimum delay for a job whose endpoint is busy.
+/// The minimum delay before a job is sent again to an HTTP endpoint that responded that it is busy.
 const WAIT_MIN: Duration = Duration::from_secs(1);
-/// The maximum delay that a response can request.
+/// The maximum delay that an HTTP endpoint can request with `Retry-After`.
 const WAIT_MAX: Duration = Duration::from_hours(24);
 
-/// The response header that names the throttled limit key, for jobs that have several.
+/// The header with which an endpoint's 429 response names the limit key to throttle, for jobs that have several limit
+/// keys.
 const LIMIT_KEY: &str = "muster-limit-key";
 
-/// A response from the endpoint, with its body read.
+/// The response to an HTTP worker's request for a job, with its body read.
 pub(super) struct EndpointResponse {
     pub status: StatusCode,
     pub headers: HeaderMap,
@@ -25,8 +26,8 @@ pub(super) struct EndpointResponse {
     pub body: Option<Bytes>,
 }
 
-/// Maps the response to the outcome of the job's attempt number `attempt`. A 429 throttles one of the job's limit keys,
-/// if it has any.
+/// Maps an HTTP endpoint's response to the outcome of the job's attempt number `attempt`. A 429 with `Retry-After`
+/// throttles one of the job's limit keys, if the response or the job determines which.
 pub(super) fn outcome_of(response: EndpointResponse, job: &JobSpec, attempt: u32, now: SystemTime) -> AttemptOutcome {
     let EndpointResponse { status, headers, body } = response;
     if status.is_success() {
@@ -66,13 +67,15 @@ pub(super) fn outcome_of(response: EndpointResponse, job: &JobSpec, attempt: u32
     .into()
 }
 
-/// Returns the minimum delay if the job's own backoff is shorter. Otherwise returns zero, which selects the backoff.
+/// Returns the retry delay after a 429 without a usable `Retry-After`: the minimum delay if the job's own backoff is
+/// shorter, and otherwise zero, which selects the backoff.
 fn min_retry_delay(job: &JobSpec, attempt: u32) -> Duration {
     let own = Duration::from_millis(job.options.backoff.wait(attempt, job.seed));
     if own < WAIT_MIN { WAIT_MIN } else { Duration::ZERO }
 }
 
-/// Returns the job's limit key that the response names, or else the job's only key.
+/// Returns the job's limit key that a 429 response throttles: the key that the response names, or the job's only key if
+/// the response names none.
 fn throttled_key(headers: &HeaderMap, keys: &[LimitKey]) -> Option<Name> {
     match (headers.get(LIMIT_KEY), keys) {
         (Some(named), _) => {

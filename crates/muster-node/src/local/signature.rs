@@ -25,7 +25,8 @@ pub(super) fn webhook_signature(key: &[u8], id: &str, unix_seconds: u64, body: &
     format!("v1,{}", STANDARD.encode(hmac(key, &[head.as_bytes(), body])))
 }
 
-/// Derives the key from a secret: the decoded text after `whsec_`, or else the bytes of the secret itself.
+/// Derives the HMAC key for Standard Webhooks signatures from a secret: the base64-decoded text after `whsec_`, or else
+/// the bytes of the secret itself.
 pub(super) fn webhook_key(secret: &str) -> Vec<u8> {
     let encoded = secret
         .strip_prefix(BASE64_SECRET_PREFIX)

@@ -1,4 +1,4 @@
-//! Supervises the local workers.
+//! Supervises the workers that run inside the node, and restarts them after a crash.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use crate::context::Context;
 use crate::metrics;
 use crate::supervision::{Restarts, Verdict};
 
-/// Messages to the supervisor of the local workers.
+/// Messages to the supervisor of the workers that run inside the node.
 #[derive(Debug)]
 pub(crate) enum LocalWorkersMsg {
-    /// Restart the worker at this index.
+    /// Restart the crashed worker that has this index in the supervisor's list.
     Restart(usize),
     #[cfg(test)]
     Panic,

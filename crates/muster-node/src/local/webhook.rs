@@ -28,16 +28,17 @@ pub enum WebhookBody {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WebhookOptions {
-    /// The name by which rules refer to the webhook.
+    /// The name by which alert rules refer to the webhook.
     pub name: Name,
-    /// The URL. It is a secret, because services such as Slack authenticate callers by its path.
+    /// The URL that receives the alert notifications. It is a secret, because services such as Slack authenticate
+    /// callers by its path.
     pub url: Secret,
-    /// The signing secret. Required unless the format is Slack's.
+    /// The secret with which notifications are signed. Required unless the format is Slack's.
     pub secret: Option<Secret>,
     /// The format of the request body. Default: JSON.
     #[serde(default)]
     pub format: WebhookBody,
-    /// The tenants whose rules may use the webhook. Default: all.
+    /// The tenants whose alert rules may use the webhook. Default: all.
     #[serde(default)]
     pub tenants: Vec<Name>,
     /// Whether the URL may have a private, loopback or link-local address. Default: false.
@@ -48,7 +49,8 @@ pub struct WebhookOptions {
 }
 
 impl WebhookOptions {
-    /// Returns the options of the worker that delivers this webhook's jobs, which are in `queue` and require `label`.
+    /// Returns the options of the HTTP worker that delivers this webhook's notifications, which are jobs in `queue`
+    /// that require the worker label `label`.
     pub fn worker(&self, queue: &str, label: &str) -> HttpWorkerOptions {
         HttpWorkerOptions {
             queues: vec![queue.into()],
@@ -57,7 +59,7 @@ impl WebhookOptions {
         }
     }
 
-    /// Returns the worker options that do not depend on how jobs are routed.
+    /// Returns the options of this webhook's HTTP worker, without the queue and label that route jobs to it.
     fn endpoint(&self) -> HttpWorkerOptions {
         // HTTP workers sign every request. Slack ignores the signature, so any key will do.
         let random = || Secret(rand::random::<u128>().to_string());
@@ -79,7 +81,7 @@ impl WebhookOptions {
         }
     }
 
-    /// Checks that the `ca` file, if any, can be loaded.
+    /// Checks that the file of CA certificates (`ca`), if any, can be loaded.
     pub fn check_files(&self) -> Result<(), Error> {
         self.endpoint().check_files().map_err(|error| self.reworded(error))
     }
@@ -104,7 +106,8 @@ impl WebhookOptions {
         self.endpoint().validate().map_err(|error| self.reworded(error))
     }
 
-    /// Rewrites an HTTP worker's error so that it names the webhook table and omits the URL.
+    /// Rewrites a configuration error of the webhook's HTTP worker so that it names the webhook's own option and omits
+    /// the secret URL.
     fn reworded(&self, error: Error) -> Error {
         let Error::Option { field, value, reason } = error else {
             return error;

@@ -1,4 +1,5 @@
-//! A local worker, which receives jobs from its session, runs each in a task and reports the outcome.
+//! The actor of a worker that runs inside the node. It receives jobs from its session, runs each in a task and reports
+//! the outcome.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -21,23 +22,23 @@ use crate::session::{
 };
 use crate::task::OwnedTask;
 
-/// The TTL of local sessions. It expires only if the node hangs.
+/// How long the session of a worker inside the node may be silent before it is lost. It expires only if the node hangs.
 const TTL: Duration = Duration::from_secs(10);
-/// The delay before another attempt to open a session.
+/// How long a worker inside the node waits before it tries again to open its session.
 const OPEN_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How long a handler has to return after a cancellation request.
 const CANCEL_GRACE: Duration = Duration::from_secs(10);
 /// Maximum size of a job's result.
 const RESULT_MAX: usize = 64 << 10;
 
-/// Messages to a local worker.
+/// Messages to the actor of a worker that runs inside the node.
 #[derive(Debug)]
 pub(crate) enum WorkerMsg {
-    /// Open a session.
+    /// Open the worker's session with the cluster.
     Open,
     /// The session has been opened.
     Opened(Box<SessionHandle>),
-    /// The session has output for the worker.
+    /// The session has jobs, stop requests or acknowledgements for the worker.
     Output(SessionOutput),
     /// A session heartbeat is due.
     Heartbeat,
@@ -51,7 +52,7 @@ pub(crate) enum WorkerMsg {
     Stopping,
     /// The node was drained (true) or undrained (false).
     Drain(bool),
-    /// The grace period for running jobs has expired.
+    /// The time that running jobs get to finish when the node stops or is drained has expired.
     TimeUp,
     #[cfg(test)]
     Panic,
@@ -77,7 +78,7 @@ pub(crate) struct WorkerState {
 
 struct Open {
     sender: SessionSender,
-    /// True if the session accepts no more jobs and closes once it is idle.
+    /// True if the worker accepts no more jobs and closes its session once the running jobs have finished.
     leaving: bool,
     running: HashMap<LeaseId, Running>,
     _pump: OwnedTask,
@@ -85,7 +86,7 @@ struct Open {
 
 struct Running {
     job: JobId,
-    /// The number of slots that the job occupies.
+    /// The number of the worker's slots that the job occupies.
     slots: u32,
     cancel: CancellationToken,
     _task: OwnedTask,
@@ -246,7 +247,8 @@ impl WorkerState {
         .await;
     }
 
-    /// Sends input to the session. Errors are ignored, because `pump` reports the end of the session.
+    /// Sends reports, free slots or heartbeats to the worker's session. Errors are ignored, because the task that reads
+    /// the session (`pump`) reports its end.
     async fn send_input(&self, input: SessionInput) {
         if let Some(session) = &self.session {
             let _ = session.sender.send(input).await;
@@ -318,7 +320,8 @@ impl WorkerState {
         self.leave_if_idle().await;
     }
 
-    /// Stops accepting jobs and gives the running ones `local_drain` to finish.
+    /// Stops accepting jobs, and gives the running jobs the configured time (`local_drain`) to finish before they are
+    /// handed back.
     async fn leave(&mut self, myself: &ActorRef<WorkerMsg>) {
         let Some(session) = &mut self.session else { return };
         session.leaving = true;
@@ -393,7 +396,8 @@ fn start(handler: &Arc<dyn Handler>, job: &Assignment, worker: ActorRef<WorkerMs
     }
 }
 
-/// Sends heartbeats on behalf of a handler, which cannot send its own. The attempt timeout still limits the handler.
+/// Sends job heartbeats on behalf of a handler inside the node, which cannot send its own. The attempt timeout still
+/// limits the handler.
 async fn heartbeats(worker: &ActorRef<WorkerMsg>, alive: Note, timeout: Millis) -> Infallible {
     loop {
         tokio::time::sleep(Duration::from_millis(timeout) / 3).await;

@@ -1,4 +1,4 @@
-//! The actor that proposes the commands of one session.
+//! The actor that proposes one worker session's reports, free slots and close to Raft.
 
 use std::sync::Arc;
 
@@ -16,14 +16,14 @@ use crate::notes::flush_notes_of;
 use crate::propose::{RetryOutcome, propose_with_retries};
 use crate::task::OwnedTask;
 
-/// Messages to a session actor.
+/// Messages to the actor that proposes a worker session's commands.
 #[derive(Debug)]
 pub(crate) enum SessionMsg {
-    /// There may be something to propose.
+    /// The session may have new reports, free slots or a close to propose.
     Drive,
-    /// A batch of reports has received its replies.
+    /// A batch of the worker's outcome reports was applied. `replies` holds the state machine's reply to each report.
     Replied { batch: u64, replies: Vec<ReportReply> },
-    /// The `QuietSession` command has been committed.
+    /// The `QuietSession` command, which stops the assignment of new jobs to the session, has been committed.
     Quieted,
     /// The session has ended.
     Over,
@@ -106,7 +106,7 @@ impl Actor for SessionActor {
     }
 }
 
-/// Retries one proposal until it gets a reply, and then notifies the actor.
+/// Proposes one command of a worker session, retries it until it gets a reply, and then notifies the session's actor.
 async fn propose(
     context: Arc<Context>,
     outages: Arc<Outages>,
@@ -116,7 +116,8 @@ async fn propose(
 ) {
     let session = link.id;
     if let NextProposal::Report(batch) = &step {
-        // An attempt's last notes count only while its lease is active, so commit them before the reports.
+        // An attempt's last progress reports and log lines count only while its lease is active, so commit them before
+        // the outcomes.
         flush_notes_of(&context, &batch.reports).await;
     }
     let command = match &step {
@@ -154,8 +155,8 @@ async fn propose(
     };
 }
 
-/// Returns the command that ends a session. Leases count as crashes only if the worker received them and then
-/// disappeared without an outage.
+/// Returns the command that ends a worker session. Its running attempts count as crashes only if the worker received
+/// them and then disappeared while the cluster had no outage.
 fn close_command(context: &Context, outages: &Outages, link: &SharedSession, end: SessionEnd) -> Command {
     let (session, Departure { at, delivered }) = (link.id, link.departure());
     if end != SessionEnd::Lost || outages.explain(at, link.ttl) {

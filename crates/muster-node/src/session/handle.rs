@@ -10,12 +10,13 @@ use super::types::{SessionEnd, SessionInput, SessionOutput};
 use crate::context::Context;
 use crate::notes::{NoteRecipient, queue_note};
 
-/// The session is closing or has ended, and the frame was not accepted.
+/// The error returned when a worker's message is not accepted, because its session is closing or has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the worker session has ended")]
 pub struct SessionOver;
 
-/// An open session. If it is dropped without a `bye`, the worker is considered lost.
+/// An open worker session. If it is dropped before the worker has requested a graceful close (`bye`), the worker is
+/// considered lost.
 #[derive(Debug)]
 pub struct SessionHandle {
     /// The session's id.
@@ -24,14 +25,16 @@ pub struct SessionHandle {
     receiver: SessionReceiver,
 }
 
-/// The half that accepts the worker's frames. If it is dropped without a `bye`, the worker is considered lost.
+/// The half of a worker session that accepts the worker's messages. If it is dropped before the worker has requested a
+/// graceful close (`bye`), the worker is considered lost.
 #[derive(Debug)]
 pub struct SessionSender {
     link: Arc<SharedSession>,
     context: Arc<Context>,
 }
 
-/// The half that yields frames for the worker. If it is dropped before a `bye`, the worker is considered lost.
+/// The half of a worker session that yields messages for the worker. If it is dropped before the worker has requested a
+/// graceful close (`bye`), the worker is considered lost.
 #[derive(Debug)]
 pub struct SessionReceiver {
     link: Arc<SharedSession>,
@@ -49,22 +52,23 @@ impl SessionHandle {
         }
     }
 
-    /// See [`SessionSender::send`].
+    /// Accepts a message from the worker, which also counts as a heartbeat. See [`SessionSender::send`].
     pub async fn send(&self, input: SessionInput) -> Result<(), SessionOver> {
         self.sender.send(input).await
     }
 
-    /// See [`SessionReceiver::next`].
+    /// Returns the next message for the worker, or `None` when the session has ended. See [`SessionReceiver::next`].
     pub async fn next(&mut self) -> Option<SessionOutput> {
         self.receiver.next().await
     }
 
-    /// See [`SessionReceiver::end`].
+    /// Returns why the session ended, or `None` while it is open. See [`SessionReceiver::end`].
     pub fn end(&self) -> Option<SessionEnd> {
         self.receiver.end()
     }
 
-    /// Sets whether jobs wait for an earlier job whose payload is being downloaded.
+    /// Sets whether jobs are delivered to the worker strictly in order, so that they wait for an earlier job whose
+    /// payload is being downloaded.
     pub(crate) fn keep_order(&self, in_order: bool) {
         self.sender.link.keep_order(in_order);
     }
@@ -86,15 +90,16 @@ impl SessionHandle {
 }
 
 impl SessionSender {
-    /// Accepts a frame from the worker. Every frame also counts as a heartbeat.
+    /// Accepts a frame (one message) from the worker. Every frame also counts as a heartbeat.
     ///
-    /// Waits while too many reports are unacknowledged or too many notes are pending; the caller should not read the
-    /// stream in the meantime. Returns once the frame is queued. Acknowledgements arrive later in the outputs.
+    /// Waits while too many outcome reports are unacknowledged, or too much progress and log data is pending; the
+    /// caller should not read the stream in the meantime. Returns once the frame is queued. Acknowledgements arrive
+    /// later in the outputs.
     ///
     /// # Cancel safety
     /// Not cancel safe for a frame with reports, because part of the frame may already have been accepted.
     pub async fn send(&self, mut input: SessionInput) -> Result<(), SessionOver> {
-        // Queue the notes before the reports, which may end the same attempts.
+        // Queue the progress and log lines before the outcome reports, which may end the same attempts.
         for note in std::mem::take(&mut input.notes) {
             queue_note(&self.context, note, NoteRecipient::Session(self.link.id)).await;
         }
@@ -112,10 +117,10 @@ impl SessionSender {
 }
 
 impl SessionReceiver {
-    /// Returns the next frame for the worker, or `None` when the session has ended. Cancel safe.
+    /// Returns the next frame (one message) for the worker, or `None` when the session has ended. Cancel safe.
     ///
     /// A frame holds at most 1,000 jobs with about 1 MiB of payloads, or a single larger job, and at most 10,000
-    /// acknowledgements and 10,000 stops.
+    /// acknowledgements of reports and 10,000 requests to stop a job.
     pub async fn next(&mut self) -> Option<SessionOutput> {
         self.link.next().await
     }

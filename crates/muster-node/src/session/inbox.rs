@@ -1,6 +1,6 @@
-//! Messages from a worker that have not been committed yet.
+//! Buffers a worker's outcome reports, free slots and requests until they are committed.
 //!
-//! They are stored outside the actor, so a restarted actor can continue with them.
+//! They are stored outside the session's actor, so a restarted actor can continue with them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,22 +9,25 @@ use muster_core::AttemptReport;
 
 use super::types::{SessionEnd, SessionInput};
 
-/// Maximum number of report batches in flight. The second keeps the log busy while the first awaits its reply.
+/// Maximum number of concurrent Raft proposals with one worker's outcome reports. The second keeps the log busy while
+/// the first awaits its reply.
 const IN_FLIGHT_MAX: usize = 2;
-/// Maximum size of one batch of reports, unless a single report is larger. Child jobs make reports large and slow to
-/// apply.
+/// Maximum size of the outcome reports that a worker session proposes in one command, unless a single report is larger.
+/// Child jobs make reports large and slow to apply.
 const BATCH_BYTES_MAX: usize = 2 << 20;
 
-/// The reports and credits of one proposal.
+/// The contents of one proposal of a worker session: outcomes of attempts, and the total number of free slots (credits)
+/// announced so far.
 #[derive(Clone, Debug)]
 pub(crate) struct ReportBatch {
-    /// Identifies the batch within its session.
+    /// The sequence number of this batch of reports within its worker session.
     pub number: u64,
     pub reports: Arc<Vec<AttemptReport>>,
     pub credit_total: u64,
 }
 
-/// The uncommitted reports, credits and requests of a session.
+/// A worker session's uncommitted input: outcome reports, free slots (credits), and requests to stop receiving jobs or
+/// to close.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     reports: Vec<AttemptReport>,
@@ -43,7 +46,8 @@ enum Progress {
     Done,
 }
 
-/// The next proposal to make.
+/// The next command that a worker session must propose: a batch of reports, a request to stop receiving jobs, or its
+/// close.
 #[derive(Clone, Debug)]
 pub(crate) enum NextProposal {
     Report(ReportBatch),
@@ -52,7 +56,7 @@ pub(crate) enum NextProposal {
 }
 
 impl Inbox {
-    /// Queues a frame. Returns false if the session is closing and the frame was not accepted.
+    /// Queues a message from the worker. Returns false if the session is closing and the message was not accepted.
     pub(crate) fn take(&mut self, input: SessionInput) -> bool {
         if self.close.is_some() {
             return false;
@@ -68,7 +72,8 @@ impl Inbox {
         true
     }
 
-    /// Queues reports for attempts that were never delivered to the worker, and returns their slots as credits.
+    /// Queues the reports that end attempts that were never delivered to the worker, and announces their slots as free
+    /// again.
     pub(crate) fn queue_undelivered(&mut self, reports: Vec<AttemptReport>, slots: u64) {
         self.reports.extend(reports);
         self.credit_total = self.credit_total.saturating_add(slots);
@@ -93,7 +98,7 @@ impl Inbox {
         self.close.map(|(end, _)| end)
     }
 
-    /// Returns the next proposal to make now, if any, and marks it as in flight.
+    /// Returns the next command that the session should propose now, if any, and marks it as in flight.
     pub(crate) fn next(&mut self, batch_max: usize) -> Option<NextProposal> {
         if let Some(batch) = self.next_batch(batch_max) {
             return Some(NextProposal::Report(batch));
@@ -112,7 +117,7 @@ impl Inbox {
     }
 
     fn next_batch(&mut self, batch_max: usize) -> Option<ReportBatch> {
-        // Credits of a closing session would only attract jobs that no worker runs.
+        // Announcing free slots for a closing session would only attract jobs that no worker runs.
         let new_credit = self.credit_total > self.credit_proposed && self.close.is_none();
         if self.in_flight.len() >= IN_FLIGHT_MAX || (self.reports.is_empty() && !new_credit) {
             return None;
@@ -142,7 +147,8 @@ impl Inbox {
         Some(batch)
     }
 
-    /// Removes a batch that has received its reply. Returns `None` if the batch was already removed.
+    /// Removes an in-flight batch of reports after its reply has arrived. Returns `None` if the batch was already
+    /// removed.
     pub(crate) fn complete_batch(&mut self, number: u64) -> Option<ReportBatch> {
         self.in_flight.remove(&number)
     }
@@ -151,8 +157,8 @@ impl Inbox {
         self.quiet = Some(Progress::Done);
     }
 
-    /// Requeues everything that was in flight when the actor crashed. Nothing is counted twice, because reports are
-    /// identified by their lease and credits are cumulative.
+    /// Requeues the reports and requests that were in flight when the session's actor crashed. Nothing is counted
+    /// twice, because reports are identified by their lease and free slots are announced as a running total.
     pub(crate) fn recover(&mut self) {
         let mut reports = Vec::new();
         for batch in std::mem::take(&mut self.in_flight).into_values() {
@@ -169,7 +175,7 @@ impl Inbox {
         }
     }
 
-    /// Returns the leases whose report is queued or in flight.
+    /// Returns the leases of the attempts whose outcome the worker has reported, but which are not yet committed.
     pub(crate) fn reported(&self) -> impl Iterator<Item = muster_core::LeaseId> {
         let in_flight = self.in_flight.values().flat_map(|batch| batch.reports.iter());
         in_flight.chain(&self.reports).map(|report| report.lease)

@@ -1,5 +1,5 @@
-//! Worker sessions on this node. They turn worker frames into proposals, and applied entries into frames for the
-//! worker.
+//! Worker sessions on this node. They turn a worker's messages into Raft proposals, and applied log entries into
+//! messages for the worker.
 
 mod actor;
 mod handle;

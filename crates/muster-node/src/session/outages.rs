@@ -13,14 +13,15 @@ use tokio::time::Instant;
 use crate::consensus::SharedConsensus;
 
 const SAMPLE_EVERY: Duration = Duration::from_millis(250);
-/// The shortest period between two healthy samples that counts as an outage.
+/// The shortest period for which a node must be paused or without a leader to count as an outage.
 const OUTAGE_MIN: Duration = Duration::from_secs(1);
-/// How long after an outage the node may take to notice the streams that were closed during it.
+/// How long after an outage the node may take to notice the worker streams that were closed during it.
 const AFTERMATH: Duration = Duration::from_secs(3);
-/// The number of outages that are remembered.
+/// The number of recent outages that a node remembers, to decide whether a worker's disconnection was a crash.
 const REMEMBERED: usize = 16;
 
-/// The recent outages of this node. Each query takes a sample, so the result is current even right after a pause.
+/// The recent periods in which this node was paused or had no leader. The check whether an outage explains a worker's
+/// disconnection takes a new sample first, so its result is current even right after a pause.
 pub(crate) struct Outages {
     consensus: SharedConsensus,
     log: Mutex<Log>,
@@ -28,7 +29,8 @@ pub(crate) struct Outages {
 
 struct Log {
     healthy_at: Instant,
-    /// The outages, newest first. The newest is extended for as long as it lasts.
+    /// The periods in which the node was paused or had no leader, newest first. The newest is extended for as long as
+    /// it lasts.
     outages: VecDeque<Range<Instant>>,
 }
 
@@ -38,7 +40,7 @@ impl Outages {
         Arc::new(Self { consensus, log })
     }
 
-    /// Takes samples until the future is dropped.
+    /// Periodically checks whether the node was paused or has no leader, until the future is dropped.
     pub(crate) async fn watch(self: Arc<Self>) {
         loop {
             muster_raft::next_tick(SAMPLE_EVERY).await;
@@ -51,7 +53,8 @@ impl Outages {
         self.log.lock().sample(Instant::now(), has_leader);
     }
 
-    /// Returns the end of the last outage that affects sessions with this TTL, as of the last sample.
+    /// Returns the end of the last outage that was long enough to affect worker sessions with this TTL, as of the last
+    /// check.
     pub(crate) fn last_end(&self, ttl: Duration) -> Option<Instant> {
         self.log.lock().affecting(ttl).next().map(|outage| outage.end)
     }

@@ -1,7 +1,7 @@
 //! Undelivered messages for a worker, and the leases that it holds.
 //!
-//! The outbox needs no limit of its own: jobs are limited by credits, acknowledgements by admitted reports, and stop
-//! requests by leases.
+//! The outbox needs no limit of its own: jobs are limited by the worker's free slots, acknowledgements by admitted
+//! reports, and stop requests by leases.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
@@ -11,24 +11,25 @@ use tokio::time::Instant;
 use super::size::message_bytes;
 use super::types::{ReportAck, SessionOutput, Stop, StopReason};
 
-/// Maximum number of jobs in one output.
+/// Maximum number of jobs in one message to a worker.
 const JOBS_MAX: usize = 1_000;
-/// Maximum total size of the jobs in one output. A larger job is sent alone.
+/// Maximum total size of the jobs in one message to a worker. A larger job is sent alone.
 const JOB_BYTES_MAX: usize = 1 << 20;
-/// Maximum number of acknowledgements, and separately of stops, in one output.
+/// Maximum number of report acknowledgements, and separately of requests to stop a job, in one message to a worker.
 const NOTICES_MAX: usize = 10_000;
-/// An upper bound on the encoded size of an acknowledgement or a stop.
+/// An upper bound on the encoded size of a report acknowledgement or a request to stop a job, in a message to a worker.
 const NOTICE_BYTES: usize = 64;
 /// An upper bound on the framing overhead of a message.
 const FRAMING: usize = 64;
 
-/// The effects of one log entry on a session.
+/// The effects of one log entry on a worker session: new jobs, attempts to stop, and whether the session was closed or
+/// drained.
 #[derive(Debug, Default)]
 pub(crate) struct Delivery {
     pub jobs: Vec<Assignment>,
     pub stops: Vec<Stop>,
     pub closed: bool,
-    /// True if an operator has drained the worker.
+    /// True if an operator has drained the worker, so that it receives no more jobs.
     pub drained: bool,
 }
 
@@ -41,7 +42,7 @@ pub(crate) struct Held {
 
 #[derive(Debug)]
 pub(crate) struct Outbox {
-    /// Maximum encoded size of an output.
+    /// Maximum encoded size of one message to the worker, excluding its framing.
     bytes_max: usize,
     jobs: VecDeque<Assignment>,
     /// Jobs that exceed this worker's message size limit.
@@ -49,20 +50,22 @@ pub(crate) struct Outbox {
     acks: VecDeque<ReportAck>,
     stops: VecDeque<Stop>,
     held: HashMap<LeaseId, Held>,
-    /// Leases of jobs that could not be delivered, until their end is acknowledged. The worker never learns of these
-    /// leases.
+    /// The leases of jobs that could not be delivered to the worker, until the report that ends their attempt is
+    /// committed. The worker never learns of these leases.
     unsent: HashSet<LeaseId>,
-    /// Jobs whose payloads have yet to be downloaded.
+    /// Jobs whose payloads must be downloaded from object storage before they can be sent to the worker.
     to_download: VecDeque<Assignment>,
-    /// The leases of those jobs, and of the job whose payload is being downloaded.
+    /// The leases of the jobs whose payloads are waiting to be downloaded or are being downloaded.
     awaiting_payload: HashSet<LeaseId>,
     /// The lease of the job whose payload is being downloaded or is waiting to be sent. There is only one at a time, so
     /// that a slow worker cannot fill the node's memory.
     fetched: Option<LeaseId>,
-    /// If true, no job overtakes a job whose payload is being downloaded.
+    /// If true, jobs are sent to the worker strictly in order, so no job overtakes a job whose payload is being
+    /// downloaded.
     in_order: bool,
     leave: bool,
-    /// `Some` once the worker is drained; the value is true until the worker has been notified.
+    /// `Some` once an operator has drained the worker, so that it receives no more jobs. The value is true until the
+    /// worker has been notified.
     drained: Option<bool>,
     /// The highest log index of any lease that was sent to the worker.
     sent: LogIndex,
@@ -103,7 +106,8 @@ impl Outbox {
                 job: job.spec.id,
                 since: now,
             };
-            // A known lease was already delivered by reconciliation, and the worker must receive it only once.
+            // A known lease was already delivered when the session was reconciled with a snapshot, and the worker must
+            // receive it only once.
             if self.held.insert(job.lease, held).is_none() {
                 self.jobs.push_back(job);
             }
@@ -119,7 +123,8 @@ impl Outbox {
         }
     }
 
-    /// Queues a stop for a lost lease, even if this outbox does not know the lease.
+    /// Queues a request for the worker to stop an attempt whose lease is lost, even if the lease was not delivered
+    /// through this session.
     pub(crate) fn notify_lease_lost(&mut self, job: JobId, lease: LeaseId) {
         self.held.remove(&lease);
         let reason = StopReason::LeaseLost;
@@ -129,7 +134,8 @@ impl Outbox {
         }
     }
 
-    /// Queues acknowledgements, and returns the run time of each attempt that they finish.
+    /// Queues acknowledgements of the worker's outcome reports, and returns the run time of each attempt that they
+    /// finish.
     pub(crate) fn acknowledge(&mut self, acks: Vec<ReportAck>, now: Instant) -> Vec<std::time::Duration> {
         let mut runs = Vec::with_capacity(acks.len());
         for ack in acks {
@@ -144,7 +150,8 @@ impl Outbox {
         runs
     }
 
-    /// Returns the next output, limited to a size that the worker accepts, or `None` if there is nothing to send.
+    /// Removes and returns the next message for the worker, limited to a size that the worker accepts, or `None` if
+    /// there is nothing to send.
     pub(crate) fn take(&mut self) -> Option<SessionOutput> {
         let mut output = SessionOutput {
             leave: std::mem::take(&mut self.leave),
@@ -177,7 +184,7 @@ impl Outbox {
         let notices = (self.bytes_max - bytes) / NOTICE_BYTES;
         let acks = self.acks.len().min(NOTICES_MAX).min(notices);
         output.acks.extend(self.acks.drain(..acks));
-        // A stop must not overtake its job.
+        // A request to stop a job must not reach the worker before the job itself.
         if self.jobs.is_empty() {
             let stops = NOTICES_MAX.min(notices - acks);
             let mut later = VecDeque::new();
@@ -196,15 +203,16 @@ impl Outbox {
         (!output.is_empty()).then_some(output)
     }
 
-    /// Hides a lease from the worker, which receives neither its job, its stops nor its acknowledgement.
+    /// Hides the lease of an undeliverable job from the worker, which receives no job, stop request or acknowledgement
+    /// for it.
     fn conceal(&mut self, lease: LeaseId) {
         self.held.remove(&lease);
         self.stops.retain(|stop| stop.lease != lease);
         self.unsent.insert(lease);
     }
 
-    /// Returns the next job whose payload should be downloaded now. The caller must then call [`Self::arrive`] or
-    /// [`Self::withdraw`].
+    /// Returns the next job whose payload should be downloaded from object storage now. The caller must then call
+    /// [`Self::arrive`] on success or [`Self::withdraw`] on failure.
     pub(crate) fn next_to_fetch(&mut self) -> Option<Assignment> {
         while self.fetched.is_none() && !self.closed {
             let job = self.to_download.pop_front()?;
@@ -217,14 +225,15 @@ impl Outbox {
         None
     }
 
-    /// Clears the download state of a job that will not be delivered.
+    /// Stops tracking the payload download of a job that will not be sent to the worker, and drops its pending stop
+    /// requests.
     fn forget(&mut self, lease: LeaseId) {
         self.awaiting_payload.remove(&lease);
         self.fetched.take_if(|fetched| *fetched == lease);
         self.stops.retain(|stop| stop.lease != lease);
     }
 
-    /// Queues a job whose payload has been downloaded.
+    /// Queues a job for the worker after its payload has been downloaded, unless its lease was lost in the meantime.
     pub(crate) fn arrive(&mut self, job: Assignment) {
         if self.held.contains_key(&job.lease) {
             self.awaiting_payload.remove(&job.lease);
@@ -234,7 +243,8 @@ impl Outbox {
         }
     }
 
-    /// Withdraws a job whose payload could not be downloaded. Returns true if the caller must end its attempt.
+    /// Cancels the delivery of a job whose payload could not be downloaded. Returns true if the caller must end its
+    /// attempt.
     pub(crate) fn withdraw(&mut self, lease: LeaseId) -> bool {
         let is_held = self.held.contains_key(&lease);
         self.forget(lease);
@@ -258,7 +268,7 @@ impl Outbox {
         self.leave = true;
     }
 
-    /// Notifies the worker, only once, that an operator has drained it.
+    /// Notifies the worker, only once, that an operator has drained it and that it will receive no more jobs.
     pub(crate) fn notify_drained(&mut self) {
         self.drained.get_or_insert(true);
     }

@@ -9,21 +9,22 @@ use muster_core::{Assignment, AttemptOutcome, AttemptReport, JobError, JobSpec, 
 
 use super::size::{message_bytes, too_large};
 
-/// How long a job is snoozed if its payload is temporarily unavailable.
+/// How long a job is postponed, without counting the attempt, if its payload is temporarily unavailable from object
+/// storage.
 const PAUSE: Millis = 10_000;
 
-/// The reason why a payload could not be loaded.
+/// The reason why a job's payload could not be loaded from object storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PayloadFault {
     /// The payload no longer exists, so the job cannot run.
     Lost(String),
-    /// The payload may be available later.
+    /// The payload cannot be loaded now, but may be available later.
     Unreachable(String),
 }
 
 type Fetch = dyn Fn(Arc<JobSpec>) -> BoxFuture<'static, Result<Bytes, PayloadFault>> + Send + Sync;
 
-/// Downloads the payloads of jobs that refer to object storage.
+/// A function that downloads a job's payload if the payload is in object storage.
 #[derive(Clone)]
 pub struct PayloadSource(Arc<Fetch>);
 
@@ -34,7 +35,7 @@ impl fmt::Debug for PayloadSource {
 }
 
 impl PayloadSource {
-    /// Wraps `fetch`, which must enforce its own timeout.
+    /// Creates a source from `fetch`, which downloads a job's payload and must enforce its own timeout.
     pub fn new(
         fetch: impl Fn(Arc<JobSpec>) -> BoxFuture<'static, Result<Bytes, PayloadFault>> + Send + Sync + 'static,
     ) -> Self {

@@ -1,4 +1,5 @@
-//! Reconciles sessions with the state after a snapshot has replaced it, because no events describe that change.
+//! Reconciles this node's worker sessions with the replicated state after a snapshot has replaced it, because no events
+//! describe that change.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -13,11 +14,13 @@ use super::types::{Stop, StopReason};
 use crate::consensus::read;
 use crate::context::Context;
 
-/// Maximum number of jobs scanned per acquisition of the state lock.
+/// Maximum number of jobs scanned per acquisition of the state lock when worker sessions are reconciled with a
+/// snapshot.
 const SCAN: usize = 2_000;
 
-/// Closes sessions that are missing from the state, delivers leases that their workers have not received, and stops
-/// attempts that were cancelled or have lost their lease.
+/// Brings this node's worker sessions up to date after a snapshot has replaced the state. Closes sessions that are
+/// missing from the state, delivers leases that their workers have not received, and stops attempts that were cancelled
+/// or have lost their lease.
 ///
 /// Entries that are applied in the meantime are delivered as usual, and each lease is still delivered only once.
 pub(crate) async fn reconcile(context: &Context) {

@@ -22,7 +22,8 @@ use super::types::{ReportAck, SessionEnd, SessionInput, SessionOutput, Stop, Sto
 use crate::mailbox::Mailbox;
 use crate::metrics;
 
-/// The moment at which a session was first asked to close.
+/// When a worker session was first asked to close, and which leases its worker had been sent by then. Determines
+/// whether its running attempts count as crashes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Departure {
     pub at: Instant,
@@ -39,26 +40,27 @@ pub(crate) struct SharedSession {
     payloads: Option<PayloadSource>,
     /// True if the worker runs inside this node.
     pub local: bool,
-    /// The actor that drives this session, if one is running.
+    /// The actor that proposes this session's commands to Raft, if one is running.
     pub actor: Mailbox<SessionMsg>,
     inbox: Mutex<Inbox>,
     outbox: Mutex<Outbox>,
     ready: Notify,
-    /// Each report holds one permit from `send` until the stream takes its acknowledgement.
+    /// Limits the worker's unacknowledged outcome reports. Each report holds one permit from `send` until its
+    /// acknowledgement is passed to the worker's stream.
     report_permits: Semaphore,
     reports_max: usize,
-    /// The number of frames that are waiting for permits. While there are any, the node is slow and the worker does not
-    /// count as silent.
+    /// The number of the worker's messages that are blocked because too many of its reports are unacknowledged. While
+    /// there are any, the node is slow and the worker does not count as silent.
     waiting: AtomicUsize,
     poked: AtomicBool,
     created_at: Instant,
-    /// When the worker was last seen, in milliseconds since `created_at`. The next field uses the same unit for the last
-    /// renewal.
+    /// When the worker was last seen, in milliseconds since `created_at`. `last_renewed` uses the same unit for the
+    /// session's last renewal with the leader.
     last_seen: AtomicU64,
     last_renewed: AtomicU64,
     /// True once the session has been committed to the log.
     open: AtomicBool,
-    /// The deadline for the worker to move to another node.
+    /// The deadline for the worker to move to another node, which is set when this node is drained.
     leave_by: Mutex<Option<Instant>>,
     departure: OnceLock<Departure>,
     end: watch::Sender<Option<SessionEnd>>,
@@ -98,8 +100,8 @@ impl SharedSession {
 
     // ---- the worker's side ----
 
-    /// Queues a frame, waiting while too many reports are unacknowledged. Returns false if the session is closing or
-    /// has ended.
+    /// Queues a message from the worker, waiting while too many of its reports are unacknowledged. Returns false if the
+    /// session is closing or closed.
     pub(crate) async fn send(&self, mut input: SessionInput) -> bool {
         self.touch();
         self.find_jobs(&mut input.reports);
@@ -139,7 +141,8 @@ impl SharedSession {
         true
     }
 
-    /// Waits for the next output. Returns `None` once the session has ended and the outbox is empty. Cancel safe.
+    /// Waits for the next message for the worker. Returns `None` once the session is closed and nothing remains to be
+    /// sent. Cancel safe.
     pub(crate) async fn next(self: &Arc<Self>) -> Option<SessionOutput> {
         loop {
             let ready = self.ready.notified();
@@ -194,8 +197,8 @@ impl SharedSession {
         }
     }
 
-    /// Fails the attempts of jobs that are too large for the worker. Their slots are credited back, because the worker
-    /// does not know that they were used.
+    /// Fails the attempts of jobs that exceed the worker's message size limit. Their slots are announced as free again,
+    /// because the worker does not know that they were used.
     fn fail_oversized(&self, jobs: &[Assignment]) {
         let reports = jobs.iter().map(|job| too_large(job, self.message_bytes_max));
         let slots = jobs.iter().map(|job| u64::from(job.spec.options.slots)).sum();
@@ -214,7 +217,8 @@ impl SharedSession {
         self.poke();
     }
 
-    /// Returns the worker's departure, which the first call records.
+    /// Returns when the session started to close and which leases its worker had been sent by then. The first call
+    /// records these values.
     pub(crate) fn departure(&self) -> Departure {
         *self.departure.get_or_init(|| Departure {
             at: Instant::now(),
@@ -234,13 +238,13 @@ impl SharedSession {
         self.poke();
     }
 
-    /// Returns the deadline of a worker that was asked to leave.
+    /// Returns the time by which the worker must move to another node, or `None` if it was not asked to.
     pub(crate) fn leave_by(&self) -> Option<Instant> {
         *self.leave_by.lock()
     }
 
-    /// Like [`SharedSession::ask_close`], but leaves the proposal to the caller. Returns the effective reason, which is
-    /// the first one requested.
+    /// Marks the session as closing, like [`SharedSession::ask_close`], but the caller must propose the closing command
+    /// itself. Returns the effective reason, which is the first one requested.
     pub(crate) fn close_as(&self, end: SessionEnd) -> SessionEnd {
         let mut inbox = self.inbox.lock();
         inbox.close(end);
@@ -284,8 +288,8 @@ impl SharedSession {
 
     // ---- the actor's side ----
 
-    /// Clears the wake-up flag. Call this before checking for work, so that input that arrives during the check wakes
-    /// the actor again.
+    /// Clears the flag that suppresses duplicate wake-ups of the session's actor. Call this before checking for work,
+    /// so that input that arrives during the check wakes the actor again.
     pub(crate) fn unpoke(&self) {
         self.poked.store(false, Ordering::Release);
     }
@@ -294,7 +298,8 @@ impl SharedSession {
         self.inbox.lock().next(batch_max)
     }
 
-    /// Completes a batch of reports and queues the acknowledgements for the worker.
+    /// Handles the state machine's replies to a batch of outcome reports, and queues the acknowledgements for the
+    /// worker.
     pub(crate) fn complete_batch(&self, number: u64, replies: &[muster_core::ReportReply]) {
         failpoint!("report.answer.before");
         let Some(batch) = self.inbox.lock().complete_batch(number) else {
@@ -330,7 +335,8 @@ impl SharedSession {
         self.inbox.lock().recover();
     }
 
-    /// Ends the session. Nothing more is accepted or delivered, but the outbox can still be drained.
+    /// Ends the session. It accepts no more input or jobs, but the messages that are already queued can still be sent
+    /// to the worker.
     pub(crate) fn finish(&self, end: SessionEnd) {
         self.end.send_if_modified(|current| {
             let first = current.is_none();
@@ -366,7 +372,7 @@ impl SharedSession {
 
     // ---- reconciliation ----
 
-    /// Returns the leases that the worker holds and has not reported, in sorted order.
+    /// Returns the leases of the attempts that the worker holds and whose outcome it has not reported, in sorted order.
     pub(crate) fn held(&self) -> Vec<(LeaseId, Held)> {
         let reported: std::collections::HashSet<_> = self.inbox.lock().reported().collect();
         let outbox = self.outbox.lock();
@@ -377,19 +383,21 @@ impl SharedSession {
         held
     }
 
-    /// Sets whether jobs wait for an earlier job whose payload is being downloaded.
+    /// Sets whether jobs are delivered to the worker strictly in order, so that they wait for an earlier job whose
+    /// payload is being downloaded.
     pub(crate) fn keep_order(&self, in_order: bool) {
         self.outbox.lock().keep_order(in_order);
     }
 
-    /// Stops an attempt that sent a note under a lost lease. The worker may have received that lease through another
-    /// session.
+    /// Asks the worker to stop an attempt that sent a heartbeat or progress report under a lost lease. The worker may
+    /// have received that lease through another session.
     pub(crate) fn lease_lost(&self, job: JobId, lease: LeaseId) {
         self.outbox.lock().notify_lease_lost(job, lease);
         self.ready.notify_one();
     }
 
-    /// Queues a stop for each of these leases that the worker still holds.
+    /// Notifies the worker that these leases are lost, so that it stops their attempts. Leases that it no longer holds
+    /// are ignored.
     pub(crate) fn revoke(&self, leases: Vec<(LeaseId, Held)>) {
         let stops = leases
             .into_iter()
@@ -433,7 +441,8 @@ impl SharedSession {
     }
 }
 
-/// A guard that counts a waiting frame, and stays correct if the waiting future is dropped.
+/// A guard that counts a worker's message as blocked on unacknowledged reports, and stays correct if the waiting future
+/// is dropped.
 struct Waiting<'a>(&'a AtomicUsize);
 
 impl<'a> Waiting<'a> {

@@ -3,9 +3,11 @@
 
 use muster_core::{Assignment, AttemptOutcome, AttemptReport, EventWait, JobError, ParentEnd};
 
-/// An upper bound on the size of a job's ids, numbers and timestamps, including the framing of all its fields.
+/// An upper bound on the encoded size of a job's ids, numbers and timestamps in a message to a worker, including the
+/// framing of all its fields.
 const FIXED: usize = 320;
-/// The framing overhead of one repeated element, such as a metadata pair or a limit key.
+/// The encoding overhead, in bytes, of one repeated element in a message to a worker, such as a metadata pair or a
+/// limit key.
 const FRAMING: usize = 16;
 
 /// Returns an upper bound on the size of a job in a message to its worker.
@@ -29,13 +31,15 @@ pub fn message_bytes(job: &Assignment) -> usize {
     FIXED + batch + event + names + pairs + keys + ordering + data + steps.sum::<usize>() + parents
 }
 
-/// Returns the size of the event that the job waited for, if it arrived.
+/// Returns an upper bound on the bytes that the event that a job waited for adds to the message to its worker, or
+/// `None` if no event arrived.
 fn event_bytes(wait: &EventWait) -> Option<usize> {
     let event = wait.event.as_ref()?;
     Some(3 * FRAMING + wait.name.len() + event.payload.content_type.len() + event.bytes())
 }
 
-/// Returns the size of a workflow parent: its names, result and error, and a 36-character id.
+/// Returns an upper bound on the bytes that one dependency of a workflow job adds to the message to its worker: its
+/// names, result and error, and a 36-character id.
 fn parent_bytes(end: &ParentEnd) -> usize {
     let error = end.error.as_ref();
     let error = error.map_or(0, |error| FRAMING + error.class.len() + error.message.len());

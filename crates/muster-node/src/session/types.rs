@@ -13,33 +13,35 @@ pub struct SessionHello {
     pub ttl: Millis,
     /// The largest message that the worker accepts, in bytes. An attempt of a larger job fails without being sent.
     pub message_bytes_max: usize,
-    /// Whether the worker confirms the start of every suspect.
+    /// Whether the worker confirms that it is starting a job that is suspected of crashing workers, so that a crash can
+    /// be attributed to that job.
     pub confirms_starts: bool,
 }
 
-/// A frame from the worker. An empty frame is a heartbeat.
+/// A message from a worker to its session: outcome reports, free slots, job progress and requests. An empty message is
+/// a heartbeat.
 #[derive(Clone, Debug, Default)]
 pub struct SessionInput {
     /// The outcomes of finished attempts. If a report's job id is 0, the job is looked up by its lease.
     pub reports: Vec<AttemptReport>,
-    /// The number of additional free slots.
+    /// The number of job slots that the worker announces as free, in addition to those announced earlier.
     pub credits: u32,
     /// Requests that the session receive no more jobs.
     pub quiet: bool,
-    /// Requests a graceful close after the last report. Later frames are rejected.
+    /// Requests that the session be closed gracefully after its last report is committed. Later messages are rejected.
     pub bye: bool,
-    /// Notes from running attempts.
+    /// Heartbeats, progress reports, job checkpoints and log lines from running attempts.
     pub notes: Vec<Note>,
 }
 
-/// A frame from the node to a worker. The worker must process the jobs before the stops.
+/// A message from the node to a worker. The worker must process the new jobs before the requests to stop attempts.
 #[derive(Clone, Debug, Default)]
 pub struct SessionOutput {
     /// Jobs to run.
     pub jobs: Vec<Assignment>,
-    /// Acknowledgements of reports.
+    /// Acknowledgements of the worker's outcome reports.
     pub acks: Vec<ReportAck>,
-    /// Attempts to stop.
+    /// Running attempts that the worker must stop, because they were cancelled or have lost their lease.
     pub stops: Vec<Stop>,
     /// The node is drained. The worker should connect to another node, and close this session when its jobs have
     /// finished.
@@ -55,21 +57,21 @@ impl SessionOutput {
     }
 }
 
-/// The acknowledgement of one report.
+/// The node's response to a worker's report of an attempt's outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReportAck {
-    /// The job.
+    /// The id of the job whose outcome was reported.
     pub job: JobId,
     /// The lease of the attempt.
     pub lease: LeaseId,
-    /// The committed result of the report.
+    /// The state machine's reply: whether the report was accepted, was a duplicate, or came after the lease was lost.
     pub reply: ReportReply,
 }
 
 /// A request to stop an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stop {
-    /// The job.
+    /// The id of the job whose attempt must stop.
     pub job: JobId,
     /// The lease of the attempt.
     pub lease: LeaseId,
@@ -80,16 +82,16 @@ pub struct Stop {
 /// The reason for stopping an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopReason {
-    /// A client requested cancellation. The worker reports `Cancelled`.
+    /// A client requested cancellation of the job. The worker stops the attempt and reports the outcome `Cancelled`.
     Cancel,
-    /// The lease is lost. No report is expected.
+    /// The attempt's lease is lost. The worker stops the attempt and does not need to report an outcome.
     LeaseLost,
 }
 
-/// Why a session ended.
+/// Why a worker session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionEnd {
-    /// The worker sent `bye`, and all its reports are committed.
+    /// The worker requested a graceful close (`bye`), and all its reports are committed.
     Bye,
     /// The worker was silent for too long, its stream broke, or the leader expired the session. Its leases are
     /// reclaimed.

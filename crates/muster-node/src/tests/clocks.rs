@@ -20,7 +20,7 @@ const YEAR: u64 = 365 * 24 * HOUR;
 struct Member {
     node: Node,
     raft: Raft,
-    /// How far the member's clock is ahead, in milliseconds.
+    /// How far this test node's clock is ahead of the real time, in milliseconds.
     ahead: Arc<AtomicU64>,
     _folder: TempDir,
 }
@@ -86,7 +86,7 @@ async fn leader_clock_jump_does_not_start_expire_or_rerun_jobs() {
     other.enqueue(expires).await;
 
     wrong.ahead.store(YEAR, Ordering::Relaxed);
-    // Keep the leader stamping entries until another node takes over.
+    // Keep enqueueing, so that the leader keeps timestamping log entries until another node takes over.
     let mut id = 10;
     let until = Instant::now() + TEST_TIMEOUT;
     while wrong.leads() {

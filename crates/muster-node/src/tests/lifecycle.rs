@@ -1,4 +1,4 @@
-//! Tests the normal lifecycle of sessions.
+//! Tests the normal lifecycle of worker sessions.
 
 use bytes::Bytes;
 use muster_core::{AttemptOutcome, AttemptReport, Command, JobState, ReportReply};

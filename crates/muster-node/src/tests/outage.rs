@@ -41,7 +41,7 @@ async fn leader_change_is_transparent_to_worker() {
     }
     let accepted = ReportReply::Accepted(JobState::Succeeded);
     assert!(acks.iter().all(|ack| ack.reply == accepted), "{acks:?}");
-    // The credits were also applied, exactly once.
+    // The free slots that the worker announced with its reports were also counted, exactly once.
     let credits = fake.with(|core| core.sessions()[0].row.credit_total);
     assert_eq!(credits, 8);
     node.shutdown().await;
@@ -136,7 +136,7 @@ async fn reports_above_session_limit_apply_backpressure() {
     };
     sender.send(reports(0, 10)).await.unwrap();
     let more = tokio::spawn(async move {
-        // A frame that exceeds the whole limit is accepted in parts.
+        // A message with more reports than the whole limit is accepted in parts.
         sender.send(reports(10, 25)).await.unwrap();
         sender
     });
@@ -171,7 +171,8 @@ async fn cancellation_in_snapshot_reaches_worker() {
     node.shutdown().await;
 }
 
-/// The proposer drops a command whose deadline has passed, so a tick cannot outlast an outage.
+/// Checks that a command to fire timers has a deadline shorter than any lease. The proposer drops a command whose
+/// deadline has passed, so the command cannot outlast an outage.
 #[tokio::test(flavor = "multi_thread")]
 async fn tick_expires_sooner_than_any_lease() {
     let (node, fake) = start().await;
@@ -184,7 +185,8 @@ async fn tick_expires_sooner_than_any_lease() {
     node.shutdown().await;
 }
 
-/// The test has one thread, so blocking it pauses the whole node.
+/// Checks that a pause of the node's process is not counted as a crash of its workers' jobs. The test has one thread,
+/// so blocking it pauses the whole node.
 #[tokio::test]
 async fn paused_node_counts_no_crashes() {
     let (node, fake) = start().await;

@@ -57,7 +57,7 @@ async fn heartbeats_keep_session_open() {
     }
     assert_eq!(fake.sessions(), [session.id]);
     assert_eq!(session.end(), None);
-    // A renewal was recorded in the log.
+    // A renewal of the session was recorded in the log.
     let row = fake.with(|core| core.sessions()[0].row.clone());
     assert!(row.vouched_at > row.opened_at);
     node.shutdown().await;

@@ -22,20 +22,21 @@ use self::otlp::{JobTrace, TraceContext};
 use self::settings::Settings;
 use crate::local::retry_after;
 
-/// Maximum number of finished jobs waiting to be exported.
+/// Maximum number of finished jobs whose trace spans are waiting to be exported.
 const QUEUE_MAX: usize = 4_096;
-/// Maximum number of jobs in one request.
+/// Maximum number of jobs whose trace spans are exported in one OTLP request.
 const BATCH_MAX: usize = 128;
-/// The pause after a batch that was not full.
+/// How long the span exporter waits after a request with fewer than the maximum number of jobs, so that more can
+/// accumulate.
 const BATCH_PAUSE: Duration = Duration::from_millis(100);
-/// The delay before each retry of a request.
+/// The delay before each retry of a failed OTLP export request.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(2)];
 /// The longest `Retry-After` that is honoured, so that one response cannot suspend the export for hours.
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(1);
 /// The maximum size of a response body that is examined for rejected spans.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
-/// The queue of the export task, which exits when this is dropped.
+/// The queue of finished jobs whose trace spans a background task exports. The task exits when this is dropped.
 #[derive(Debug)]
 pub(crate) struct TraceQueue(mpsc::Sender<JobTrace>);
 
@@ -59,7 +60,8 @@ impl TraceQueue {
         Ok(Some(Self(sender)))
     }
 
-    /// Queues the sampled and debug jobs that finished in a log entry. Never blocks.
+    /// Queues the trace spans of the jobs that finished in a log entry, if their trace is sampled or they are in debug
+    /// mode. Never blocks.
     pub(crate) fn offer(&self, events: &[Event]) {
         for event in events {
             if let Event::JobEnded(row) = event

@@ -24,7 +24,8 @@ pub(super) struct TraceContext {
 }
 
 impl TraceContext {
-    /// Returns `None` unless the job is sampled or in debug mode.
+    /// Returns the trace to which a job's spans belong, or `None` if the job's `traceparent` is absent or not sampled
+    /// and the job is not in debug mode.
     pub(super) fn of(spec: &JobSpec) -> Option<Self> {
         let header = spec.metadata.iter().find(|(key, _)| &**key == "traceparent");
         match header.and_then(|(_, value)| Self::parse(value)) {

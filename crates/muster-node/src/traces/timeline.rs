@@ -2,7 +2,8 @@
 
 use muster_core::{AttemptEnd, JobRow, JobState, Name, Timestamp};
 
-/// A part of a job's lifetime, in replicated time.
+/// A part of a job's lifetime, such as a wait or an attempt, that becomes one trace span. The times are on the state
+/// machine's clock.
 #[derive(Debug)]
 pub(super) struct Period {
     pub from: Timestamp,
@@ -12,7 +13,7 @@ pub(super) struct Period {
 
 #[derive(Debug)]
 pub(super) enum Activity {
-    /// The job waited for this reason.
+    /// The job was waiting to start, for a reason such as `scheduled`, `dependencies` or `queued`.
     Wait(&'static str),
     /// The job was delayed after an attempt with this outcome.
     Backoff(AttemptEnd),
@@ -27,7 +28,8 @@ pub(super) enum Activity {
     Omitted(u32),
 }
 
-/// Returns the periods from the job's acceptance to its end, in order.
+/// Divides a finished job's lifetime, from its acceptance to its end, into waits, attempts and backoffs in
+/// chronological order.
 pub(super) fn periods(row: &JobRow) -> Vec<Period> {
     let attempts = attempts(row);
     let count = attempts.len();
@@ -86,8 +88,8 @@ fn attempts(row: &JobRow) -> Vec<Period> {
     recorded.collect()
 }
 
-/// Returns why the job could not start at first, and until when. An event or the last dependency sets `available_at`
-/// when it releases the job.
+/// Returns the reason why a job could not start when it was enqueued (an event, its dependencies or a delay), and until
+/// when. An event or the last dependency sets `available_at` when it releases the job.
 fn initial_hold(row: &JobRow) -> (&'static str, Timestamp) {
     let spec = &row.spec;
     match spec.wait() {
@@ -106,14 +108,15 @@ struct Timeline<'a> {
 }
 
 impl Timeline<'_> {
-    /// Adds the periods without an attempt that end at `until`. `available` is the time at which the job became available, if it is known.
+    /// Adds the backoff and waiting periods from the end of the timeline to `until`. `available` is the time at which
+    /// the job became available, if it is known.
     fn wait_until(&mut self, until: Timestamp, available: Option<Timestamp>) {
         if let Some(end) = self.previous {
             self.extend_to(available.unwrap_or(until).min(until), Activity::Backoff(end));
         } else {
             let (reason, released) = initial_hold(self.row);
             self.extend_to(released.min(until), Activity::Wait(reason));
-            // The time at which a job becomes the first of its key is not recorded.
+            // The time at which a job becomes the first of its ordering key is not recorded.
             if self.row.spec.ordering.is_some() {
                 self.extend_to(until, Activity::Wait("ordered"));
             }
@@ -121,7 +124,7 @@ impl Timeline<'_> {
         self.extend_to(until, Activity::Wait("queued"));
     }
 
-    /// Adds a period unless it would be empty.
+    /// Appends a period of `activity` from the end of the job's timeline to `until`, unless it would be empty.
     fn extend_to(&mut self, until: Timestamp, activity: Activity) {
         if until > self.now {
             let from = std::mem::replace(&mut self.now, until);

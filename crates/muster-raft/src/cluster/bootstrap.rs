@@ -26,9 +26,9 @@ use crate::error::Error;
 use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::{Channels, Hello, Lane, MemberStatus, REQUEST_TIMEOUT, hello};
 
-/// The delay between rounds of requests to the other members.
+/// The delay between rounds of requests to the other members while a starting node determines its cluster.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The number of rounds between log messages about missing members.
+/// The number of request rounds between log messages about members that have not responded at startup.
 const LOG_EVERY_ROUNDS: u32 = 50;
 
 /// Determines a node's cluster at startup by querying the other members.
@@ -36,7 +36,7 @@ pub(crate) struct Starter<'a> {
     pub(crate) options: &'a RaftOptions,
     pub(crate) store: &'a Store,
     pub(crate) channels: &'a Channels,
-    /// This node's cluster id. The peer server sets it when another node binds this node to a cluster.
+    /// This node's cluster id. The peer server sets it when the node that creates the cluster sends the id.
     pub(crate) cluster: &'a watch::Sender<Option<u128>>,
     /// This node's addresses in the membership of its last checkpoint, if it was a member then.
     pub(crate) saved_addresses: Option<MemberConfig>,
@@ -47,7 +47,7 @@ pub(crate) struct Belongs {
     pub(crate) cluster: u128,
     /// True if this node is one of the cluster's initial members, and so may have to initialise Raft.
     pub(crate) founder: bool,
-    /// True if this node's configured addresses have been checked against the membership.
+    /// True if this node's configured addresses have been compared with its addresses in the Raft membership.
     pub(crate) address_checked: bool,
 }
 
@@ -56,7 +56,8 @@ impl Starter<'_> {
     /// cluster is known.
     pub(crate) async fn identify(&self) -> Result<Belongs, Error> {
         let node = self.options.node;
-        // During a refill, an empty log does not indicate a new node, because the corrupt log was moved aside.
+        // During a refill (a repair from the peers), an empty log does not indicate a new node, because the corrupt log
+        // was moved aside.
         let empty = self.store.log().bounds().last.is_none() && !self.store.refilling();
         if let Some(identity) = self.store.identity() {
             if identity.node != node {
@@ -133,7 +134,7 @@ impl Starter<'_> {
                     witness.check(identity.node, response.node, self.store)?;
                 }
             }
-            // Ignore responses from the predecessor cluster, whose membership is obsolete.
+            // Ignore responses from the cluster that this one replaced in a recovery, whose membership is obsolete.
             responses.retain(|response| response.cluster.is_none_or(|theirs| theirs == identity.cluster));
             belongs.address_checked = self.check_member_status(identity.cluster, &responses)?;
             let known = |response: &Hello| matches!(response.standing, Some(MemberStatus::Belongs { .. }));
@@ -250,8 +251,9 @@ impl Starter<'_> {
         let mut round = 0;
         loop {
             let responses = self.ask_founders().await?;
-            // Check the binding after collecting the responses. Every node is bound before any node is initialised, so
-            // a node that is bound now was not wiped, even if a response shows an initialised peer.
+            // Check for an assigned cluster id only after collecting the responses. Every node stores the id before any
+            // node is initialised, so a node that has the id now was not wiped, even if a response shows an initialised
+            // peer.
             if let Some(cluster) = *bound.borrow_and_update() {
                 return Ok(cluster);
             }
@@ -438,7 +440,7 @@ fn choose(responses: &[Hello]) -> u128 {
     found.unwrap_or_else(rand::random)
 }
 
-/// Returns the next unused node id according to the responses.
+/// Returns the next unused node id, which is the highest value that any peer reported.
 fn next_node(responses: &[Hello]) -> NodeId {
     responses
         .iter()

@@ -19,13 +19,14 @@ use crate::error::Error;
 use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::{Channels, Lane, Running};
 
-/// The timeout of one request to a member.
+/// The timeout of one certificate request to a member.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// The delay between rounds of requests.
+/// The delay between rounds of certificate requests to the members.
 const RETRY_DELAY: Duration = Duration::from_millis(300);
-/// The interval between log messages while waiting.
+/// The interval between log messages while a new node waits for its certificate.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
-/// The time allowed for a new token to reach every member. Rejections are retried until then.
+/// The time allowed for a new join token to be replicated to every member. Rejected certificate requests are retried
+/// until then.
 const TOKEN_REPLICATION_WAIT: Duration = Duration::from_secs(3);
 /// The validity period of a node's first certificate, in days.
 const VALIDITY_DAYS: u32 = 365;
@@ -38,7 +39,7 @@ pub async fn enrol(options: &RaftOptions, token: &JoinToken, public_key: &[u8]) 
         .authority
         .ok_or_else(|| no_certificate(own.id, "its join token does not identify a certificate authority"))?;
     let config = first_contact(authority).map_err(|error| no_certificate(own.id, error))?;
-    // The server name is a placeholder, because any member with a certificate from the token's CA is trusted.
+    // The TLS server name is a placeholder, because any member with a certificate from the join token's CA is trusted.
     let any_member = ServerName::try_from("muster.internal").map_err(|error| no_certificate(own.id, error))?;
     let connect: Connect = Arc::new(move |_, endpoint| {
         let (config, any_member) = (Arc::clone(&config), any_member.clone());

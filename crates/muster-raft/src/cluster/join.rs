@@ -16,13 +16,13 @@ use crate::error::Error;
 use crate::options::MemberConfig;
 use crate::peer::{Channels, Lane, hello};
 
-/// The prefix of every token. The number is the version of the token format.
+/// The prefix of every join token. The number is the version of the token format.
 const PREFIX: &str = "muster-join-1";
-/// The timeout of one request to a member, including the member's proposal of the join.
+/// The timeout of one join request to a member, including the time for the member to propose the join through Raft.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
-/// The delay between rounds of requests.
+/// The delay between rounds of join requests to the members.
 const RETRY_DELAY: Duration = Duration::from_millis(300);
-/// The interval between log messages while waiting.
+/// The interval between log messages while a new node waits for its join request to be accepted.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A single-use token that allows one new node to join one cluster.
@@ -82,7 +82,8 @@ impl fmt::Debug for JoinToken {
     }
 }
 
-/// The error for a string that is not a valid token. The message describes the problem and never contains the secret.
+/// The error for a string that is not a valid join token. The message describes the problem and never contains the
+/// secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid join token: {0}; expected {PREFIX}.CLUSTER.NODE.SECRET, as printed by `muster cluster token create`")]
 pub struct BadToken(&'static str);
@@ -127,8 +128,8 @@ fn bytes(text: &str) -> Option<[u8; 32]> {
     bytes.filter(|_| text.len() == 64)?.try_into().ok()
 }
 
-/// Presents the token to each member in turn until one accepts it. Keeps retrying while another membership change is in
-/// progress or no member is reachable.
+/// Presents the join token to each member in turn until one admits this node to the cluster. Keeps retrying while
+/// another membership change is in progress or no member is reachable.
 pub(crate) async fn join(
     channels: &Channels,
     token: &JoinToken,

@@ -28,13 +28,13 @@ use crate::options::RaftOptions;
 use crate::peer::{Channels, Lane};
 use crate::types::{LogId, OpenRaft, TypeConfig, Vote};
 
-/// The timeout of one request to a node.
+/// The timeout of one request that asks a peer for the leader's last log entry.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// The delay between rounds of requests.
+/// The delay between attempts to find a leader that can repair this node.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The interval between checks of the local log's progress.
+/// The interval at which a node under repair checks whether its log has caught up with the leader's.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// The interval between log messages while waiting.
+/// The interval between log messages while a corrupt node waits for a leader or for its log to catch up.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns the id of this node's last log entry if it is the leader. The log is read after Raft's own task has
@@ -110,15 +110,15 @@ pub async fn wait_for_leader(
     }
 }
 
-/// A peer that may be the leader.
+/// A peer that a corrupt node queries in order to find the leader.
 struct Other {
     node: NodeId,
     address: String,
     channels: Channels,
 }
 
-/// Returns the peers to query: the configured nodes, and the saved members whose addresses differ from the
-/// configuration. Either source may be out of date.
+/// Returns the peers to query for the leader: the configured nodes, and the members saved on disk (`noted`) whose
+/// addresses differ from the configuration. Either source may be out of date.
 fn others(options: &RaftOptions, cluster: u128, noted: BTreeMap<NodeId, String>) -> Vec<Other> {
     let own = options.node;
     let configured = options.members.iter().map(|member| (member.id, member.peer.clone()));
@@ -140,7 +140,8 @@ fn others(options: &RaftOptions, cluster: u128, noted: BTreeMap<NodeId, String>)
     asked(configured, by_configuration).chain(by_saved_address).collect()
 }
 
-/// The background task that detects when the refill of a running node is complete.
+/// The background task that detects when a node under repair has caught up with the leader, and then lets it vote
+/// again.
 pub(crate) struct Refill {
     pub(crate) node: NodeId,
     pub(crate) raft: OpenRaft,

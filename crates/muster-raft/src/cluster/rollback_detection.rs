@@ -28,10 +28,11 @@ pub(crate) struct SeenPosition {
     pub(crate) log: Option<LogId>,
 }
 
-/// The interval between samples of the other nodes' positions.
+/// The interval at which this node records its peers' votes and log positions, to detect a peer that restarts with
+/// older data.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The latest position that this node has observed for each peer since it started. Cheap to clone.
+/// The latest vote and log position that this node has observed for each peer since it started. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct SeenPositions(Arc<Mutex<BTreeMap<NodeId, SeenPosition>>>);
 
@@ -91,7 +92,8 @@ impl SeenPosition {
         })
     }
 
-    /// Fails if the vote or log on disk is behind this position. A log that is being refilled is allowed to be shorter.
+    /// Fails if the vote or log on disk is behind this position, which `peer` observed earlier. A log that is being
+    /// repaired from the peers is allowed to be shorter.
     pub(crate) fn check(self, node: NodeId, peer: NodeId, store: &Store) -> Result<(), Error> {
         let vote = store.log().vote()?.map(convert::vote_from_bytes).transpose();
         let vote = vote.map_err(|error| Error::Damaged(error.to_string()))?;

@@ -14,10 +14,10 @@ use crate::peer::{Channels, hello};
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
-/// How often a running node asks the members which cluster they belong to.
+/// How often a running node asks the members for their cluster id, to detect that a recovery has replaced its cluster.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The id, cluster and predecessor cluster of this node.
+/// This node's id, its cluster id, and the id of the cluster that its cluster replaced in a recovery, if any.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LocalIdentity {
     pub(crate) node: NodeId,
@@ -26,7 +26,8 @@ pub(crate) struct LocalIdentity {
 }
 
 impl LocalIdentity {
-    /// Compares a peer's cluster with this node's. Fails if the peer belongs to a successor or to an unrelated cluster.
+    /// Compares a peer's cluster with this node's. Fails if the peer's cluster is unrelated, or has replaced this one
+    /// in a recovery.
     pub(crate) fn judge(&self, peer: NodeId, theirs: u128, their_predecessor: Option<u128>) -> Result<(), Error> {
         if theirs == self.cluster {
             return Ok(());
@@ -55,7 +56,7 @@ impl LocalIdentity {
     }
 }
 
-/// Stops this node when a member turns out to belong to the successor of its cluster.
+/// Stops this node when a member turns out to belong to a cluster that has replaced this node's cluster in a recovery.
 pub(crate) async fn watch_succession(
     raft: OpenRaft,
     channels: Channels,
@@ -79,8 +80,8 @@ pub(crate) async fn watch_succession(
                 continue;
             };
             let Some(theirs) = response.cluster else { continue };
-            // Only a successor is fatal. An unrelated cluster at a member's address is no reason to stop a working
-            // node.
+            // Only a cluster that replaced this one is fatal. An unrelated cluster at a member's address is no reason
+            // to stop a working node.
             if let Err(error @ Error::Superseded { .. }) = ours.judge(*member, theirs, response.predecessor) {
                 tracing::error!(%error, "fatal error; the process must exit");
                 fatal.send_replace(Some(error));

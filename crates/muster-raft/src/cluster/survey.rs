@@ -14,12 +14,12 @@ use crate::environment::connect;
 use crate::options::MemberConfig;
 use crate::peer::{Channels, Lane};
 
-/// The timeout of one request.
+/// The timeout of one request for a node's identity.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay before retrying a node that did not respond.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// A node's description of itself.
+/// A node's response to an identity query: its id, cluster, last log entry and leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAnswer {
     /// The node's id.

@@ -17,11 +17,11 @@ use super::{Membership, Parts};
 use crate::status::silence::answered;
 use crate::types::{Address, LogId};
 
-/// The interval between checks while a change is waiting.
+/// The interval at which the leader checks whether a waiting membership change can proceed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The delay after a failed step.
+/// The delay before the leader retries a failed step of a membership change.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// The timeout of one step. The next check may then select a different step.
+/// The timeout of one step of a membership change. The leader may then select a different step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(parts: Parts, stop: CancellationToken) {
@@ -45,10 +45,10 @@ pub(super) async fn run(parts: Parts, stop: CancellationToken) {
     }
 }
 
-/// The state that the leader keeps between checks.
+/// The leader's in-memory state for carrying out membership changes, one step at a time.
 struct LeaderState {
     parts: Parts,
-    /// The id of the change in progress, and the time at which this leader first saw it.
+    /// The id of the membership change in progress, and the time at which this leader first saw it.
     seen: Option<(LogIndex, Instant)>,
     /// The time at which the joining node last responded.
     last_response_at: Instant,
@@ -158,7 +158,7 @@ impl LeaderState {
         (view, *stored.log_id())
     }
 
-    /// Publishes the current step in the status, and logs it if it has changed.
+    /// Publishes the current step of the membership change in the cluster status, and logs it if it has changed.
     fn report_stage(&self, view: &View, step: &MembershipAction) {
         let change = view.change.as_ref().map(|row| row.change.to_string());
         let stage = match step {

@@ -12,17 +12,17 @@ use crate::status::silence::answered;
 /// The outcome of a leadership transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HandOver {
-    /// The target is now the leader.
+    /// The target node is now the leader.
     Done,
-    /// The target is not a member.
+    /// The target node is not a member of the cluster.
     UnknownNode,
-    /// The target is a learner.
+    /// The target node is a learner, so it cannot become the leader.
     Learner,
-    /// The target was already the leader.
+    /// The target node was already the leader.
     LeadsAlready,
-    /// The target is drained.
+    /// The target node is drained (taken out of service), so it should not become the leader.
     Drained,
-    /// The target is not responding.
+    /// The target node is not responding.
     Unreachable,
     /// The target did not become the leader in time. The previous leader or a third node may be the leader now.
     NotTaken {

@@ -2,8 +2,8 @@
 //!
 //! The planned change is replicated state ([`muster_core::ChangesRow`]), and Raft holds the actual membership. The
 //! leader compares them and performs one step at a time ([`driver`], [`step`]), so a new leader can complete or undo a
-//! partial change. A joint membership is always completed. On every node, [`own_status`] stops a removed node and prevents a
-//! drained node from leading.
+//! partial change. A joint membership is always completed. On every node, [`own_status`] stops a removed node and
+//! prevents a drained node from leading.
 
 mod driver;
 mod handover;
@@ -73,7 +73,7 @@ impl From<&StoredMembership> for Membership {
     }
 }
 
-/// The shared context of the membership tasks.
+/// The handles shared by the background tasks that carry out and follow membership changes.
 #[derive(Clone)]
 pub(crate) struct Parts {
     pub(crate) options: RaftOptions,
@@ -89,7 +89,7 @@ pub(crate) struct Parts {
     pub(crate) contact: Contact,
     pub(crate) cluster: u128,
     pub(crate) fatal: Arc<watch::Sender<Option<Error>>>,
-    /// On the leader, a description of the current step of the change in progress.
+    /// On the leader, a description of the current step of the membership change in progress.
     pub(crate) stage: Arc<watch::Sender<Option<String>>>,
 }
 
@@ -105,7 +105,8 @@ async fn follow(parts: Parts, stop: CancellationToken) {
     loop {
         let members = addresses(&server.borrow_and_update().membership_config);
         parts.channels.set_members(members.clone());
-        // During a refill, the log may contain only obsolete memberships, which must not overwrite the saved addresses.
+        // During a repair from the peers, the log may contain only obsolete memberships, which must not overwrite the
+        // saved addresses.
         if !parts.store.refilling() {
             note(&parts.store, members).await;
         }

@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::peer::{MemberStatus, hello};
 use crate::status::leadership::CurrentLeader;
 
-/// The interval between checks.
+/// The interval at which a node checks whether it has been removed and whether it may start an election.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The interval at which a node without leader contact asks its peers whether it was removed.
 const QUERY_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,15 +32,16 @@ struct Candidacy {
 }
 
 impl Candidacy {
-    /// A refilling node may lack entries that it acknowledged, so it must not even vote for itself. A drained node
-    /// is a candidate only as a last resort, because it may be the only node with all entries; it then transfers
-    /// leadership.
+    /// Returns true if this node may start an election. A node under repair may lack entries that it acknowledged, so
+    /// it must not even vote for itself. A drained node is a candidate only as a last resort, because it may be the
+    /// only node with all entries; it then transfers leadership.
     fn is_eligible(self) -> bool {
         !self.refilling && !self.disk_full && (!self.drained || self.leaderless)
     }
 }
 
-/// Stops the node once it has been removed. This task is also the only one that enables and disables elections.
+/// Stops this node once it has been removed from the cluster. This task is also the only one that enables and disables
+/// elections.
 pub(super) async fn run(parts: Parts, stop: CancellationToken) {
     let mut asked_at = Instant::now();
     let mut was_eligible = None;

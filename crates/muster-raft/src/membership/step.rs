@@ -1,4 +1,5 @@
-//! A pure function that selects the next step from the planned change and the current membership.
+//! A pure function that selects the next step of a membership change from the planned change and the current Raft
+//! membership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,26 +13,26 @@ use crate::types::Address;
 const LAG_MAX: LogIndex = 100;
 /// The longest wait for the worker sessions on a departing node to close. The node normally closes them sooner.
 const SESSIONS_WAIT: Duration = Duration::from_mins(1);
-/// The change is aborted if the new node does not respond for this long.
+/// A membership change that adds a node is aborted if the new node does not respond for this long.
 const SILENCE_MAX: Duration = Duration::from_mins(10);
 
-/// The leader's view of the cluster, from which the next step is selected.
+/// The leader's view of the cluster, from which the next step of a membership change is selected.
 #[derive(Clone, Debug, Default)]
 pub(super) struct View {
     pub(super) me: NodeId,
-    /// The voter sets of the effective membership.
+    /// The voter sets of the latest Raft membership: normally one, and two in a joint membership.
     pub(super) voters: Vec<BTreeSet<NodeId>>,
-    /// All members.
+    /// The addresses of all members, including learners.
     pub(super) nodes: BTreeMap<NodeId, Address>,
-    /// True if the effective membership is committed.
+    /// True if the latest Raft membership is committed.
     pub(super) committed: bool,
-    /// The planned change, if any.
+    /// The membership change in progress, if any.
     pub(super) change: Option<ChangeRow>,
     /// The addresses of the joining node.
     pub(super) joining: Option<Address>,
-    /// Members that are drained.
+    /// The members that are drained (taken out of service), and so should not be the leader.
     pub(super) drained: BTreeSet<NodeId>,
-    /// The number of worker sessions on the departing node.
+    /// The number of worker sessions on the node that is being removed or replaced.
     pub(super) sessions: usize,
     /// The index of the leader's last entry.
     pub(super) last_log: LogIndex,
@@ -41,9 +42,9 @@ pub(super) struct View {
     pub(super) matched: BTreeMap<NodeId, LogIndex>,
     /// Members that responded recently.
     pub(super) answering: BTreeSet<NodeId>,
-    /// The time since this leader first saw the change.
+    /// The time since this leader first saw the membership change in progress.
     pub(super) since: Duration,
-    /// The time since the new node last responded to this leader.
+    /// The time since the joining node last responded to this leader.
     pub(super) silence: Duration,
 }
 
@@ -61,7 +62,7 @@ pub(super) enum MembershipAction {
     },
     /// Transfer leadership to this voter.
     HandOver(NodeId),
-    /// Drain this departing node.
+    /// Mark this node as drained, so that its workers move to other nodes before it is replaced.
     Drain(NodeId),
     /// Abort the change for this reason.
     Abort(String),
@@ -77,7 +78,7 @@ fn change(change: ChangeMembers<NodeId, Address>, retain: bool) -> MembershipAct
     MembershipAction::Change { change, retain }
 }
 
-/// Returns the step that finishes a change as undone, with the recorded abort reason or else `otherwise`.
+/// Returns the step that ends a membership change as rolled back, with the recorded abort reason or else `otherwise`.
 fn undone(row: &ChangeRow, otherwise: &str) -> MembershipAction {
     let reason = if row.reason.is_empty() {
         otherwise.into()
@@ -152,8 +153,8 @@ pub(super) fn next(view: &View) -> MembershipAction {
     }
 }
 
-/// Returns the next step when no change is planned. A drained leader transfers leadership, and any other leader is
-/// idle.
+/// Returns the leader's next step when no membership change is planned. A drained leader transfers leadership, and any
+/// other leader is idle.
 fn idle(view: &View) -> MembershipAction {
     if !view.drained.contains(&view.me) {
         return MembershipAction::Idle;
@@ -218,8 +219,8 @@ impl View {
             .unwrap_or_else(|| change(ChangeMembers::Batch(swap), false))
     }
 
-    /// Returns the step that adds a new node as a learner, or removes it again if the change is aborted. Returns `None`
-    /// if the change can proceed.
+    /// Returns the step that adds a new node as a learner, or removes it again if the membership change is aborted.
+    /// Returns `None` if the change can proceed.
     fn ensure_learner(&self, row: &ChangeRow, node: NodeId) -> Option<MembershipAction> {
         match (self.nodes.contains_key(&node), row.aborted) {
             (false, true) => Some(undone(row, "aborted")),
@@ -235,7 +236,7 @@ impl View {
         }
     }
 
-    /// Returns a step that waits for `node` to catch up, or `None` if it has.
+    /// Returns a step that waits for the log of `node` to catch up with the leader's, or `None` if it has.
     fn caught_up(&self, node: NodeId) -> Option<MembershipAction> {
         if !self.answering.contains(&node) {
             return Some(wait(format!("for node {node} to respond")));

@@ -1,4 +1,4 @@
-//! Tests of the next membership step in each situation.
+//! Tests of the step that the leader selects in each situation of a membership change.
 
 use super::*;
 

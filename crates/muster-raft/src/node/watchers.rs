@@ -1,4 +1,4 @@
-//! Background tasks that monitor disk space, memory, clocks, the log, the history and peers.
+//! Starts a node's background tasks, which monitor disk space, memory, clocks, the Raft log, the job history and peers.
 
 use tokio_util::sync::CancellationToken;
 

@@ -12,14 +12,16 @@ use muster_core::NodeId;
 use muster_proto::peer::AppendRequest;
 use tokio::sync::watch;
 
-/// Identifies when a request was sent: the term, and the number of read rounds that had started.
+/// Identifies when an append request was sent: the term, and the number of leadership checks for reads that had started
+/// by then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Stamp {
     term: u64,
     round: u64,
 }
 
-/// The latest request that each follower has accepted from this node. Clones share their state.
+/// The latest append request that each follower has accepted from this node, used to confirm leadership before a read.
+/// Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Acknowledgements {
     round: Arc<AtomicU64>,
@@ -27,7 +29,8 @@ pub(crate) struct Acknowledgements {
 }
 
 impl Acknowledgements {
-    /// Stamps a request that is about to be sent.
+    /// Returns the current term and read round for an append request that is about to be sent, so that its response
+    /// confirms only earlier reads.
     pub(super) fn stamp(&self, request: &AppendRequest) -> Stamp {
         Stamp {
             term: request.vote.map_or(0, |vote| vote.term),
@@ -35,7 +38,8 @@ impl Acknowledgements {
         }
     }
 
-    /// Records that `follower` still regarded this node as the leader when it received the request.
+    /// Records that `follower` still regarded this node as the leader when it received the append request with this
+    /// stamp.
     pub(super) fn record(&self, follower: NodeId, stamp: Stamp) {
         self.latest.send_if_modified(|latest| {
             let is_newer = latest.get(&follower).is_none_or(|known| *known < stamp);
@@ -46,13 +50,15 @@ impl Acknowledgements {
         });
     }
 
-    /// Starts a round of reads. Only requests that are sent afterwards count for it.
+    /// Starts a round that confirms this node's leadership for a group of reads. Only append requests that are sent
+    /// afterwards count for it.
     pub(crate) fn start_round(&self, term: u64) -> Stamp {
         let round = self.round.fetch_add(1, Ordering::SeqCst) + 1;
         Stamp { term, round }
     }
 
-    /// Waits until a majority of each set of voters has accepted a request of the round. `leader` counts without a request.
+    /// Waits until a majority of each set of voters has accepted an append request sent after `round` started. `leader`
+    /// counts without a request.
     pub(crate) async fn wait_for_quorum(&self, round: Stamp, leader: NodeId, voters: &[BTreeSet<NodeId>]) {
         let has_quorum = |latest: &BTreeMap<NodeId, Stamp>| {
             let is_in_round = |stamp: &Stamp| stamp.term == round.term && stamp.round >= round.round;

@@ -17,17 +17,17 @@ use crate::peer::acknowledgements::Acknowledgements;
 use crate::peer::{GROUP, MESSAGE_BYTES_MAX, WINDOW};
 use crate::types::Address;
 
-/// The type of traffic on a connection. Each lane has its own connection, so that heartbeats and votes never queue
-/// behind megabytes of log entries.
+/// The type of traffic on a connection to a peer. Each type has its own connection, so that heartbeats and votes never
+/// queue behind megabytes of log entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Lane {
-    /// Log entries.
+    /// The connection that replicates log entries.
     Log,
-    /// Heartbeats, votes and other short requests.
+    /// The connection for heartbeats, votes and other short requests.
     Control,
-    /// Snapshots.
+    /// The connection that transfers snapshots.
     Bulk,
-    /// Commands forwarded to the leader.
+    /// The connection for commands that a follower forwards to the leader.
     Commands,
 }
 
@@ -42,13 +42,13 @@ struct Inner {
     node: NodeId,
     connect: Connect,
     cluster: OnceLock<u128>,
-    /// Address overrides, which take precedence over the nodes' own addresses.
+    /// Addresses to connect to instead of those that the membership or the configuration gives for these nodes.
     dial: BTreeMap<NodeId, String>,
-    /// The peer addresses in the effective membership.
+    /// The peer addresses in the latest Raft membership.
     members: RwLock<BTreeMap<NodeId, String>>,
-    /// The peer addresses in the configuration.
+    /// The peer addresses in this node's configuration.
     configured: BTreeMap<NodeId, String>,
-    /// The last saved peer addresses. Set only while this node is being refilled.
+    /// The peer addresses last saved on disk. Set only while this node's corrupt data is being repaired from its peers.
     noted: OnceLock<BTreeMap<NodeId, String>>,
     open: Mutex<HashMap<(NodeId, String, Lane), Channel>>,
     /// The members to which a snapshot is being sent.
@@ -90,7 +90,7 @@ impl Channels {
         let configured: BTreeMap<_, _> = configured.collect();
         let mut dial = options.dial.clone();
         if options.moved {
-            // After a move, the membership still lists the old addresses.
+            // After the nodes have moved to new addresses, the membership still lists the old ones.
             for (node, peer) in &configured {
                 dial.entry(*node).or_insert_with(|| peer.clone());
             }
@@ -158,8 +158,9 @@ impl Channels {
         *inner.members.write() = members;
     }
 
-    /// Sets the last saved peer addresses of a node that is being refilled. Only the first call has an effect. Such a
-    /// node's log may be empty, or contain an obsolete membership whose nodes have all left.
+    /// Sets the peer addresses last saved on disk, for a node whose corrupt data is being repaired from its peers. Only
+    /// the first call has an effect. Such a node's log may be empty, or contain an obsolete membership whose nodes have
+    /// all left.
     pub(crate) fn note(&self, members: BTreeMap<NodeId, String>) {
         let _already = self.0.noted.set(members);
     }
@@ -176,7 +177,7 @@ impl Channels {
         let _already = self.0.cluster.set(cluster);
     }
 
-    /// Returns the header for a message to `to`.
+    /// Returns the header that identifies the cluster, the sender and the recipient of a message to node `to`.
     pub(crate) fn header(&self, to: NodeId) -> wire::Header {
         wire::Header {
             cluster: Some(convert::cluster_out(self.0.cluster.get().copied().unwrap_or_default())),

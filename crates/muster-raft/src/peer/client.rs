@@ -37,7 +37,8 @@ use crate::types::{Address, LogId, TypeConfig, Vote};
 type RpcError = RPCError<TypeConfig>;
 type AppendResult = Result<Option<LogId>, StreamAppendError<TypeConfig>>;
 
-/// The minimum timeout of a request, even if openraft's own limit is shorter. A busy two-core machine needs this long.
+/// The minimum timeout of a vote or leadership transfer request, even if openraft's own limit is shorter. A busy
+/// two-core machine needs this long.
 const DEADLINE_MIN: Duration = Duration::from_millis(300);
 
 /// Creates a [`Peer`] for each other member.
@@ -77,7 +78,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// The client for one type of traffic to one member.
+/// The Raft client for one type of traffic (log entries, heartbeats or snapshots) to one member.
 pub(crate) struct Peer {
     channels: Channels,
     store: Store,
@@ -123,7 +124,7 @@ impl Peer {
         let _ended = heartbeats.requests.try_send(beat);
         let reply = heartbeats.replies.message().await.transpose();
         let result = answered(reply.unwrap_or_else(|| Err(Status::unavailable("the heartbeat stream closed"))))?;
-        // After any other response, the member closes the stream.
+        // After an unsuccessful response, the member closes the stream, so it cannot be reused.
         if result.is_ok() {
             self.heartbeats = Some(heartbeats);
         }
@@ -131,7 +132,7 @@ impl Peer {
     }
 
     /// Verifies the local data after a peer has rejected this node's snapshot as corrupt, which can also happen in
-    /// transit. Local corruption stops this node, so that it is refilled on its next start.
+    /// transit. Local corruption stops this node, so that it is repaired from its peers on its next start.
     async fn verify_local_data(&self, status: &Status) {
         tracing::warn!(to = self.target, %status, "a peer rejected this node's snapshot; verifying the local data");
         let store = self.store.clone();
@@ -209,7 +210,8 @@ fn answered(reply: Result<wire::AppendReply, Status>) -> Result<AppendResult, Rp
     append_result(reply.map_err(|status| rpc_error(&status))?)
 }
 
-/// A log conflict also shows that the follower regards the sender as its leader.
+/// Returns true if an append response shows that the follower regards the sender as its leader. A log conflict also
+/// shows this.
 fn accepts_leader(result: &AppendResult) -> bool {
     !matches!(result, Err(StreamAppendError::HigherVote(_)))
 }

@@ -18,12 +18,15 @@ use crate::peer::server::Running;
 use crate::proposer::{Call, CallResult, Full, ProposalStatus, new_jobs};
 use crate::status::leadership::CurrentLeader;
 
-/// The capacity of the reply channel of one stream. A follower has fewer groups than this in flight.
+/// The capacity of the reply channel of one follower's stream of forwarded commands. A follower has fewer requests than
+/// this in flight.
 const DEPTH: usize = 64;
-/// The longest time that a forwarded group waits on the leader. The follower enforces the callers' own deadlines.
+/// The longest time that a group of commands forwarded by a follower waits on the leader. The follower enforces the
+/// callers' own deadlines.
 const DEADLINE: Duration = Duration::from_mins(1);
 
-/// Responds to each request on the stream, in any order.
+/// Proposes each group of commands that a follower forwards on this stream, and returns the stream of replies, which
+/// may be in any order.
 pub(super) fn serve(
     running: Running,
     mut requests: Streaming<wire::ProposeRequest>,
@@ -49,7 +52,7 @@ pub(super) fn serve(
                 Ok(response) => {
                     let replies = replies.clone();
                     tokio::spawn(async move {
-                        // A dropped call means that the proposer stopped while it held the group.
+                        // A dropped call means that the proposer stopped while it held the forwarded commands.
                         let result = response.await.unwrap_or(Err(ProposeError::Stopped));
                         failpoint!("peer.propose.before_answer");
                         let _gone = replies.send(Ok(reply(id, result))).await;
@@ -99,9 +102,9 @@ fn submit(running: &Running, from: NodeId, batch: &[u8]) -> Result<oneshot::Rece
     Ok(response)
 }
 
-/// Returns the largest number of bytes of new jobs that any one tenant has in `commands`. Using this as the group's
-/// cost means that small tenants do not pay for a large one, and the large one pays no less for being forwarded with
-/// them.
+/// Returns the largest number of bytes of new jobs that any one tenant has in `commands`. The leader's fair queue
+/// charges a forwarded group this amount, so that small tenants do not pay for a large one, and the large one pays no
+/// less for being forwarded with them.
 fn largest_tenant_bytes(commands: &[Command]) -> usize {
     let mut tenants: HashMap<&Name, usize> = HashMap::new();
     for (tenant, command) in new_jobs(commands) {

@@ -28,7 +28,8 @@ pub(crate) struct Caller(pub(crate) Option<CertificateDer<'static>>);
 #[derive(Clone)]
 pub(crate) struct Guard<S> {
     pub(crate) service: S,
-    /// `None` if the port is on loopback, where callers are not authenticated.
+    /// The TLS settings used to identify callers. `None` if the port is on loopback, where callers are not
+    /// authenticated.
     pub(crate) tls: Option<Tls>,
     pub(crate) running: Arc<OnceLock<Running>>,
 }

@@ -11,7 +11,7 @@ use crate::convert;
 use crate::error::Error;
 use crate::peer::{Channels, Lane};
 
-/// The timeout of one request to a node.
+/// The timeout of a `Hello` request, which asks a peer for its identity.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A peer's response, which describes the peer and what it knows about the calling node.
@@ -19,12 +19,13 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Hello {
     pub(crate) node: NodeId,
     pub(crate) cluster: Option<u128>,
-    /// The cluster that the peer's cluster replaced, if any.
+    /// The id of the cluster that the peer's cluster replaced in a recovery, if any.
     pub(crate) predecessor: Option<u128>,
     pub(crate) initialised: bool,
     pub(crate) members: Vec<NodeId>,
     pub(crate) configured: Vec<NodeId>,
-    /// The calling node's status, or `None` if the peer is still starting and cannot report it.
+    /// The calling node's membership status according to the peer, or `None` if the peer is still starting and cannot
+    /// report it.
     pub(crate) standing: Option<MemberStatus>,
     /// The next unused node id, or 0 if it is unknown.
     pub(crate) next_node: NodeId,
@@ -32,10 +33,10 @@ pub(crate) struct Hello {
     pub(crate) witness: Option<SeenPosition>,
 }
 
-/// A node's status according to a member's applied state.
+/// A node's membership status according to another member's replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MemberStatus {
-    /// The state has no record of the node.
+    /// The replicated state has no record of the node.
     Unknown,
     /// The node is a member, or is joining, with these addresses.
     Belongs { peer: String, api: String },

@@ -1,4 +1,4 @@
-//! Peer calls for joining, member progress and leadership transfer.
+//! Calls between nodes for joining the cluster, querying replication progress and transferring leadership.
 
 use std::time::Duration;
 
@@ -17,10 +17,11 @@ use crate::peer::{Channels, Lane};
 use crate::status::silence::answered;
 use crate::types::LogId;
 
-/// The timeout for proposing a join. The new node retries after a timeout.
+/// The timeout for committing a new node's join request through Raft. The new node retries after a timeout.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Proposes the calling node's request to join.
+/// Proposes a new node's request to join the cluster, and returns whether it is accepted, rejected or should be
+/// retried.
 pub(super) async fn join(
     parts: &Parts,
     node: NodeId,

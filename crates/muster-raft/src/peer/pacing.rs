@@ -25,14 +25,17 @@ use parking_lot::Mutex;
 use prost::Message;
 use tokio::time::Instant;
 
-/// How long a commit index waits for an entry, and how long entries wait to be merged. The latter is also the most that a
-/// stalled follower can add to the latency of an entry.
+/// How long an update of the commit index waits for an entry to carry it, and how long entries for a slow follower wait
+/// to be merged into one request. The latter is also the most that a stalled follower can add to the latency of an
+/// entry.
 const DELAY: Duration = Duration::from_millis(10);
-/// How long merging is suspended after an entry failed to commit while it was held back from a follower.
+/// How long the leader stops delaying entries for a slow follower after a delayed entry failed to commit without that
+/// follower.
 const BACKOFF: Duration = Duration::from_millis(250);
-/// The backoff doubles up to this limit while the follower stays necessary, as when two of five nodes are down.
+/// The longest pause in delaying entries for a slow follower. The pause doubles up to this limit while commits need
+/// that follower, as when two of five nodes are down.
 const BACKOFF_MAX: Duration = Duration::from_secs(16);
-/// Larger requests are sent immediately, because merging them would save little.
+/// Append requests larger than this are sent immediately, because merging them with later ones would save little.
 const MERGED_BYTES_MAX: usize = 256 << 10;
 
 /// The response times of the followers, shared by all replication streams of a node.
@@ -42,9 +45,9 @@ pub(crate) struct Followers(Arc<Mutex<FollowerTimes>>);
 #[derive(Debug, Default)]
 struct FollowerTimes {
     by_node: BTreeMap<NodeId, ResponseTime>,
-    /// No entries are held back before this time, so at most one follower waits at once.
+    /// No follower's entries are delayed before this time, so at most one follower waits at once.
     next_hold: Option<Instant>,
-    /// The last backoff, or zero if the last hold delayed no commit.
+    /// The length of the last pause in delaying entries, or zero if the last delay held up no commit.
     backoff: Duration,
 }
 
@@ -90,7 +93,8 @@ impl Followers {
     }
 }
 
-/// The pacing of one replication stream. Clones share their state.
+/// Delays and merges the append requests of one follower's replication stream when no client is waiting for them.
+/// Clones share their state.
 #[derive(Clone)]
 pub(super) struct Pacer {
     follower: NodeId,
@@ -100,7 +104,8 @@ pub(super) struct Pacer {
 
 #[derive(Default)]
 struct StreamState {
-    /// Whether the follower's last response allowed delays.
+    /// Whether the follower's last response allowed append requests to be delayed, which it does while it has no local
+    /// clients.
     may_delay: bool,
     /// The entry whose response time is being measured, and when it was sent.
     timed: Option<(LogIndex, Instant)>,

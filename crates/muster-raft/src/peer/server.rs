@@ -58,7 +58,8 @@ pub(crate) struct Running {
     pub(crate) witnesses: SeenPositions,
     pub(crate) facts: Facts,
     pub(crate) clock: Arc<ReplicatedClock>,
-    /// Notified of each leadership transfer request; see `tick_driver.rs`.
+    /// Notified of each leadership transfer request. This re-enables openraft's timers, so that this node can stand for
+    /// election if the transfer fails; see `tick_driver.rs`.
     pub(crate) handover: Arc<Notify>,
 }
 
@@ -74,7 +75,7 @@ pub(crate) struct PeerServer {
     pub(crate) running: Arc<OnceLock<Running>>,
     /// Held while a snapshot is being received.
     pub(crate) receiving: Arc<tokio::sync::Mutex<()>>,
-    /// Updated whenever a message from a leader arrives.
+    /// The time of the last contact with a leader, updated whenever a message from one arrives.
     pub(crate) contact: Contact,
     pub(crate) tls: Option<Tls>,
 }
@@ -93,8 +94,9 @@ impl PeerServer {
         check_header(self.node, running.cluster, header).map(|from| (running, from))
     }
 
-    /// Like `admit`, but for election messages, which a node rejects while it is being refilled. Such a node may have
-    /// lost acknowledged entries, and its vote could elect a leader that lacks them too, losing them permanently.
+    /// Like `admit`, but for election messages, which a node rejects while it is being repaired from its peers. Such a
+    /// node may have lost acknowledged entries, and its vote could elect a leader that lacks them too, losing them
+    /// permanently.
     fn admit_voting(&self, header: Option<wire::Header>) -> Result<&Running, Status> {
         let (running, _) = self.admit(header)?;
         if self.store.refilling() {
@@ -106,7 +108,7 @@ impl PeerServer {
         Ok(running)
     }
 
-    /// Binds this node to a cluster, and returns after the identity has been synced to disk.
+    /// Stores the id of the cluster that this node now belongs to, and returns after it has been synced to disk.
     async fn bind(&self, cluster: u128) -> Result<(), Status> {
         let (store, identity) = (self.store.clone(), Identity::new(cluster, self.node));
         let saved = blocking(move || store.set_identity(identity)).await;

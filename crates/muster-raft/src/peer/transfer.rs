@@ -15,9 +15,9 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-/// The size of one part in bytes.
+/// The size in bytes of each message into which a snapshot is split for transfer.
 const PART_BYTES: usize = 1 << 20;
-/// The number of parts that are read ahead of the network.
+/// The number of snapshot parts that are read from disk before the network has taken them.
 const PARTS_AHEAD: usize = 4;
 
 /// Streams the packed snapshot as messages, starting at `head.offset`. After a read error, the stream ends early, which
@@ -45,11 +45,11 @@ pub(crate) fn parts(
     ReceiverStream::new(receiver)
 }
 
-/// A writer that splits its input into parts.
+/// A writer that splits a snapshot into checksummed messages and queues them for sending.
 struct PartWriter {
-    /// The number of bytes to skip, because the receiver already has them.
+    /// The number of bytes to skip at the start of the snapshot, because the receiver already has them.
     skip: u64,
-    /// The header, which is sent with the first part.
+    /// The snapshot's header, until it is sent with the first part.
     head: Option<wire::SnapshotHead>,
     buffer: BytesMut,
     sender: mpsc::Sender<wire::SnapshotPart>,
@@ -94,8 +94,8 @@ pub(crate) async fn received_bytes(path: &Path) -> u64 {
     tokio::fs::metadata(path).await.map_or(0, |found| found.len())
 }
 
-/// Appends parts to a file whose length must be `offset`, and returns its new length. Parts that arrived before a
-/// failure are retained, so that a later attempt can resume.
+/// Appends the received parts of a snapshot to a file whose length must be `offset`, and returns its new length. Parts
+/// that arrived before a failure are retained, so that a later attempt can resume.
 pub(crate) async fn receive<S>(mut parts: S, path: &Path, offset: u64, first: wire::SnapshotPart) -> Result<u64, Status>
 where
     S: Stream<Item = Result<wire::SnapshotPart, Status>> + Unpin,
@@ -133,7 +133,7 @@ where
     }
 }
 
-/// Writes and flushes a whole part, because an incomplete write would shift all later data.
+/// Writes and flushes a whole part of a snapshot, because an incomplete write would shift all later data.
 async fn append(file: &mut tokio::fs::File, data: &Bytes) -> io::Result<()> {
     file.write_all(data).await?;
     file.flush().await
@@ -155,7 +155,7 @@ mod tests {
         }
     }
 
-    /// Returns a pinned snapshot that is large enough to need several parts.
+    /// Returns a snapshot of the store that is large enough to be transferred in several parts.
     fn pinned(store: &Store) -> Arc<PinnedSnapshot> {
         let mut noise = vec![0; 7 << 19];
         StdRng::seed_from_u64(1).fill_bytes(&mut noise);

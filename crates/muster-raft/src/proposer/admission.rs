@@ -23,11 +23,11 @@ pub(crate) struct Admission {
     bytes: AtomicUsize,
     commands_max: usize,
     bytes_max: usize,
-    /// The commands and bytes of new jobs in each line.
+    /// The waiting commands and bytes that add new jobs, per tenant or forwarding node.
     shares: Shares<2>,
 }
 
-/// The capacity that one call holds. It is released on drop.
+/// One call's reservation against the node's limits on waiting commands and bytes. It is released on drop.
 #[derive(Debug)]
 pub(crate) struct Permit {
     admission: Arc<Admission>,
@@ -47,15 +47,16 @@ impl Admission {
         }
     }
 
-    /// Returns the line in which a call with these commands waits.
+    /// Returns the fair-queueing line for a call with these commands: its tenant's line if it adds new jobs, and
+    /// otherwise the line shared by all other commands.
     pub(crate) fn line_of(&self, commands: &[Command]) -> Line {
         // All new jobs in a call belong to the same tenant.
         let tenant = new_jobs(commands).next();
         tenant.map_or(Line::Others, |(tenant, _)| Line::Jobs(self.shares.holder(tenant)))
     }
 
-    /// Returns the line for commands that `node` forwards. One line per node is enough, because that node has already
-    /// ordered its tenants' calls fairly.
+    /// Returns the fair-queueing line for commands that `node` forwards to the leader. One line per node is enough,
+    /// because that node has already ordered its tenants' calls fairly.
     pub(crate) fn line_of_node(&self, node: NodeId, commands: &[Command]) -> Line {
         if has_new_jobs(commands) {
             Line::Jobs(self.shares.holder(node))
@@ -64,7 +65,8 @@ impl Admission {
         }
     }
 
-    /// Reserves capacity for a call, or returns the limit that the call would exceed.
+    /// Reserves capacity for a call's commands and bytes while they wait to be proposed, or returns the limit that the
+    /// call would exceed.
     pub(crate) fn admit(self: &Arc<Self>, commands: usize, bytes: usize, line: Line) -> Result<Permit, Full> {
         let had_commands = self.commands.fetch_add(commands, Ordering::Relaxed);
         let had_bytes = self.bytes.fetch_add(bytes, Ordering::Relaxed);

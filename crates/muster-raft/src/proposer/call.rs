@@ -16,23 +16,23 @@ use crate::resources::memory;
 
 pub(crate) type CallResult = Result<Vec<Reply>, ProposeError>;
 
-/// The error of a call whose deadline passed before it was handed over.
+/// The error message for a call whose deadline passed before its commands were passed to Raft or to the leader.
 pub(super) const NOT_ACCEPTED: &str = "no leader accepted the command before the deadline";
-/// The error of a call whose deadline passed after it was handed over.
+/// The error message for a call whose deadline passed after its commands were passed to Raft or to the leader.
 pub(super) const NOT_CONFIRMED: &str = "the deadline passed before the cluster confirmed the command";
 
 /// The reason why new jobs are rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Full {
-    /// The disks of a majority are full.
+    /// The disks of a majority of the nodes are full.
     Disk,
     /// Live jobs use `used` bytes of memory out of `limit`.
     Memory { used: u64, limit: u64 },
-    /// The waiting commands have reached the node's limit.
+    /// The commands waiting to be proposed have reached the node's limit on their number or size.
     Waiting { what: Waits, value: u64, limit: u64 },
-    /// One tenant's waiting commands have reached its share of the node's limit.
+    /// One tenant's commands waiting to be proposed have reached its share of the node's limit.
     Share { what: Waits, value: u64, limit: u64 },
-    /// The first call in the line has waited longer than `lag_max`.
+    /// The leader is overloaded: the oldest call in the caller's queue has waited longer than `lag_max` to be proposed.
     Late { waited: Duration, lag_max: Duration },
 }
 
@@ -105,7 +105,8 @@ impl ProposalStatus {
         self.step(WAITING, HANDED_OVER) || self.0.load(Ordering::Acquire) != WITHDRAWN
     }
 
-    /// Records that the commands were returned without taking effect. Uncertainty from an earlier attempt remains.
+    /// Records that Raft or the leader returned the commands without applying them. Uncertainty from an earlier attempt
+    /// remains.
     pub(crate) fn take_back(&self) {
         self.step(HANDED_OVER, WAITING);
     }
@@ -127,19 +128,19 @@ impl ProposalStatus {
     }
 }
 
-/// The commands of one caller.
+/// The commands that one caller has submitted for the Raft log, with its deadline and reply channel.
 #[derive(Debug)]
 pub(crate) struct Call {
-    /// The commands, in order. Empty while the call is part of a group.
+    /// The commands, in order. Empty while they are held by the group of calls that is being proposed or forwarded.
     pub(crate) commands: Vec<Command>,
-    /// The line in which the call waits.
+    /// The line of the fair queue in which the call waits to be proposed.
     pub(crate) line: Line,
     /// The number of commands, which stays valid while `commands` is empty.
     pub(crate) count: usize,
     /// The estimated encoded size of the commands.
     pub(crate) bytes: usize,
-    /// The bytes charged to the call's line. For a forwarded group, which can contain the jobs of many tenants, this
-    /// counts only the largest tenant.
+    /// The bytes that fair queueing charges for this call. For commands forwarded by a follower, which can contain the
+    /// jobs of many tenants, this counts only the largest tenant.
     pub(crate) cost: usize,
     pub(crate) status: Arc<ProposalStatus>,
     pub(crate) reply: oneshot::Sender<CallResult>,
@@ -204,7 +205,7 @@ impl Call {
 #[derive(Debug, Default)]
 pub(crate) struct Group {
     pub(crate) calls: Vec<Call>,
-    /// The commands of all calls. While an entry is in flight, they are held in `Proposed` instead.
+    /// The commands of all calls in the group. While their log entry is in flight, they are held in `Proposed` instead.
     pub(crate) commands: Vec<Command>,
 }
 
@@ -281,7 +282,7 @@ pub(crate) mod testing {
         Command::Enqueue(spec.into())
     }
 
-    /// Returns a call for `line` and the receiver of its result.
+    /// Returns a test call that waits in the given line of the fair queue, and the receiver of its result.
     pub(crate) fn call(line: Line, bytes: usize) -> (Call, oneshot::Receiver<CallResult>) {
         let (reply, response) = oneshot::channel();
         let command = match line {

@@ -12,8 +12,8 @@ use crate::resources::memory::Memory;
 use crate::status::leadership::CurrentLeader;
 use crate::status::silence::without_majority;
 
-/// A leader that has applied no entry for this long counts as partitioned rather than slow. It does not reject calls as
-/// late, and its clients detect the failure by their timeouts.
+/// A leader that has applied no entry for this long counts as partitioned rather than slow. It then does not reject new
+/// jobs for queueing delay, and its clients detect the failure by their timeouts.
 const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// The disk and memory state that determines whether the leader accepts new jobs.
@@ -23,10 +23,11 @@ pub(crate) struct Capacity {
     pub(crate) memory: Memory,
 }
 
-/// Checks calls against the capacity in sequence, counting the memory of each call that it accepts.
+/// Checks waiting calls one after another against the available disk space and memory, counting the memory of each call
+/// that it accepts.
 struct CapacityCheck {
     capacity: Capacity,
-    /// The remaining memory in bytes.
+    /// The memory in bytes that remains for new jobs after the calls accepted so far.
     free: u64,
 }
 
@@ -96,7 +97,8 @@ impl Proposer {
         }
     }
 
-    /// On the leader, returns the reason to reject a new call if the first call in its line has waited too long.
+    /// On the leader, returns the reason to reject new jobs if the oldest call in the same line of the fair queue has
+    /// waited longer than `lag_max`.
     pub(super) fn late(&self, line: Line) -> Option<Full> {
         let waited = self.waiting.since(line)?.elapsed();
         let lag_max = self.options.lag_max;
@@ -105,7 +107,8 @@ impl Proposer {
             .then_some(Full::Late { waited, lag_max })
     }
 
-    /// Handles a forwarded group that the leader rejected.
+    /// On a follower, handles forwarded calls that the leader rejected for lack of capacity: fails them, or retries
+    /// calls that may already be in the log.
     pub(super) fn rejected_by_leader(&mut self, group: Group, full: Full) {
         let again = reject_all(entry::into_unsent_calls(group), full);
         if !again.is_empty() {
@@ -115,9 +118,9 @@ impl Proposer {
     }
 }
 
-/// Returns true if the first call has waited too long on a leader that applied its last entry `applied` ago. An entry
-/// counts as in flight until it is applied, so this detects a slow sync, a slow majority and a slow state machine
-/// alike.
+/// Returns true if the oldest queued call has waited longer than `lag_max` although the leader is making progress.
+/// `applied` is the time since it last applied an entry. An entry counts as in flight until it is applied, so this
+/// detects a slow sync, a slow majority and a slow state machine alike.
 fn late(waited: Duration, applied: Option<Duration>, lag_max: Duration) -> bool {
     waited > lag_max && applied.is_some_and(|applied| applied < STALL_THRESHOLD)
 }

@@ -25,7 +25,7 @@ struct InFlight {
 }
 
 impl InFlight {
-    /// Takes the group, and restores its commands unless they have been applied.
+    /// Takes the entry's group of calls, and restores their commands from the cache unless they have been applied.
     fn take(&mut self) -> Option<Group> {
         let mut group = self.group.take()?;
         if let Some(batch) = self.proposed.take(&self.data) {
@@ -93,7 +93,8 @@ pub(super) fn into_uncertain_calls(group: Group) -> Vec<Call> {
     calls
 }
 
-/// Proposes the group as one entry with timestamp `stamp`. Returns false if Raft has stopped.
+/// Proposes the commands of a group of calls as one log entry with timestamp `stamp`. Returns false if Raft has
+/// stopped.
 pub(super) async fn propose(
     raft: &OpenRaft,
     group: Group,

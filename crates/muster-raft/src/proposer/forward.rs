@@ -17,13 +17,15 @@ use crate::proposer::Signal;
 use crate::proposer::call::{Call, Group};
 use crate::proposer::entry::into_uncertain_calls;
 
-/// The capacity of a stream's request channel. The proposer has fewer groups than this in flight.
+/// The capacity of the request channel of a stream that forwards commands to the leader. The proposer has fewer
+/// requests than this in flight.
 const STREAM_DEPTH: usize = 64;
 
-/// The streams to one leader. Dropping the link closes them.
+/// The two streams on which a follower forwards commands to one leader: one for new jobs and one for other commands.
+/// Dropping the link closes them.
 pub(super) struct LeaderLink {
     pub(super) leader: NodeId,
-    /// Distinguishes this link's signals from those of an earlier link.
+    /// The link's sequence number, which lets the proposer ignore replies and failures from an earlier link.
     pub(super) generation: u64,
     channels: Channels,
     jobs: mpsc::Sender<wire::ProposeRequest>,
@@ -34,8 +36,8 @@ pub(super) struct LeaderLink {
 }
 
 impl LeaderLink {
-    /// Opens the streams in the background. Replies and failures arrive as signals. If either stream closes, the whole
-    /// link is closed.
+    /// Opens the streams to the leader in the background. Replies and failures are sent to the proposer through
+    /// `signals`. If either stream closes, the whole link is closed.
     pub(super) fn open(channels: &Channels, leader: NodeId, generation: u64, signals: UnboundedSender<Signal>) -> Self {
         let end = CancellationToken::new();
         let stream = || {
@@ -65,7 +67,8 @@ impl LeaderLink {
         }
     }
 
-    /// Returns the number of groups in flight that add new jobs or, if `jobs` is false, that do not.
+    /// Returns the number of forwarded groups of calls that await a reply and add new jobs or, if `jobs` is false, do
+    /// not.
     pub(super) fn depth(&self, jobs: bool) -> usize {
         self.in_flight
             .values()
@@ -73,7 +76,8 @@ impl LeaderLink {
             .count()
     }
 
-    /// Sends a group. Returns it as the error if it cannot be encoded, or if the stream is full or closed.
+    /// Forwards a group of calls to the leader. Returns the group as the error if it cannot be encoded, or if the
+    /// stream is full or closed.
     pub(super) fn send(&mut self, group: Group) -> Result<(), Group> {
         let mut group = group;
         let batch = CommandBatch {
@@ -100,12 +104,12 @@ impl LeaderLink {
         Ok(())
     }
 
-    /// Removes and returns the in-flight group with this id.
+    /// Removes and returns the group of calls that was forwarded in the request with this id.
     pub(super) fn take(&mut self, id: u64) -> Option<Group> {
         self.in_flight.remove(&id)
     }
 
-    /// Closes the link and returns the calls that were in flight, marked as uncertain.
+    /// Closes the link to the leader and returns the calls that were in flight, marked as having an unknown outcome.
     pub(super) fn close(mut self) -> Vec<Call> {
         let mut groups: Vec<_> = self.in_flight.drain().collect();
         groups.sort_unstable_by_key(|(id, _)| *id);
@@ -144,7 +148,7 @@ async fn run(
     }
 }
 
-/// Decodes the replies to a group.
+/// Decodes the leader's replies to a group of forwarded commands.
 pub(super) fn replies(bytes: &Bytes) -> Result<Vec<muster_core::Reply>, muster_store::Error> {
     muster_store::codec::decode_replies(bytes)
 }

@@ -10,16 +10,21 @@ use std::time::Duration;
 use muster_core::Command;
 use tokio::time::Instant;
 
-/// The longest wait after an entry is applied. Tokio rounds it up by as much as another millisecond.
+/// The longest time that the leader waits for more commands after applying an entry, before it proposes the next. Tokio
+/// rounds it up by as much as another millisecond.
 const WAIT_MAX: Duration = Duration::from_millis(1);
-/// The leader waits only after an entry with at least this many items.
+/// The leader waits for more commands to batch only after an entry with at least this many jobs, reports and other
+/// commands.
 const ITEMS_MIN: usize = 4;
-/// With this many items, the fixed cost of an entry no longer matters.
+/// With this many jobs, reports and other commands, the fixed cost of a log entry no longer matters, so the leader does
+/// not wait for more.
 const ITEMS_ENOUGH: usize = 256;
-/// The maximum number of entries for which the wait is skipped after a wait has timed out.
+/// The maximum number of log entries that are proposed without waiting for more commands, after such a wait has timed
+/// out.
 const SKIPPED_MAX: u32 = 256;
 
-/// Returns the number of jobs and reports in the commands. Any other command counts as one item.
+/// Returns the size of a batch for deciding whether to wait for more commands: its number of new jobs and reported
+/// results. Any other command counts as one item.
 pub(super) fn items(commands: &[Command]) -> usize {
     let count = |command: &Command| match command {
         Command::Report { results, .. } => results.len(),
@@ -30,15 +35,17 @@ pub(super) fn items(commands: &[Command]) -> usize {
 
 #[derive(Debug, Default)]
 pub(super) struct Linger {
-    /// Items that have arrived since the last entry was proposed.
+    /// The number of jobs, reports and other commands that have arrived since the last log entry was proposed.
     arrived: usize,
-    /// Items whose callers have received a response and have not returned yet.
+    /// The number of further jobs, reports and other commands that the leader expects from callers that it has just
+    /// responded to.
     expected: usize,
-    /// The end of the current wait.
+    /// The time at which the leader stops waiting for more commands to batch, if it is waiting.
     deadline: Option<Instant>,
-    /// Entries that are still to be applied before the next wait.
+    /// The number of log entries still to be applied before the leader waits for more commands again.
     skip: u32,
-    /// The value of `skip` after the last timeout. It doubles with each timeout and halves with each success.
+    /// The number of log entries for which waiting was suspended (`skip`) after a wait last timed out. It doubles with
+    /// each timeout and halves with each success.
     backoff: u32,
 }
 
@@ -65,7 +72,8 @@ impl Linger {
         }
     }
 
-    /// Returns the time until which the next entry should wait, or `None` to propose it now.
+    /// Returns the time until which the leader should wait for more commands before proposing the next entry, or `None`
+    /// to propose it now.
     pub(super) fn wait_until(&mut self, now: Instant) -> Option<Instant> {
         let deadline = self.deadline?;
         if now >= deadline {

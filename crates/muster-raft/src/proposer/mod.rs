@@ -49,19 +49,19 @@ use crate::storage::AppliedState;
 use crate::time::clock::ReplicatedClock;
 use crate::types::OpenRaft;
 
-/// The number of entries that may be in flight regardless of their size. The same limit applies to each stream of
-/// forwarded groups.
+/// The number of log entries that may be in flight even if few commands are waiting. The same limit applies to the
+/// requests on each stream that forwards commands to the leader.
 const SMALL_IN_FLIGHT: usize = 2;
-/// The number of waiting commands at which an additional entry in flight is worth its sync.
+/// The number of waiting commands at which an additional log entry in flight is worth its disk sync.
 const LARGE_BATCH_COMMANDS: usize = 256;
-/// The maximum number of forwarded groups in flight on each stream.
+/// The maximum number of requests in flight on each stream that forwards commands to the leader.
 const FORWARDS_MAX: usize = 8;
-/// The delay before a rejected group is retried, unless the leader changes first.
+/// The delay before the proposer retries calls that Raft or the leader returned, unless the leader changes first.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
-/// The interval at which abandoned calls are removed from the queue.
+/// The interval at which the proposer removes queued calls whose callers are no longer waiting.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 
-/// An event that reports the outcome of an entry or a forwarded group to the proposer.
+/// An event that reports to the proposer the outcome of a log entry, or of commands forwarded to the leader.
 pub(crate) enum Signal {
     EntryApplied { items: usize },
     EntryReturned { calls: Vec<Call> },
@@ -81,7 +81,7 @@ pub(crate) struct Proposer {
     swept_at: Instant,
     entries_in_flight: usize,
     linger: Linger,
-    /// Set while waiting calls are held back for more to arrive.
+    /// The time until which the leader holds back queued calls, so that more can arrive and share a log entry.
     linger_until: Option<Instant>,
     link: Option<LeaderLink>,
     links_opened: u64,
@@ -93,7 +93,7 @@ pub(crate) struct Proposer {
     last_budget: Option<MemoryBudget>,
     /// The time at which an entry proposed by this node was last applied.
     applied_at: Option<Instant>,
-    /// The last contact with another leader.
+    /// The time at which this node last received a message from a leader.
     contact: Contact,
 }
 
@@ -189,7 +189,7 @@ impl Proposer {
         self.waiting.push(call);
     }
 
-    /// Returns calls to the front of their lines, preserving their order.
+    /// Returns calls to the front of the proposal queue for a retry, preserving their order.
     fn put_back(&mut self, calls: Vec<Call>) {
         let now = Instant::now();
         for mut call in calls.into_iter().rev() {
@@ -236,7 +236,8 @@ impl Proposer {
                     SMALL_IN_FLIGHT,
                     self.options.entries_in_flight_max,
                 ) {
-                    // Taken before the deadlines are checked, so that no call is stamped after its deadline even if the process is paused.
+                    // Take the timestamp before the deadlines are checked, so that no call is stamped after its
+                    // deadline even if the process is paused.
                     let stamp = self.clock.stamp();
                     let Some(group) = self.gather(None) else { break };
                     let memory = self.memory_budget();
@@ -262,8 +263,9 @@ impl Proposer {
         true
     }
 
-    /// Returns the memory budget of the next entry. While a large entry is being applied on another thread, this reuses
-    /// the budget of the last entry in flight, because waiting for the state would block replication.
+    /// Returns the memory budget to record in the next log entry. While a large entry is being applied on another
+    /// thread, this reuses the budget of the last entry in flight, because waiting for the state would block
+    /// replication.
     fn memory_budget(&mut self) -> Option<MemoryBudget> {
         let state = match self.entries_in_flight {
             0 => Some(self.state.lock()),
@@ -275,15 +277,16 @@ impl Proposer {
         self.last_budget
     }
 
-    /// Returns true if another entry or group may be in flight. The lower limit `small` applies while few commands are
-    /// waiting.
+    /// Returns true if another log entry or forwarded request may be sent while `in_flight` are outstanding. The limit
+    /// is `small` while few commands are waiting, and otherwise `max`.
     fn room(&self, in_flight: usize, small: usize, max: usize) -> bool {
         let is_large = self.waiting.commands() >= LARGE_BATCH_COMMANDS;
         in_flight < if is_large { max } else { small.min(max) }
     }
 
-    /// Takes the next group, within the size limits of an entry, or returns `None` if no call is waiting. `only_jobs`
-    /// restricts the group to calls that add new jobs (`Some(true)`) or to other calls (`Some(false)`).
+    /// Takes the next group of waiting calls, within the size limits of a log entry, or returns `None` if no call is
+    /// waiting. `only_jobs` restricts the group to calls that add new jobs (`Some(true)`) or to other calls
+    /// (`Some(false)`).
     fn gather(&mut self, only_jobs: Option<bool>) -> Option<Group> {
         let mut group = Group::default();
         let (mut count, mut bytes, now) = (0, 0, Instant::now());

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use muster_core::CommandBatch;
 use parking_lot::Mutex;
 
-/// The command batches of the entries in flight, one per entry.
+/// The decoded commands of this node's log entries in flight, cached so that it can apply the entries without decoding
+/// them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Proposed(Arc<Mutex<Vec<(Bytes, CommandBatch)>>>);
 

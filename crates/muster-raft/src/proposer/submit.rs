@@ -23,7 +23,7 @@ pub(crate) struct Submitter {
     command_bytes_max: usize,
 }
 
-/// The commands of one call, with the capacity reserved for them.
+/// The commands of one call, with the capacity reserved for them in the proposal queue.
 struct Admitted {
     commands: Vec<Command>,
     bytes: usize,
@@ -137,7 +137,8 @@ impl Submitter {
         Ok(bytes)
     }
 
-    /// Splits the commands into parts that each fit into one entry, and returns the parts with their sizes.
+    /// Splits the commands into parts that each fit into one log entry, and returns the parts with their sizes in
+    /// bytes.
     fn divide(&self, commands: Vec<Command>) -> Result<Vec<(Vec<Command>, usize)>, ProposeError> {
         let mut parts: Vec<(Vec<Command>, usize)> = Vec::with_capacity(1);
         for command in commands {
@@ -169,8 +170,8 @@ impl Pending {
     }
 }
 
-/// Combines the results of a call's parts. An error guarantees that there was no effect only if that is true of every
-/// part.
+/// Combines the results of a call that was split across several log entries. An error guarantees that there was no
+/// effect only if that is true of every part.
 fn combine(results: Vec<CallResult>) -> Result<Vec<Reply>, ProposeError> {
     let none_done = results.iter().all(|result| {
         matches!(

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::call::Call;
 use crate::resources::shares::Shareholder;
 
-/// The queue in which a call waits.
+/// One of the queues in which calls wait to be proposed. Fair queueing shares the log between these queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Line {
     /// Calls that add no new jobs. They finish existing jobs or are rare.
@@ -20,42 +20,45 @@ pub(crate) enum Line {
     Jobs(Shareholder),
 }
 
-/// The virtual time, in bytes, of a set of lines that compete with each other.
+/// The virtual time of start-time fair queueing, in bytes, for a set of call queues that compete for the log.
 #[derive(Default)]
 struct VirtualClock {
-    /// The start tag of the call that was served last.
+    /// The current virtual time, which is the start tag of the call that was served last.
     now: u64,
-    /// The highest finish tag of any call served.
+    /// The highest finish tag (start tag plus cost) of any call served.
     max_finish_tag: u64,
 }
 
 impl VirtualClock {
-    /// Serves a call with start tag `tag`, and returns the line's next start tag.
+    /// Advances virtual time for a served call with start tag `tag`, and returns the start tag of the next call in its
+    /// queue.
     fn serve(&mut self, tag: u64, cost: u64) -> u64 {
         self.now = tag;
         self.max_finish_tag = self.max_finish_tag.max(tag + cost);
         tag + cost
     }
 
-    /// Returns the start tag of a line that was idle. A line earns no credit while it is idle.
+    /// Returns the start tag for a queue that was idle and now has a call. The tag is at least the virtual time, so a
+    /// queue gains no advantage from being idle.
     fn join(&self, tag: u64) -> u64 {
         tag.max(self.now)
     }
 
-    /// Advances virtual time when all lines are empty, so that past service does not count against later calls.
+    /// Advances virtual time when all queues are empty, so that past service does not count against later calls.
     fn on_idle(&mut self) {
         self.now = self.max_finish_tag;
     }
 }
 
-/// The calls of one line, in order, and the line's start tag.
+/// One queue of calls waiting to be proposed, in order, with its start tag for fair queueing.
 #[derive(Default)]
 struct Calls {
     calls: VecDeque<Call>,
     tag: u64,
 }
 
-/// The largest allocation, in calls or lines, that is retained for an empty collection.
+/// An emptied queue of calls, or map of such queues, keeps its allocation only if it has capacity for at most this many
+/// elements.
 const RETAINED_CAPACITY: usize = 64;
 
 impl Calls {
@@ -68,19 +71,22 @@ impl Calls {
     }
 }
 
-/// All waiting calls.
+/// All calls waiting to be proposed on this node, in a fair queue across tenants and between new jobs and other
+/// commands.
 #[derive(Default)]
 pub(super) struct Waiting {
     others: Calls,
-    /// The lines of new jobs that have calls or whose tag is ahead of virtual time.
+    /// The queues of calls that add new jobs, per tenant or forwarding node. An empty queue is retained while its start
+    /// tag is ahead of virtual time.
     lines: HashMap<Shareholder, Calls>,
-    /// The non-empty lines of new jobs, ordered by tag.
+    /// The tenants and forwarding nodes that have new jobs waiting, ordered by start tag. The first is served next.
     by_tag: BTreeSet<(u64, Shareholder)>,
-    /// The start tag of all new jobs together, which competes with the tag of `others`.
+    /// The fair-queueing start tag shared by all calls that add new jobs. It is compared with the tag of `others` to
+    /// select which category is served next.
     jobs_tag: u64,
     /// The virtual time for scheduling between the two categories of calls: `others` and new jobs.
     categories: VirtualClock,
-    /// The virtual time for scheduling among the lines of new jobs.
+    /// The virtual time for scheduling new jobs fairly among tenants and forwarding nodes.
     tenants: VirtualClock,
     commands: usize,
 }
@@ -100,7 +106,8 @@ impl Waiting {
         self.join(call.line).push_back(call);
     }
 
-    /// Returns a call to the front of its line, and refunds the cost that was charged when it was popped.
+    /// Returns a call to the front of its queue, and refunds the fair-queueing cost that was charged when it was
+    /// popped.
     pub(super) fn put_back(&mut self, call: Call) {
         self.commands += call.count;
         let (line, bytes, cost) = (call.line, call.bytes, call.cost);
@@ -108,7 +115,8 @@ impl Waiting {
         self.refund(line, bytes, cost);
     }
 
-    /// Activates a line that is about to receive a call, and returns its queue.
+    /// Returns the queue for `line`, which is about to receive a call. If the queue was idle, its start tag first
+    /// catches up with virtual time.
     fn join(&mut self, line: Line) -> &mut VecDeque<Call> {
         let Line::Jobs(holder) = line else {
             if self.others.calls.is_empty() {
@@ -145,7 +153,7 @@ impl Waiting {
         self.lines.get(holder)?.calls.front()
     }
 
-    /// Removes the call that [`Self::peek`] returns, and charges its line.
+    /// Removes the call that [`Self::peek`] returns, and charges its cost to its queue's fair share.
     pub(super) fn pop(&mut self, jobs: bool) -> Option<Call> {
         let call = if jobs {
             let (tag, holder) = self.by_tag.pop_first()?;
@@ -167,7 +175,8 @@ impl Waiting {
         Some(call)
     }
 
-    /// Refunds the cost of a call that was popped but discarded, because its caller was no longer waiting.
+    /// Refunds the fair-queueing cost of a call that was popped but discarded, because its caller was no longer
+    /// waiting.
     pub(super) fn refund_discarded(&mut self, call: &Call) {
         self.refund(call.line, call.bytes, call.cost);
     }
@@ -188,7 +197,8 @@ impl Waiting {
         }
     }
 
-    /// Removes the empty lines whose tag is not ahead of virtual time, because they are equivalent to new lines.
+    /// Frees the empty per-tenant and per-node queues whose start tag is not ahead of virtual time, because they are
+    /// equivalent to new queues.
     pub(super) fn forget(&mut self) {
         let now = self.tenants.now;
         self.lines.retain(|_, line| !line.calls.is_empty() || line.tag > now);
@@ -208,7 +218,7 @@ impl Waiting {
         }
     }
 
-    /// Returns the time at which the first call of a line started waiting.
+    /// Returns the time at which the first call in the queue `line` started waiting, or `None` if that queue is empty.
     pub(super) fn since(&self, line: Line) -> Option<Instant> {
         let line = match line {
             Line::Others => &self.others,
@@ -256,7 +266,7 @@ mod tests {
         testing::call(line, bytes).0
     }
 
-    /// Pops all calls, and returns their lines in the order in which they were served.
+    /// Pops all calls, and returns the queue of each in the order in which they were served.
     fn served(waiting: &mut Waiting) -> Vec<Line> {
         let next = || waiting.next_has_new_jobs().and_then(|jobs| waiting.pop(jobs));
         std::iter::from_fn(next).map(|call| call.line).collect()

@@ -26,13 +26,13 @@ use crate::types::OpenRaft;
 
 /// The interval between checks of the free disk space.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The minimum time between attempts to transfer leadership.
+/// The minimum time between attempts by a leader that is low on disk space to transfer leadership.
 const TRANSFER_INTERVAL: Duration = Duration::from_secs(3);
-/// How long a majority must have had enough space before leadership is transferred. Disks of equal size fill up
-/// together, and peer reports are up to half a second old. A leader that is elected just as a majority runs out of
-/// space cannot commit its first entry.
+/// How long a majority must have had enough disk space before a leader that is low on space transfers leadership. Disks
+/// of equal size fill up together, and peer reports are up to half a second old. A leader that is elected just as a
+/// majority runs out of space cannot commit its first entry.
 const TRANSFER_DELAY: Duration = Duration::from_secs(2);
-/// The retry delay suggested to rejected callers.
+/// The retry delay suggested to callers that are rejected for lack of disk space.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The disk space level that determines which commands the leader accepts. Cheap to clone.
@@ -59,8 +59,9 @@ impl DiskAlarm {
     }
 }
 
-/// Returns the best space level that a majority of each voter set has. The caller treats nodes with an unknown level as
-/// having enough space, because detecting unreachable nodes is Raft's responsibility.
+/// Returns the best disk space level that a majority of each voter set has, where `room` gives each node's level. The
+/// caller treats nodes with an unknown level as having enough space, because detecting unreachable nodes is Raft's
+/// responsibility.
 fn cluster_space_level(voters: &[BTreeSet<NodeId>], room: impl Fn(NodeId) -> SpaceLevel) -> SpaceLevel {
     let of_set = |set: &BTreeSet<NodeId>| {
         let mut levels: Vec<_> = set.iter().map(|node| room(*node)).collect();
@@ -73,14 +74,14 @@ fn cluster_space_level(voters: &[BTreeSet<NodeId>], room: impl Fn(NodeId) -> Spa
 /// Decides when a leader that is low on disk space transfers leadership.
 #[derive(Default)]
 struct HandoverTimer {
-    /// The time since which a majority has had enough space while this node has not.
+    /// The time since which a majority of the nodes has had enough disk space while this leader has not.
     better_since: Option<Instant>,
     tried: Option<Instant>,
 }
 
 impl HandoverTimer {
-    /// Returns true if a transfer is due: `better` has been true for long enough, and no transfer was attempted
-    /// recently.
+    /// Returns true if the leader should transfer leadership now: `better` (a majority has enough disk space, but this
+    /// node does not) has been true for long enough, and no transfer was attempted recently.
     fn is_due(&mut self, better: bool, now: Instant) -> bool {
         if !better {
             self.better_since = None;
@@ -146,8 +147,8 @@ impl DiskWatcher {
                 report(refused, room);
                 refused = room;
             }
-            // Transfer only if a majority has space. A new leader cannot even serve reads until it commits its first
-            // entry.
+            // Transfer leadership only if a majority has space. A new leader cannot even serve reads until it commits
+            // its first entry.
             let better = known > SpaceLevel::Enough && majority == Some(SpaceLevel::Enough);
             if timer.is_due(better, Instant::now()) && self.hand_over().await {
                 timer.handed_over(Instant::now());
@@ -175,7 +176,7 @@ impl DiskWatcher {
         }
     }
 
-    /// Returns the space level of the majority, or `None` if this node is not the leader.
+    /// Returns the disk space level that a majority of the voters has, or `None` if this node is not the leader.
     fn majority_space_level(&self, own: SpaceLevel) -> Option<SpaceLevel> {
         if !matches!(*self.lead.borrow(), CurrentLeader::Me { .. }) {
             return None;

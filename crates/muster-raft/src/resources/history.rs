@@ -20,16 +20,17 @@ use crate::time::clock::ReplicatedClock;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
-/// The interval between checks. It is longer than the interval between state flushes, after which removed jobs no
-/// longer count towards the size.
+/// The interval between checks of the job history's disk usage. It is longer than the interval between state flushes,
+/// after which removed jobs no longer count towards the size.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
-/// The milliseconds without an entry after which the leader proposes one to advance replicated time.
+/// The milliseconds without a log entry after which the leader proposes one to advance the state machine's clock, if
+/// finished jobs are due to expire.
 const IDLE: Millis = 1_000;
-/// The timeout of a proposal.
+/// The timeout for committing a command that trims the job history or advances the state machine's clock.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The background task that measures the history's disk usage. On the leader, it trims the history when it exceeds its
-/// limit.
+/// The background task that measures the disk usage of the job history. On the leader, it trims the history when it
+/// exceeds its limit.
 pub(crate) struct HistoryWatch {
     pub(crate) node: NodeId,
     pub(crate) raft: OpenRaft,
@@ -51,8 +52,8 @@ impl HistoryWatch {
             }
             let leads = matches!(*self.lead.borrow(), CurrentLeader::Me { .. });
             if leads && self.needs_time_advance() {
-                // Any entry advances replicated time. A `Tick` would also fire timeouts before the scheduler has extended the leases after an
-                // outage. After a failure, the next check tries again.
+                // Any log entry advances the state machine's clock. A `Tick` would also fire timeouts before the
+                // scheduler has extended the leases after an outage. After a failure, the next check tries again.
                 let advance = vec![Command::Vouch { sessions: Vec::new() }];
                 let _failed = self.submitter.submit(advance, Instant::now() + PROPOSE_TIMEOUT).await;
             }
@@ -83,8 +84,8 @@ impl HistoryWatch {
         }
     }
 
-    /// Returns true if finished jobs are due to expire but replicated time is not advancing, which happens in an idle
-    /// cluster.
+    /// Returns true if finished jobs are due to expire but the state machine's clock has stalled, which happens in an
+    /// idle cluster because only log entries advance it.
     fn needs_time_advance(&self) -> bool {
         let now = self.clock.now();
         let is_idle = {

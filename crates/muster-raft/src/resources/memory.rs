@@ -16,11 +16,11 @@ use crate::status::facts::Facts;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
-/// The interval between checks of the members' reported limits.
+/// The interval between checks of the memory limits that the members report.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The retry delay suggested to rejected callers.
+/// The retry delay suggested to callers whose jobs are rejected because memory is full.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// The smallest configurable limit. A single large request could exhaust a lower one.
+/// The smallest configurable memory limit for live jobs, in bytes. A single large request could exhaust a lower one.
 pub(crate) const LIMIT_MIN: u64 = 16 << 20;
 
 /// Tracks the memory usage and limit of live jobs. Cheap to clone.
@@ -29,9 +29,9 @@ pub(crate) struct Memory(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// This node's limit in bytes, or 0 if it has none.
+    /// This node's memory limit for live jobs in bytes, or 0 if it has none.
     own: u64,
-    /// The smallest known limit among the members, or 0 if none has a limit.
+    /// The smallest known memory limit for live jobs among the members, in bytes, or 0 if none has a limit.
     limit: AtomicU64,
     /// The bytes that live jobs use on this node.
     used: AtomicU64,
@@ -66,7 +66,7 @@ impl Memory {
         }))
     }
 
-    /// Returns this node's limit.
+    /// Returns this node's configured memory limit for live jobs in bytes, or 0 if it has none.
     pub(crate) fn own(&self) -> u64 {
         self.0.own
     }
@@ -76,7 +76,7 @@ impl Memory {
         self.0.used.store(bytes, Ordering::Relaxed);
     }
 
-    /// Returns the current usage and the cluster's limit.
+    /// Returns the current memory usage of live jobs and the cluster's limit for it.
     pub(crate) fn now(&self) -> MemoryUse {
         MemoryUse {
             used: self.0.used.load(Ordering::Relaxed),
@@ -90,7 +90,8 @@ fn smallest_limit(bounds: impl IntoIterator<Item = u64>) -> u64 {
     bounds.into_iter().filter(|bound| *bound > 0).min().unwrap_or(0)
 }
 
-/// The background task that derives the cluster's limit from the members' reports and warns when memory is nearly full.
+/// The background task that derives the cluster's memory limit for live jobs from the members' reports, and warns when
+/// memory is nearly full.
 pub(crate) struct MemoryWatch {
     pub(crate) node: NodeId,
     pub(crate) raft: OpenRaft,

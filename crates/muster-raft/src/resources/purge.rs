@@ -22,7 +22,7 @@ use crate::types::{LogId, OpenRaft};
 
 /// The interval between checks of the log size.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The timeout of each step: flushing and linking the state, and purging the log.
+/// The timeout of each step of a log purge: flushing the state to a snapshot, and removing the entries.
 const STEP_TIMEOUT: Duration = Duration::from_mins(1);
 /// The log is purged once it exceeds `log_keep_bytes` by a quarter, so that each purge removes many entries.
 const SLACK_DIVISOR: u64 = 4;
@@ -37,7 +37,7 @@ pub(crate) struct Purger {
     pub(crate) store: muster_store::Store,
     pub(crate) channels: Channels,
     pub(crate) options: RaftOptions,
-    /// The last archived log index, if the log is archived.
+    /// The index of the last log entry that has been copied to the archive, if log archiving is enabled.
     pub(crate) archived: Arc<AtomicU64>,
 }
 
@@ -124,7 +124,8 @@ impl Purger {
                 }
             }
         }
-        // Wait for the archive only up to a limit, so that an unreachable archive cannot fill the disk.
+        // Retain entries that are not archived yet only up to a size limit, so that an unreachable archive cannot fill
+        // the disk.
         if self.log().bytes() < self.options.log_hold_bytes {
             upto = upto.min(self.archived.load(Ordering::Relaxed));
         }

@@ -1,4 +1,5 @@
-//! Tracks each holder's share of a common capacity, so that a holder that floods the node cannot exclude the others.
+//! Tracks how much of a common capacity each holder, such as a tenant, uses, so that a holder that floods the node
+//! cannot exclude the others.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -6,16 +7,18 @@ use std::hash::{BuildHasher, Hash, RandomState};
 
 use parking_lot::Mutex;
 
-/// One holder may use at most this multiple of the remaining free capacity. This is the dynamic threshold scheme for
-/// switch buffers (Choudhury and Hahne, 1998). A single holder gets four fifths of the capacity and `n` holders
-/// together get `4n/(4n+1)`, so some capacity always remains for small holders.
+/// One holder of a shared capacity, such as a tenant, may use at most this multiple of the capacity that remains free.
+/// This is the dynamic threshold scheme for switch buffers (Choudhury and Hahne, 1998). A single holder gets four
+/// fifths of the capacity and `n` holders together get `4n/(4n+1)`, so some capacity always remains for small holders.
 pub const SHARE: u64 = 4;
 
-/// Identifies a holder of capacity by a hash of its name. The hash differs between process starts.
+/// Identifies a user of a shared capacity, such as a tenant or a forwarding node, by a hash of its name. The hash
+/// differs between process starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Shareholder(pub(crate) u64);
 
-/// Tracks each holder's usage of `N` resources. Only holders with non-zero usage take up memory.
+/// Tracks how much of `N` shared resources each holder, such as a tenant, uses. Only holders with non-zero usage take
+/// up memory.
 #[derive(Debug)]
 pub struct Shares<const N: usize> {
     held: Mutex<HashMap<Shareholder, [usize; N]>>,
@@ -32,7 +35,7 @@ impl<const N: usize> Default for Shares<N> {
 }
 
 impl<const N: usize> Shares<N> {
-    /// Returns the holder with this name.
+    /// Returns the key under which the usage of the named holder, such as a tenant, is tracked.
     pub fn holder(&self, name: impl Hash) -> Shareholder {
         Shareholder(self.hasher.hash_one(name))
     }
@@ -63,8 +66,9 @@ impl<const N: usize> Shares<N> {
     }
 }
 
-/// Checks whether a holder that uses `held` may take `more` while `free` is available. Returns `None` if it may, and
-/// otherwise its maximum permitted usage. A holder with no usage may take any amount.
+/// Checks whether a tenant or other holder that uses `held` of a shared capacity may take `more` while `free` is
+/// available. Returns `None` if it may, and otherwise its maximum permitted usage. A holder with no usage may take any
+/// amount.
 pub fn beyond_share(held: usize, more: usize, free: usize) -> Option<usize> {
     let allowed = free.saturating_mul(SHARE as usize);
     (held > 0 && held.saturating_add(more) > allowed).then_some(allowed)

@@ -21,10 +21,10 @@ use crate::storage::AppliedState;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
-/// The number of recent hashes that a node retains.
+/// The number of recent state hashes that a node retains for detecting divergence from its peers.
 const HASHES_RETAINED: usize = 64;
-/// The number of recent hashes that a node sends to its peers. A peer that lags further behind is compared after it
-/// catches up.
+/// The number of recent state hashes that a node sends to its peers. A peer that lags further behind is compared after
+/// it catches up.
 const HASHES_SENT: usize = 16;
 
 /// Recent hashes of this node's state, by log index. Cheap to clone.
@@ -35,7 +35,7 @@ pub(crate) struct StateHashes {
 }
 
 impl StateHashes {
-    /// Creates an empty set that records one hash per `every` entries.
+    /// Creates an empty set that records one state hash per `every` log entries.
     pub(crate) fn new(every: u64) -> Self {
         Self {
             every: every.max(1),
@@ -43,7 +43,8 @@ impl StateHashes {
         }
     }
 
-    /// Records the state hash after an applied entry, if `index` is a multiple of the interval.
+    /// Records the state hash after the log entry `index` was applied, if `index` is a multiple of the sampling
+    /// interval.
     pub(crate) fn applied(&self, index: LogIndex, hash: Option<u64>) {
         if let Some(hash) = hash.filter(|_| index.is_multiple_of(self.every)) {
             let mut hashes = self.hashes.lock();
@@ -72,23 +73,24 @@ pub(crate) fn comparable(core: &Core) -> Option<u64> {
     (core.has(Feature::ComparableStateHash)).then_some(core.meta().hash)
 }
 
-/// The result of comparing this node's hashes with those of its peers.
+/// The result of comparing this node's state hashes with those of its peers, to detect divergence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
-    /// No peer's hash differs from this node's.
+    /// No peer's state hash differs from this node's at the same log index.
     Agree,
-    /// A peer's hash differs, but no majority contradicts this node.
+    /// A peer's state hash differs from this node's, but no majority contradicts this node.
     Differ {
         index: LogIndex,
         own: u64,
         other: u64,
         node: NodeId,
     },
-    /// A majority agrees on a hash that differs from this node's.
+    /// A majority agrees on a state hash that differs from this node's, so this node has diverged.
     Wrong { index: LogIndex, own: u64, majority: u64 },
 }
 
-/// Compares this node's hashes with those of the other members. Only voters count towards a majority.
+/// Compares this node's state hashes with those of the other members at the same log indexes. Only voters count towards
+/// a majority.
 fn compare(
     own: &BTreeMap<LogIndex, u64>,
     others: &BTreeMap<NodeId, BTreeMap<LogIndex, u64>>,
@@ -195,8 +197,8 @@ impl Agreement {
         compare(own, &others.collect(), membership.membership().get_joint_config())
     }
 
-    /// Records the divergence on disk and stops the node. The node must not restart with this state, because a diverged
-    /// hash never converges again.
+    /// Records on disk that this node's state has diverged from the majority's, and stops the node. The node must not
+    /// restart with this state, because a diverged hash never converges again.
     fn end(&self, index: LogIndex, own: u64, majority: u64, fatal: &watch::Sender<Option<Error>>) {
         let error = Error::Diverged {
             node: self.node,

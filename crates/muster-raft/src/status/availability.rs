@@ -11,10 +11,12 @@ use crate::status::silence::without_majority;
 use crate::types::OpenRaft;
 
 const SAMPLE_EVERY: Duration = Duration::from_millis(250);
-/// A longer gap between two samples means that the process was paused, which is an outage too.
+/// A longer gap between two checks of the leader's availability means that the process was paused, which counts as an
+/// outage.
 const GAP_MAX: Duration = Duration::from_secs(1);
 
-/// Tracks outages that do not change the term: a leader that loses its majority remains the leader. Cheap to clone.
+/// Tracks how long the leader has been able to commit entries without interruption. The term does not reveal such
+/// outages, because a leader that loses its majority remains the leader. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Availability {
     raft: OpenRaft,

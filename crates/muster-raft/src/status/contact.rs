@@ -14,12 +14,12 @@ pub(crate) struct Contact(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     created_at: Instant,
-    /// The time of the last contact, in milliseconds after `created_at`.
+    /// The time of the last message from a leader, in milliseconds after `created_at`.
     last_contact: AtomicU64,
 }
 
 impl Contact {
-    /// Creates a tracker that counts startup as a contact, which gives the leader time to reach this node.
+    /// Creates a tracker that counts startup as contact with a leader, which gives the leader time to reach this node.
     pub(crate) fn new() -> Self {
         Self(Arc::new(Inner {
             created_at: Instant::now(),
@@ -32,7 +32,7 @@ impl Contact {
         self.0.last_contact.store(since, Ordering::Relaxed);
     }
 
-    /// Returns the time since the last contact.
+    /// Returns the time since this node last received a message from a leader.
     pub(crate) fn silence(&self) -> Duration {
         let last_contact = Duration::from_millis(self.0.last_contact.load(Ordering::Relaxed));
         self.0.created_at.elapsed().saturating_sub(last_contact)

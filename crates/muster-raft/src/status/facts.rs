@@ -1,5 +1,5 @@
 //! The status that nodes exchange twice per second: disk space, state hashes, supported feature levels and clock
-//! readings. It is not logged, and each message supersedes the previous one, so losses are harmless.
+//! readings. It is not written to the Raft log, and each message supersedes the previous one, so losses are harmless.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::types::OpenRaft;
 
 /// The interval between status messages to each peer.
 pub(crate) const EVERY: Duration = Duration::from_millis(500);
-/// The timeout of one exchange.
+/// The timeout of one exchange of status messages with a peer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The age at which a peer's status is considered stale.
 const STATUS_AGE_MAX: Duration = Duration::from_secs(3);
@@ -63,7 +63,7 @@ impl Facts {
         own
     }
 
-    /// Updates this node's disk space.
+    /// Updates the disk space that this node reports to its peers.
     pub(crate) fn set_space(&self, space: Space) {
         let mut own = self.0.own.lock();
         own.disk_free = space.free;
@@ -76,12 +76,12 @@ impl Facts {
         });
     }
 
-    /// Updates this node's memory limit for live jobs.
+    /// Updates the memory limit for live jobs that this node reports to its peers.
     pub(crate) fn set_jobs_memory(&self, bytes: u64) {
         self.0.own.lock().jobs_memory = bytes;
     }
 
-    /// Updates this node's state hashes.
+    /// Updates the state hashes that this node reports to its peers.
     pub(crate) fn set_hashes(&self, hashes: Vec<wire::StateHash>) {
         self.0.own.lock().hashes = hashes;
     }

@@ -12,10 +12,12 @@ use muster_core::LogIndex;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The number of confirmations to retain. Several are needed because the newest may be ahead of the applied index.
+/// The number of leader-confirmed read indexes that are retained to bound the staleness of local reads. Several are
+/// needed because the newest may be ahead of the applied index.
 const CONFIRMATIONS_MAX: usize = 16;
 
-/// The most recent read indexes that a leader confirmed. Cheap to clone; clones share their state.
+/// The most recent read indexes that a leader confirmed, which bound the staleness of this node's state. Cheap to
+/// clone; clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Confirmations(Arc<Mutex<VecDeque<Confirmation>>>);
 
@@ -36,8 +38,8 @@ impl Confirmations {
         kept.push_back(Confirmation { requested_at, index });
     }
 
-    /// Returns an upper bound on the staleness at `now` of the state at index `applied`, or `None` if no retained
-    /// confirmation covers that state.
+    /// Returns an upper bound on the staleness at `now` of the state at index `applied`, or `None` if that state is
+    /// behind every retained read index.
     pub(crate) fn age(&self, applied: LogIndex, now: Instant) -> Option<Duration> {
         let kept = self.0.lock();
         let newest = kept

@@ -1,4 +1,4 @@
-//! Exports metrics for the log, the membership and the age of the state.
+//! Exports metrics for the Raft log, the membership and the staleness of this node's state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::types::{LogId, OpenRaft};
 
 const EVERY: Duration = Duration::from_secs(1);
 
-/// The data sources of the gauges.
+/// The background task that exports gauges for the Raft log, the membership and the staleness of this node's state.
 pub(crate) struct GaugePublisher {
     pub(crate) node: NodeId,
     pub(crate) raft: OpenRaft,

@@ -15,9 +15,9 @@ use crate::types::OpenRaft;
 const NEW_CLUSTER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest wait for members of an existing cluster that have not reported their feature levels.
 const EXISTING_CLUSTER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The interval between checks of the reported levels.
+/// The interval between checks of the feature levels that the members have reported.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The timeout of the proposal.
+/// The timeout for committing the command that sets a new cluster's feature level.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The version and highest feature level of one member.
@@ -54,8 +54,8 @@ pub(crate) struct NewCluster {
 }
 
 impl NewCluster {
-    /// Returns true unless a member is known not to support `level`. Waits a limited time for members that have not
-    /// reported their level.
+    /// Returns true unless a member is known not to support the feature level `level`. Waits a limited time for members
+    /// that have not reported their level.
     pub(crate) async fn members_support(&self, level: u32, stop: &CancellationToken) -> bool {
         let end = Instant::now() + EXISTING_CLUSTER_TIMEOUT;
         loop {
@@ -76,7 +76,8 @@ impl NewCluster {
         }
     }
 
-    /// Proposes the highest level that all members support. If this fails, an operator can raise the level later.
+    /// Raises a new cluster's feature level to the highest that all members support. If this fails, an operator can
+    /// raise the level later.
     pub(crate) async fn raise(self, submitter: Submitter, stop: CancellationToken) {
         let end = Instant::now() + NEW_CLUSTER_TIMEOUT;
         let level = loop {

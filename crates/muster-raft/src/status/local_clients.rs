@@ -8,7 +8,8 @@ use tokio::time::Instant;
 
 use crate::sink::ApplySink;
 
-/// How long a node counts as used after a read or a proposal.
+/// How long a node counts as having local clients after a read or a proposal. The leader replicates to such a node
+/// without delay.
 const USED_FOR: Duration = Duration::from_secs(1);
 
 /// Tracks recent client activity on this node. Cheap to clone; clones share their state.

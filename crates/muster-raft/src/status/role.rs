@@ -32,7 +32,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// Returns the term of any role.
+    /// Returns the Raft term in which the node has this role.
     pub fn term(self) -> u64 {
         match self {
             Self::Follower { term, .. } | Self::BecomingLeader { term } | Self::Leader { term } => term,
@@ -81,7 +81,7 @@ pub struct RaftStatus {
     pub matched: Vec<(NodeId, LogIndex)>,
     /// On the leader, whether each other node responded within the last election timeout.
     pub answered: BTreeMap<NodeId, bool>,
-    /// True while this node's corrupt data is being refilled from its peers. During that time, it neither votes nor
+    /// True while this node's corrupt data is being repaired from its peers. During that time, it neither votes nor
     /// becomes the leader.
     pub refilling: bool,
     /// This node's disk space.

@@ -14,10 +14,10 @@ use crate::status::contact::Contact;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
-/// A loss of contact that lasts longer than this cannot be explained by an election, and is reported as a loss of
-/// quorum.
+/// A loss of contact with the leader, or on the leader with a majority, is reported as a loss of quorum if it lasts
+/// longer than this, because an election cannot explain it.
 const QUORUM_LOSS_THRESHOLD: Duration = Duration::from_secs(5);
-/// The interval between checks of the members.
+/// The interval between checks of whether the members and a quorum are reachable.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// On the leader, returns whether each other member has responded within `recent`.

@@ -16,13 +16,15 @@ use crate::storage::lock_metrics::StateUser;
 use crate::storage::snapshot::SnapshotData;
 use crate::storage::state::{AppliedState, StateFacts};
 
-/// The number of job rows taken per lock of the state, which takes about a millisecond.
+/// The number of changed jobs that a checkpoint collects, or pages out, each time it locks the state. Collecting them
+/// takes about a millisecond.
 const ROWS_PER_PART: usize = 2_000;
-/// The maximum number of parts in one checkpoint. The remaining rows are then taken at once, so that the checkpoint
-/// finishes however fast jobs change.
+/// The maximum number of times that one checkpoint locks the state to collect a part of the changed jobs. The remaining
+/// changes are then collected at once, so that the checkpoint finishes however fast jobs change.
 const PARTS_MAX: usize = 2_000;
 
-/// A pinned snapshot of the whole state at one log entry, with a summary of its contents.
+/// An on-disk snapshot of the whole state at one log entry, which is retained while it is in use, with a summary of its
+/// contents.
 #[derive(Clone, Debug)]
 pub struct PinnedState {
     /// The snapshot's files.
@@ -38,9 +40,9 @@ pub(crate) struct CheckpointWriter {
     store: Store,
     state: Arc<Mutex<AppliedState>>,
     write_lock: Arc<Mutex<()>>,
-    /// Records the duration of each state lock that is held to take rows.
+    /// Records how long a checkpoint holds the state lock each time it collects changed rows.
     held_for_rows: Histogram,
-    /// Records the duration of each state lock that is held to page out payloads.
+    /// Records how long the state lock is held each time job payloads are moved from memory to files.
     held_for_paging: Histogram,
 }
 
@@ -55,8 +57,8 @@ impl CheckpointWriter {
         }
     }
 
-    /// Writes the changes since the last checkpoint, blocking on disk I/O. After an error, the changes are lost to this
-    /// process, which must exit and replay the log.
+    /// Writes the changes to the in-memory state since the last checkpoint to the store, blocking on disk I/O. After an
+    /// error, the changes are lost to this process, which must exit and replay the log.
     pub(crate) fn write(&self) -> Result<CheckpointStats, Error> {
         let _guard = self.write_lock.lock();
         self.write_locked(|_| ()).map(|(stats, ())| stats)
@@ -123,7 +125,7 @@ impl CheckpointWriter {
         Ok((stats, seen))
     }
 
-    /// Pages out the payloads of jobs whose rows have just been written.
+    /// Moves the payloads of jobs that have just been checkpointed from the heap to memory-mapped files.
     fn page_out(&self, jobs: Vec<Arc<JobRow>>) {
         if jobs.is_empty() {
             return;
@@ -131,7 +133,8 @@ impl CheckpointWriter {
         let paged = self.state.lock().core.paged();
         let moved = self.store.state().pager().take(jobs, paged);
         for part in moved.chunks(ROWS_PER_PART) {
-            // Allocate the new specs, and free the old ones, outside the lock, so that entries can still be applied.
+            // Allocate the new job specifications, and free the old ones, outside the lock, so that entries can still
+            // be applied.
             let moved = part
                 .iter()
                 .map(|(spec, payload)| Arc::new(spec.with_payload_at(payload.clone())));
@@ -188,14 +191,15 @@ impl CheckpointWriter {
         }
         let started = Instant::now();
         failpoint!("snapshot.install.before_restore", Error::injected);
-        // The memory plan leaves a quarter of `jobs_memory` unused.
+        // The node's memory plan leaves a quarter of `jobs_memory` unused, so a larger old state may not fit alongside
+        // the new one.
         let mut locked = Some(self.state.lock()).filter(|old| jobs_memory != 0 && old.core.memory() > jobs_memory / 4);
         if let Some(old) = &mut locked {
             // A failure from here on stops the node, which then starts from its saved state.
             **old = AppliedState::default();
         }
         let restored = AppliedState::restore(self.store.state().restore_prepared(&path)?)?;
-        // Record the level first, so that an older version cannot open the new state.
+        // Record the feature level first, so that an older version cannot open the new state.
         self.store.raise_level(prepared.level)?;
         let info = self.store.state().install_snapshot(&path)?;
         failpoint!("snapshot.install.before_swap", Error::injected);

@@ -6,9 +6,9 @@ use metrics::Histogram;
 /// The users of the state lock, other than the apply thread, that may hold it for longer than a trivial read.
 #[derive(Clone, Copy)]
 pub(crate) enum StateUser {
-    /// A checkpoint that takes the changed rows.
+    /// A checkpoint, while it collects the changed rows of the state.
     Checkpoint,
-    /// The checkpointer, when it switches jobs to their paged-out payloads.
+    /// The checkpointer, while it switches jobs to payloads that have been moved from memory to files.
     Paging,
     /// A request that reads the state.
     Reader,

@@ -42,7 +42,7 @@ impl LogAdapter {
             .collect()
     }
 
-    /// Runs `work` on a blocking thread. Vote changes and truncations wait for a sync, and must not delay the
+    /// Runs `work` on a blocking thread. Vote changes and truncations wait for a disk sync, and must not delay the
     /// heartbeats that share the Raft thread.
     async fn blocking<R: Send + 'static>(
         &self,

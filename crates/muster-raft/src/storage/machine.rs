@@ -29,10 +29,11 @@ use crate::storage::state::{AppliedState, Decoded};
 use crate::time::clock::ReplicatedClock;
 use crate::types::{LeaderId, LogId, Replies, SnapshotMeta, StoredMembership, TypeConfig};
 
-/// The time after which a long replay yields, so that heartbeats are not delayed.
+/// The time after which the task that applies log entries yields during a long replay, so that heartbeats are not
+/// delayed.
 const YIELD_INTERVAL: Duration = Duration::from_millis(2);
-/// Larger entries are applied on a blocking thread, so that the Raft thread can replicate the next entry meanwhile. For
-/// smaller entries, the two context switches would cost more than that gains.
+/// Log entries larger than this are applied on a blocking thread, so that the Raft thread can replicate the next entry
+/// meanwhile. For smaller entries, the two context switches would cost more than that gains.
 const INLINE_BYTES_MAX: usize = 32 << 10;
 
 /// The channels that publish the progress of the state machine.
@@ -41,13 +42,14 @@ pub(crate) struct Watches {
     pub(crate) applied: watch::Sender<LogIndex>,
     /// Term and node of the leader that proposed the last applied entry.
     pub(crate) lead: watch::Sender<Option<LeaderId>>,
-    /// The index of the first entry from that leader that this node applied.
+    /// The index of the first log entry that this node applied in the term of the last applied entry.
     pub(crate) term_start: Arc<AtomicU64>,
     /// Counts the updates to the replicated node records and the planned membership change.
     pub(crate) changed: watch::Sender<u64>,
 }
 
-/// Applies entries to the core and notifies everyone who waits for them. Cheap to clone.
+/// The Raft state machine, which applies committed entries to the in-memory job state and notifies the tasks that wait
+/// for them. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Machine {
     parts: Arc<MachineParts>,
@@ -142,7 +144,8 @@ impl Machine {
     /// Applies an entry that was decoded from `data`. Decoding happens beforehand, so that readers do not wait for it.
     fn apply_entry(&self, entry: Decoded, data: Bytes) -> io::Result<Vec<Reply>> {
         let id = entry.id;
-        // Copy the commands for the observer, because applying the entry consumes them.
+        // Copy the commands for the observer of applied entries, if there is one, because applying the entry consumes
+        // them.
         let witnessed = self
             .parts
             .sink
@@ -165,7 +168,8 @@ impl Machine {
         }
         self.parts.store.state().note_time(state.core.history_time());
         for row in &state.ended[ended..] {
-            // Do this under the lock, so that a reader always finds the job in either the core or the history.
+            // Add the finished job to the history under the lock, so that a reader always finds it in either the live
+            // state or the history.
             self.parts.store.state().note_ended(row.clone());
         }
         for event in &outcome.events {

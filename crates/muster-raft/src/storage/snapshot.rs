@@ -24,7 +24,8 @@ pub(crate) enum SnapshotData {
 
 pub(crate) type StateSnapshot = Snapshot<LeaderId, u64, Address, SnapshotData>;
 
-/// Builds a snapshot outside the Raft thread. It flushes the state and links its files, without copying any data.
+/// Builds a Raft snapshot outside the Raft thread. It flushes the state to disk and hard-links the files, without
+/// copying any data.
 pub(crate) struct Builder(pub(crate) CheckpointWriter);
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {

@@ -16,29 +16,30 @@ use crate::membership;
 use crate::options::MemberConfig;
 use crate::types::{Entry, LogId, Membership, StoredMembership};
 
-/// A summary of an applied state.
+/// A summary of the replicated state at one log position, which a backup records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateFacts {
     /// The id of the cluster that the state belongs to.
     pub cluster: u128,
     /// The last log entry that the state includes.
     pub position: LogPosition,
-    /// Replicated time.
+    /// The state's replicated time (the latest timestamp in the applied log), in milliseconds since the Unix epoch.
     pub now: Timestamp,
-    /// The milliseconds to add to replicated time to obtain wall-clock time.
+    /// The milliseconds to add to `now` to obtain wall-clock time. An operator sets this correction if the log's
+    /// timestamps are far ahead of the clocks.
     pub clock_offset: i64,
-    /// Rolling hash of applied effects.
+    /// A rolling hash of the effects of all applied entries, used to compare replicas.
     pub state_hash: u64,
-    /// Live jobs.
+    /// The numbers of live (unfinished) jobs in the state.
     pub live: LiveCounts,
-    /// The cluster's members at that position, sorted by id.
+    /// The cluster's members at the state's log position, sorted by id.
     pub members: Vec<MemberConfig>,
     /// The members that are voters.
     pub voters: Vec<NodeId>,
 }
 
 impl StateFacts {
-    /// Returns the state's replicated time as wall-clock time.
+    /// Returns the state's timestamp as wall-clock time, by adding `clock_offset`.
     pub fn time_of_day(&self) -> Timestamp {
         self.now.saturating_add_signed(self.clock_offset)
     }
@@ -58,7 +59,8 @@ enum Work {
 }
 
 impl Decoded {
-    /// Decodes an entry. `known` is the batch from which the entry was encoded, if it is still available.
+    /// Decodes a log entry. `known` is the command batch from which the entry was encoded, if it is still available,
+    /// which makes decoding unnecessary.
     pub(crate) fn new(entry: Entry, known: Option<CommandBatch>) -> io::Result<Self> {
         let work = match (entry.payload, known) {
             (EntryPayload::Blank, _) => Work::Nothing,
@@ -85,7 +87,8 @@ impl Decoded {
     }
 }
 
-/// The core, its log position, and the records that the next checkpoint must write in addition to the changed rows.
+/// The in-memory state machine, its log position, and the history and audit records that the next checkpoint must write
+/// in addition to the changed rows.
 #[derive(Default)]
 pub(crate) struct AppliedState {
     pub(crate) core: Core,
@@ -95,7 +98,7 @@ pub(crate) struct AppliedState {
     pub(crate) membership: StoredMembership,
     /// Jobs that finished since the last checkpoint.
     pub(crate) ended: Vec<Arc<JobRow>>,
-    /// Removals from the history since the last checkpoint.
+    /// Removals of finished jobs from the history since the last checkpoint.
     removed: Vec<Arc<Removal>>,
     /// Audit records since the last checkpoint.
     audited: Vec<Arc<AuditRecord>>,
@@ -183,7 +186,8 @@ impl AppliedState {
         membership::Membership::from(&self.membership).members
     }
 
-    /// Takes all changes since the last checkpoint. `ahead` holds the rows that were already taken in earlier parts.
+    /// Takes all changes since the last checkpoint, to be written to disk. `ahead` holds the changed rows that this
+    /// checkpoint collected during earlier, shorter holds of the state lock.
     pub(crate) fn take_checkpoint(&mut self, ahead: Vec<Row>) -> Checkpoint {
         Checkpoint {
             ahead,

@@ -1,4 +1,4 @@
-//! Selects the timestamps of the leader's log entries.
+//! Selects the timestamps of the leader's log entries, which define the cluster's replicated time.
 //!
 //! Replicated time never decreases, so one wrong clock must not advance it. The leader uses its wall clock while most
 //! voters' clocks agree with it, and their time otherwise. Until it knows their clocks, it uses its own only if that
@@ -20,29 +20,33 @@ use crate::time::clocks::Clocks;
 
 /// The maximum difference between correctly synchronised clocks, including the error of reading them over the network.
 pub(crate) const CLOCK_TOLERANCE: Millis = 1_000;
-/// If replicated time is ahead of the clocks by more than this, it advances at normal speed. Running at half speed
-/// until the clocks catch up would slow timers for too long.
+/// If the log's timestamps are ahead of the nodes' clocks by more than this, they advance at normal speed. A smaller
+/// lead is corrected by running at half speed, which here would slow timers for too long.
 const SLOW_MAX: Millis = 60_000;
 /// The longest time that a new leader waits for readings of the other voters' clocks.
 const PEER_CLOCKS_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long the wall clock of a sole voter must stay ahead before replicated time follows it.
+/// In a cluster with one voter, how long a forward jump of the wall clock must persist before the log's timestamps
+/// follow it.
 const SOLE_VOTER_JUMP_DELAY: Duration = Duration::from_secs(10);
 
-/// An estimate of replicated time on this node.
+/// This node's estimate of replicated time, the cluster-wide clock that timestamps log entries and never goes
+/// backwards.
 pub(crate) struct ReplicatedClock {
     wall: WallClock,
-    /// On a test server, the only source of replicated time.
+    /// On a test server, a manually controlled clock that replaces the nodes' clocks as the source of timestamps.
     manual: Option<ManualClock>,
     state: Mutex<State>,
 }
 
-/// The offsets of the cluster's clocks from the majority time, in milliseconds. A positive offset means that the clock
-/// is ahead.
+/// The offsets of the cluster's clocks from the time that a majority of the voters' clocks have reached, in
+/// milliseconds. A positive offset means that the clock is ahead.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClockStatus {
-    /// The offset of each node whose clock was read recently.
+    /// For each node whose clock was read recently, the milliseconds by which it is ahead of the majority of the
+    /// voters' clocks.
     pub nodes: BTreeMap<NodeId, i64>,
-    /// The offset of replicated time, including the operator's correction. `None` if too few clocks are known.
+    /// The milliseconds by which the log's timestamps, after any correction by an operator, are ahead of the majority
+    /// of the voters' clocks. `None` if too few clocks are known.
     pub cluster: Option<i64>,
     /// True if the clocks of a majority of voters agree.
     pub agree: bool,
@@ -53,18 +57,20 @@ pub struct ClockStatus {
 struct State {
     node: NodeId,
     anchor: Anchor,
-    /// The milliseconds to add to replicated time to obtain wall-clock time.
+    /// The operator's correction in milliseconds, which is added to the log's timestamps to obtain wall-clock time.
     offset: i64,
     clocks: Clocks,
-    /// True if this node has stamped an entry as the leader since it started.
+    /// True if this node has timestamped a log entry as the leader since it started.
     stamped: bool,
-    /// The time since which a sole voter's wall clock has been far ahead of its last stamp.
+    /// In a cluster with one voter, the time since which the wall clock has been far ahead of the time expected from
+    /// the last entry's timestamp.
     ahead_since: Option<Instant>,
-    /// The time at which the leader started waiting for readings of the other clocks.
+    /// The time at which the leader started waiting for readings of the other voters' clocks.
     waits_since: Option<Instant>,
 }
 
-/// A replicated timestamp and the monotonic time at which this node observed it.
+/// The timestamp of a log entry and the local monotonic time at which this node observed it, from which the current
+/// cluster time is extrapolated.
 #[derive(Clone, Copy, Debug)]
 struct Anchor {
     time: Timestamp,
@@ -72,19 +78,21 @@ struct Anchor {
 }
 
 impl Anchor {
-    /// Returns the anchor's timestamp plus the elapsed monotonic time.
+    /// Extrapolates the cluster time at `at`: the observed timestamp plus the monotonic time elapsed since.
     fn steady(self, at: Instant) -> Timestamp {
         let since = at.saturating_duration_since(self.at);
         self.time.saturating_add(millis(since))
     }
 
-    /// Returns the anchor's timestamp plus half of the elapsed monotonic time.
+    /// Extrapolates the cluster time at `at` at half speed: the observed timestamp plus half of the monotonic time
+    /// elapsed since.
     fn slow(self, at: Instant) -> Timestamp {
         let since = at.saturating_duration_since(self.at);
         self.time.saturating_add(millis(since / 2))
     }
 
-    /// Moves the anchor to `time` if that is later than the half-speed estimate.
+    /// Makes the timestamp `time`, observed at `at`, the new base for extrapolation if it is later than the current
+    /// half-speed estimate.
     fn saw(&mut self, time: Timestamp, at: Instant) {
         if time > self.slow(at) {
             *self = Self { time, at };
@@ -115,7 +123,7 @@ impl State {
         self.replicated(wall) <= self.anchor.steady(at).saturating_add(CLOCK_TOLERANCE)
     }
 
-    /// Converts a wall-clock time to replicated time.
+    /// Converts a wall-clock time to a log timestamp by removing the operator's correction.
     fn replicated(&self, time_of_day: Timestamp) -> Timestamp {
         time_of_day.saturating_add_signed(self.offset.saturating_neg())
     }
@@ -195,14 +203,14 @@ impl ReplicatedClock {
         (self.wall)()
     }
 
-    /// Records the timestamp of an applied entry and the state's offset from replicated time to wall-clock time.
+    /// Records the timestamp of an applied entry, and the offset that converts log timestamps to wall-clock time.
     pub(crate) fn saw(&self, time: Timestamp, offset: i64) {
         let mut state = self.state.lock();
         state.offset = offset;
         state.anchor.saw(time, Instant::now());
     }
 
-    /// Returns the milliseconds to add to replicated time to obtain wall-clock time.
+    /// Returns the milliseconds to add to a log timestamp to obtain wall-clock time.
     pub(crate) fn offset(&self) -> i64 {
         self.state.lock().offset
     }
@@ -212,13 +220,13 @@ impl ReplicatedClock {
         self.state.lock().clocks.note(node, time, at);
     }
 
-    /// Sets the voters, whose clocks determine the majority time.
+    /// Sets the voters, whose clocks are compared to find the time that a majority has reached.
     pub(crate) fn set_voters(&self, voters: &[BTreeSet<NodeId>]) {
         self.state.lock().clocks.set_voters(voters);
     }
 
-    /// Returns the estimated replicated time in milliseconds since the Unix epoch. It is never earlier than the last
-    /// applied entry.
+    /// Returns the estimated cluster time in milliseconds since the Unix epoch. It is never earlier than the timestamp
+    /// of the last applied entry.
     pub(crate) fn now(&self) -> Timestamp {
         self.manual
             .as_ref()
@@ -232,14 +240,15 @@ impl ReplicatedClock {
             .map_or_else(|| self.ask(State::stamp), ManualClock::now)
     }
 
-    /// Returns false while this node's clock is far ahead of the last entry, as after a full cluster outage, and the
-    /// other voters' clocks are still unknown. The leader stamps no entries during that wait, because leases granted at
-    /// the old time would expire as soon as replicated time caught up with the clocks.
+    /// Returns true if the leader may timestamp log entries. Returns false while this node's clock is far ahead of the
+    /// last entry, as after a full cluster outage, and the other voters' clocks are still unknown. The leader waits
+    /// then, because leases granted at the old time would expire as soon as the timestamps caught up with the clocks.
     pub(crate) fn is_settled(&self) -> bool {
         self.manual.is_some() || self.ask(State::is_settled)
     }
 
-    /// Returns the offsets of these nodes' clocks, and of replicated time, from the majority time.
+    /// Returns how far these nodes' clocks, and the log's timestamps, are from the time that a majority of the voters'
+    /// clocks have reached.
     pub(crate) fn compare(&self, nodes: &[NodeId]) -> ClockStatus {
         let mut status = self.ask(|state, wall, at| state.compare(nodes, wall, at));
         if self.manual.is_some() {
@@ -258,7 +267,7 @@ mod tests {
     const HOUR: u64 = 60 * MINUTE;
     const YEAR: u64 = 365 * 24 * HOUR;
 
-    /// The clock state of node 1, which starts at time `YEAR`.
+    /// A test harness with the clock state of node 1 and a simulated time that starts at `YEAR`.
     struct Harness {
         state: State,
         begun: Instant,

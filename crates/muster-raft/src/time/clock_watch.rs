@@ -14,14 +14,17 @@ use crate::status::facts::EVERY;
 use crate::time::clock::{CLOCK_TOLERANCE, ClockStatus, ReplicatedClock};
 use crate::time::housekeeping;
 
-/// The offset from the majority time, in milliseconds, above which a clock is considered wrong.
+/// A node's clock is considered wrong if it differs from the majority of the voters' clocks by more than this many
+/// milliseconds.
 const NODE_OFFSET_MAX: u64 = 5_000;
-/// A warning is logged if cluster time is ahead of the majority time by more than this many milliseconds.
+/// A warning is logged if the log's timestamps are ahead of the majority of the voters' clocks by more than this many
+/// milliseconds.
 const CLUSTER_OFFSET_MAX: i64 = 60_000;
-/// The minimum time between attempts to transfer leadership.
+/// The minimum time between attempts by a leader with a wrong clock to transfer leadership.
 const TRANSFER_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The background task that monitors the clocks.
+/// The background task that warns if this node's clock or the cluster time differs from the majority of clocks. A
+/// leader with a wrong clock transfers leadership.
 pub(crate) struct ClockWatch {
     pub(crate) parts: Parts,
     pub(crate) clock: Arc<ReplicatedClock>,

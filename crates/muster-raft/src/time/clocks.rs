@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::environment::millis;
 
-/// The age at which a reading is ignored, because the clock may have been adjusted since.
+/// The age at which a reading of a peer's clock is ignored, because the clock may have been adjusted since.
 const READING_AGE_MAX: Duration = Duration::from_secs(3);
 
 /// The latest clock readings of the other members.
@@ -26,7 +26,8 @@ struct Reading {
 }
 
 impl Clocks {
-    /// Sets the voters, whose clocks determine the majority time. A joint membership has two sets.
+    /// Sets the voters, whose clocks are compared to find the time that a majority has reached. A joint membership has
+    /// two sets.
     pub(crate) fn set_voters(&mut self, voters: &[BTreeSet<NodeId>]) {
         if self.voters != voters {
             self.voters = voters.to_vec();

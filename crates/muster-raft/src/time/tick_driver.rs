@@ -47,7 +47,8 @@ pub(crate) async fn drive_ticks(raft: OpenRaft, options: RaftOptions, handover: 
     }
 }
 
-/// On the leader, disables the ticks and sends heartbeats periodically, the first one immediately.
+/// On the leader, disables openraft's periodic timer and sends heartbeats at this interval instead, the first one
+/// immediately.
 async fn send_heartbeats(raft: &OpenRaft, every: Duration) {
     raft.runtime_config().tick(false);
     let mut due = housekeeping::every(every);
@@ -59,7 +60,8 @@ async fn send_heartbeats(raft: &OpenRaft, every: Duration) {
     }
 }
 
-/// On a follower, suspends the ticks as long as the last contact with the leader is more recent than `quiet`.
+/// On a follower, suspends openraft's periodic timer as long as the last contact with the leader is more recent than
+/// `quiet`, to avoid idle wake-ups.
 async fn suspend_follower_ticks(raft: &OpenRaft, quiet: Duration) {
     // Wait for a full period first, so that only contact from now on counts. A vote that was loaded from disk must not
     // postpone an election.

@@ -152,7 +152,8 @@ async fn restart_recovers_from_checkpoint_and_log() {
     cluster.stop_all().await;
 }
 
-/// A leader that resumed its old term would serve reads before it knows the commit index.
+/// Checks that a restarted leader is elected again. A leader that resumed its old term would serve reads before it
+/// knows the commit index.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarted_leader_is_elected_in_new_term() {
     let mut cluster = Cluster::started(1).await;

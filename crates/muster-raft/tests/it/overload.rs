@@ -11,7 +11,7 @@ use muster_raft::ProposeError;
 use crate::common::{Cluster, job, soon};
 
 const LIMIT: u64 = 16 << 20;
-/// The payload size. Several such jobs fit into one entry.
+/// The payload size in bytes of the large test jobs. Several such jobs fit into one log entry.
 const PAYLOAD: usize = 64 << 10;
 const ROUNDS: u32 = 20;
 const BURST: u32 = 16;
@@ -27,7 +27,8 @@ fn large(id: u128) -> Command {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reports_succeed_while_new_jobs_are_rejected() {
     let mut cluster = Cluster::new(3);
-    // From level 4 on, `apply` limits each tenant's share, so a single tenant cannot reach the proposer's limit.
+    // From feature level 4 on, `apply` limits each tenant's share of memory, so a single tenant cannot reach the
+    // proposer's limit.
     cluster.change = |options| (options.jobs_memory, options.level_max) = (LIMIT, muster_core::SECOND_RELEASE);
     cluster.start_all().await;
     let leader = cluster.leader().await;
@@ -81,7 +82,8 @@ async fn reports_succeed_while_new_jobs_are_rejected() {
     cluster.stop_all().await;
 }
 
-/// Another tenant enqueues a job while one tenant has 400 calls, about 25 MiB, waiting.
+/// Checks that a second tenant's job is not delayed while one tenant has 400 calls, about 25 MiB, waiting to be
+/// proposed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn job_does_not_wait_behind_flood_from_another_tenant() {
     const FLOOD: usize = 400;

@@ -1,4 +1,4 @@
-//! Tests that payload paging is transparent, including after a restart.
+//! Tests that moving job payloads from memory to files does not change them, including after a restart.
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 

@@ -14,7 +14,8 @@ use tokio::time::Instant;
 
 use crate::common::{Cluster, enqueue, eventually};
 
-/// A TCP proxy in front of one node. A direction that is set to `false` holds its bytes back.
+/// A TCP proxy in front of one node. Setting `requests` or `responses` to `false` holds back the bytes in that
+/// direction.
 struct Proxy {
     requests: watch::Sender<bool>,
     responses: watch::Sender<bool>,

@@ -20,14 +20,15 @@ fn damage(dir: &Path) {
     assert!(found.is_damage(), "{found}");
 }
 
-/// Moves the corrupt data aside without waiting for a leader.
+/// Moves a node's corrupt data aside without waiting for a leader, and returns the empty store that is to be repaired
+/// from the peers.
 fn empty(dir: &Path) -> Store {
     let store = DamagedStore::open(StoreOptions::new(dir)).unwrap().empty().unwrap();
     assert!(store.refilling());
     store
 }
 
-/// Starts a corrupt node as the server does: waits for a leader, and then starts the refill.
+/// Starts a corrupt node as the server does: waits for a leader, and then starts the repair from the peers.
 async fn refill(cluster: &mut Cluster, id: NodeId) -> Node {
     let dir = cluster.data_dir(id);
     let held = DamagedStore::open(StoreOptions::new(&dir)).unwrap();
@@ -156,7 +157,8 @@ async fn refill_after_purge_uses_snapshot() {
     cluster.stop_all().await;
 }
 
-/// Sends a vote, a pre-vote and a leadership transfer request to a node that is being refilled, and returns the errors.
+/// Sends a vote, a pre-vote and a leadership transfer request to a node that is being repaired from its peers, and
+/// returns the errors.
 async fn send_election_requests(cluster: &Cluster, to: NodeId, id: u128) -> Vec<Status> {
     let mut client = cluster.peer_client(to).await;
     let header = Some(header(id, 1, to));
@@ -189,8 +191,8 @@ async fn send_election_requests(cluster: &Cluster, to: NodeId, id: u128) -> Vec<
     ]
 }
 
-/// Only one intact node and the corrupt node had the entry. The corrupt node must not help to elect the third node,
-/// which lacks it.
+/// An acknowledged entry was stored on two of three nodes, one of which then becomes corrupt. The corrupt node must not
+/// help to elect the third node, which lacks the entry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn corrupt_node_does_not_elect_leader_that_lacks_acknowledged_entry() {
     let mut cluster = Cluster::started(3).await;
@@ -234,7 +236,8 @@ async fn corrupt_node_does_not_elect_leader_that_lacks_acknowledged_entry() {
     cluster.stop_all().await;
 }
 
-/// The only intact node cannot become the leader, so the corrupt nodes wait without discarding any data.
+/// With two of three nodes corrupt, the intact node cannot become the leader, so the corrupt nodes wait without
+/// discarding any data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn corrupt_majority_waits_and_keeps_its_data() {
     let mut cluster = Cluster::started(3).await;
@@ -301,7 +304,8 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// The directory itself does not show that it is outdated, so only the peers can detect the rollback.
+/// A data directory that was replaced by an older copy does not show that it is outdated, so only the peers can detect
+/// the rollback.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn older_copy_of_data_directory_is_rejected() {
     let mut cluster = Cluster::started(3).await;

@@ -14,7 +14,7 @@ fn id(index: u64) -> wire::LogId {
     }
 }
 
-/// A paced stream to [`FOLLOWER`].
+/// A test stream of append requests to [`FOLLOWER`], which the pacer may delay and merge.
 struct Link {
     input: UnboundedSender<AppendRequest>,
     output: BoxStream<'static, AppendRequest>,
